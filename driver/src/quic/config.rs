@@ -10,7 +10,7 @@ use quinn::{
 
 use super::{
     ids::RandomIds,
-    packets::{Way, Ways},
+    packets::{MTU_MAX, Way, Ways},
     tls,
 };
 
@@ -33,10 +33,6 @@ pub const INITIAL_RTT: Duration = Duration::from_millis(70);
 /// while 1,200-byte packets cost bulk 1 % more bytes. Where the first network takes packets of
 /// [`MTU_MAX`] they search for it: that doubles the throughput.
 pub const MTU_DISCOVERY: bool = false;
-
-/// The largest MTU that we use: quinn sends up to ten segments in one system call, and ten
-/// of them have to fit into 64 KiB; at 7,000 the throughput collapses.
-pub const MTU_MAX: u16 = 6_000;
 
 /// The MTU between addresses of one host, where it is known and needs no search. Should an interface take less,
 /// quinn notices the loss and goes on with 1,200 bytes.

@@ -53,6 +53,10 @@ use self::{
 };
 use super::{close::var_int, socket::Tolerant};
 
+/// Looks at crowded sockets before timers are looked at all the same. What waits in a socket may be the sign of life that a
+/// timer misses, if the loop is late.
+const PATIENCE: u32 = 16;
+
 /// Connections over a few sockets. Each has the id of the link that it may become.
 pub(super) struct Engine {
     /// The moment zero of the owner, as quinn counts time.
@@ -126,7 +130,13 @@ impl Engine {
                 more |= self.receive_at(at, now);
             }
         }
+        self.mail.streak = if more { self.mail.streak.wrapping_add(1) } else { 0 };
         more
+    }
+
+    /// True if packets that still wait in the sockets should be taken before timers fire.
+    pub(super) const fn is_crowded(&self) -> bool {
+        !self.mail.streak.is_multiple_of(PATIENCE)
     }
 
     /// Has connections do what is due.

@@ -5,8 +5,11 @@ use std::{
     sync::Mutex,
 };
 
-use super::config::MTU_MAX;
 use crate::sync::cell::lock;
+
+/// The largest MTU that we use: quinn sends up to ten segments in one system call, and ten
+/// of them have to fit into 64 KiB; at 7,000 the throughput collapses.
+pub const MTU_MAX: u16 = 6_000;
 
 /// Bytes of the headers of UDP and IPv6.
 const HEADERS: u32 = 48;

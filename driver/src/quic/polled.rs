@@ -35,7 +35,7 @@ mod strangers;
 mod transport;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     task::Waker,
 };
@@ -55,7 +55,7 @@ use quinn_proto::{Event as QuicEvent, StreamEvent};
 pub(crate) use self::held::Hand;
 pub use self::transport::{PolledTransport, Sockets};
 use self::{
-    channel::Channel,
+    channel::{Channel, Channels},
     dials::{Dials, Failed, Goal},
     held::Held,
     link::{Link, Proof},
@@ -72,10 +72,6 @@ use super::{
 };
 use crate::shared::Shared;
 
-/// Looks at crowded sockets before timers are looked at all the same. What waits in a socket may be the sign of life that a
-/// timer misses, if the loop is late.
-const PATIENCE: u32 = 16;
-
 /// All links and channels of a node.
 pub(crate) struct Polled {
     engine: Engine,
@@ -85,20 +81,10 @@ pub(crate) struct Polled {
     strangers: Strangers,
     dials: Dials,
     links: BTreeMap<LinkId, Link>,
-    channels: BTreeMap<ChannelId, Channel>,
-    /// Number of channels that others opened, which is the next of their ids.
-    accepted: u64,
-    /// Closed channels whose last bytes the other end has not confirmed.
-    settling: BTreeSet<ChannelId>,
-    /// Links with channels that the node does not know.
-    opened: VecDeque<LinkId>,
+    channels: Channels,
     /// Events that the node has not handled.
     events: VecDeque<Event>,
-    /// Room for chunks; empty between reads.
-    chunks: Vec<Bytes>,
     held: Held,
-    /// Looks at the sockets since one of them was empty.
-    crowded: u32,
     /// The latest moment that we were told.
     now: Instant,
 }
@@ -114,14 +100,9 @@ impl Polled {
             shared: Arc::clone(shared),
             dials: Dials::default(),
             links: BTreeMap::new(),
-            channels: BTreeMap::new(),
-            accepted: 0,
-            settling: BTreeSet::new(),
-            opened: VecDeque::new(),
+            channels: Channels::default(),
             events: VecDeque::new(),
-            chunks: Vec::new(),
             held,
-            crowded: 0,
             now: Instant::ZERO,
         }
     }
@@ -142,8 +123,7 @@ impl Polled {
     pub(crate) fn receive(&mut self, now: Instant) -> bool {
         self.now = now;
         let mut more = self.engine.receive(now);
-        self.crowded = if more { self.crowded + 1 } else { 0 };
-        if self.crowded.is_multiple_of(PATIENCE) {
+        if !self.engine.is_crowded() {
             self.engine.due(now);
         }
         more |= self.strangers.meet(&mut self.engine, now);
@@ -172,7 +152,7 @@ impl Polled {
             } else if let Some((link, event)) = self.engine.next() {
                 self.on_event(link, event);
             } else {
-                let link = self.opened.pop_front()?;
+                let link = self.channels.opened.pop_front()?;
                 self.accept(link);
             }
         }
@@ -193,7 +173,7 @@ impl Polled {
     fn still_matters(&mut self, event: &Event) -> bool {
         match event {
             Event::ChannelDown { channel, reason } => {
-                let open = self.channels.get(channel).is_some_and(Channel::is_open);
+                let open = self.channels.by_id.get(channel).is_some_and(Channel::is_open);
                 // The other direction has no use any more.
                 let code = match reason {
                     DownReason::Finished => CloseCode::SUCCESS,
@@ -213,7 +193,7 @@ impl Polled {
         match event {
             QuicEvent::Connected => self.on_connected(link),
             QuicEvent::ConnectionLost { reason } => self.on_lost(link, &reason),
-            QuicEvent::Stream(StreamEvent::Opened { .. }) => self.opened.push_back(link),
+            QuicEvent::Stream(StreamEvent::Opened { .. }) => self.channels.opened.push_back(link),
             QuicEvent::Stream(StreamEvent::Available { .. }) => self.open_waiting(link),
             QuicEvent::Stream(StreamEvent::Readable { id }) => self.read(link, id),
             QuicEvent::Stream(StreamEvent::Writable { id }) => {
@@ -303,10 +283,10 @@ impl Polled {
         let Some(conn) = self.engine.conn(id) else { return };
         let mut streams = Vec::new();
         while let Some(stream) = conn.streams().accept(Dir::Bi) {
-            let channel = ChannelId::driver(self.accepted);
-            self.accepted += 1;
+            let channel = ChannelId::driver(self.channels.accepted);
+            self.channels.accepted += 1;
             link.channels.insert(stream, channel);
-            self.channels.insert(channel, Channel::accepted(id, stream));
+            self.channels.by_id.insert(channel, Channel::accepted(id, stream));
             streams.push((stream, channel));
         }
         link.allow_more(conn);
@@ -324,13 +304,14 @@ impl Polled {
             self.events.push_back(Event::LinkRtt { link: id, rtt });
         }
         let Some(channel) = link.channels.get(&stream).copied() else { return };
-        let Some(state) = self.channels.get_mut(&channel).filter(|state| state.is_open()) else {
+        let Some(state) = self.channels.by_id.get_mut(&channel).filter(|state| state.is_open())
+        else {
             return;
         };
-        let rest = streams::read(conn, stream, &mut self.chunks);
-        let ingress = self.chunks.iter().map(Bytes::len).sum::<usize>();
+        let rest = streams::read(conn, stream, &mut self.channels.chunks);
+        let ingress = self.channels.chunks.iter().map(Bytes::len).sum::<usize>();
         self.shared.metrics.links.ingress.increment(ingress as u64);
-        let chunks = state.arrived(&mut self.chunks, rest != Rest::Open);
+        let chunks = state.arrived(&mut self.channels.chunks, rest != Rest::Open);
         self.events.extend(chunks.map(|chunk| Event::Data { channel, chunk }));
         let reason = match rest {
             Rest::Open => return,

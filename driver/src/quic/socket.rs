@@ -20,8 +20,9 @@ use quinn::{
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::{
-    config::{MTU_MAX, SOCKET_BUFFER},
+    config::SOCKET_BUFFER,
     loopback::{self, Mailbox},
+    packets::MTU_MAX,
 };
 use crate::sync::cell::Watched;
 

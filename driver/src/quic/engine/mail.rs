@@ -22,6 +22,8 @@ use crate::quic::socket::Tolerant;
 pub(super) struct Mail {
     buffer: Box<[u8]>,
     metas: Box<[RecvMeta]>,
+    /// Receives in a row that found packets.
+    pub(super) streak: u32,
 }
 
 impl Mail {
@@ -32,6 +34,7 @@ impl Mail {
         Self {
             buffer: vec![0; largest * segments.unwrap_or(1) * BATCH_SIZE].into(),
             metas: vec![RecvMeta::default(); BATCH_SIZE].into(),
+            streak: 0,
         }
     }
 

@@ -46,7 +46,7 @@ impl Polled {
     /// Opens a channel. Bytes may be written to it at once, also if the other end allows no more channels yet.
     pub(crate) fn open_channel(&mut self, link: LinkId, channel: ChannelId) {
         if let Some(state) = self.links.get_mut(&link) {
-            self.channels.insert(channel, Channel::opened(link));
+            self.channels.by_id.insert(channel, Channel::opened(link));
             state.waiting.push_back(channel);
             self.open_waiting(link);
         }
@@ -60,7 +60,7 @@ impl Polled {
         {
             link.waiting.pop_front();
             link.channels.insert(stream, channel);
-            if let Some(state) = self.channels.get_mut(&channel) {
+            if let Some(state) = self.channels.by_id.get_mut(&channel) {
                 state.stream = Some(stream);
             }
             self.send(channel);
@@ -69,7 +69,8 @@ impl Polled {
 
     /// Appends bytes to a channel. The core bounds what it writes ahead.
     pub(crate) fn write(&mut self, id: ChannelId, head: &Head, body: Bytes) {
-        if let Some(channel) = self.channels.get_mut(&id).filter(|channel| channel.is_open()) {
+        if let Some(channel) = self.channels.by_id.get_mut(&id).filter(|channel| channel.is_open())
+        {
             channel.push(head, body);
             self.send(id);
         }
@@ -77,7 +78,7 @@ impl Polled {
 
     /// Gives a connection the bytes of a channel that it takes, and ends the channel behind its last one.
     pub(super) fn send(&mut self, id: ChannelId) {
-        let Some(channel) = self.channels.get_mut(&id) else { return };
+        let Some(channel) = self.channels.by_id.get_mut(&id) else { return };
         let Some(conn) = self.engine.conn(channel.link) else { return };
         let Some(stream) = channel.stream else { return };
         match streams::write(conn, stream, &mut channel.writes) {
@@ -94,7 +95,7 @@ impl Polled {
             }
             Phase::Ending if channel.writes.is_empty() => {
                 channel.phase = Phase::Settling;
-                let waits = streams::finish(conn, stream) && self.settling.contains(&id);
+                let waits = streams::finish(conn, stream) && self.channels.settling.contains(&id);
                 if !waits {
                     self.forget_channel(id);
                 }
@@ -105,7 +106,7 @@ impl Polled {
 
     /// The other end reads no more of a channel.
     pub(super) fn stopped(&mut self, id: ChannelId, code: CloseCode) {
-        let Some(channel) = self.channels.get_mut(&id) else { return };
+        let Some(channel) = self.channels.by_id.get_mut(&id) else { return };
         channel.writes.clear();
         match channel.phase {
             // Its own last bytes may still be under way, and it says behind them that it has finished.
@@ -126,7 +127,8 @@ impl Polled {
 
     /// Closes a channel. One that ends in good order is kept until the other end has everything.
     pub(crate) fn close_channel(&mut self, id: ChannelId, code: CloseCode) {
-        let Some(channel) = self.channels.get_mut(&id).filter(|channel| channel.is_open()) else {
+        let Some(channel) = self.channels.by_id.get_mut(&id).filter(|channel| channel.is_open())
+        else {
             return;
         };
         let link = channel.link;
@@ -134,7 +136,7 @@ impl Polled {
         if graceful(code) {
             channel.phase = Phase::Ending;
             if code == CloseCode::GRACEFUL_SHUTDOWN {
-                self.settling.insert(id);
+                self.channels.settling.insert(id);
             }
             if let Some((conn, stream)) = conn.zip(channel.stream) {
                 // An error says that all was read.
@@ -164,7 +166,7 @@ impl Polled {
 
     /// True if the other ends have everything that was written to closed channels.
     pub(crate) fn has_settled(&self) -> bool {
-        self.settling.is_empty()
+        self.channels.settling.is_empty()
     }
 
     // --- ends ------------------------------------------------------------------------------
@@ -174,15 +176,15 @@ impl Polled {
         let Some(link) = self.links.remove(&id) else { return false };
         self.held.release(id);
         for channel in link.channels.values().chain(&link.waiting) {
-            self.channels.remove(channel);
-            self.settling.remove(channel);
+            self.channels.by_id.remove(channel);
+            self.channels.settling.remove(channel);
         }
         true
     }
 
     pub(super) fn forget_channel(&mut self, id: ChannelId) {
-        self.settling.remove(&id);
-        let Some(channel) = self.channels.remove(&id) else { return };
+        self.channels.settling.remove(&id);
+        let Some(channel) = self.channels.by_id.remove(&id) else { return };
         let Some(link) = self.links.get_mut(&channel.link) else { return };
         match channel.stream {
             Some(stream) => drop(link.channels.remove(&stream)),

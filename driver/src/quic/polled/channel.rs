@@ -1,9 +1,12 @@
 //! A channel: a stream of QUIC, with the bytes that it has not taken.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use mosaik_proto::{ids::LinkId, wire::Head};
+use mosaik_proto::{
+    ids::{ChannelId, LinkId},
+    wire::Head,
+};
 use quinn::StreamId;
 
 use crate::links::Assembler;
@@ -13,6 +16,20 @@ use crate::links::Assembler;
 const JOIN_BELOW: usize = 1024;
 /// Chunks that wait are joined up to this size, because many small ones are slow in QUIC's queue.
 const JOIN_BYTES: usize = 16 * 1024;
+
+/// The channels of all links.
+#[derive(Default)]
+pub(super) struct Channels {
+    pub(super) by_id: BTreeMap<ChannelId, Channel>,
+    /// Number of channels that others opened, which is the next of their ids.
+    pub(super) accepted: u64,
+    /// Closed channels whose last bytes the other end has not confirmed.
+    pub(super) settling: BTreeSet<ChannelId>,
+    /// Links with channels that the node does not know.
+    pub(super) opened: VecDeque<LinkId>,
+    /// Room for chunks; empty between reads.
+    pub(super) chunks: Vec<Bytes>,
+}
 
 /// The life of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
