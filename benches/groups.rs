@@ -25,6 +25,8 @@ mod raw;
 #[path = "streams/side.rs"]
 #[allow(dead_code, reason = "shared with the bench of streams")]
 mod side;
+#[path = "groups/tally.rs"]
+mod tally;
 #[path = "streams/tls.rs"]
 mod tls;
 
@@ -41,40 +43,8 @@ use std::{
 
 use counted::{Counted, Counts};
 use home::{Home, Node};
-use mosaik::{
-    discovery::Config,
-    groups::{ApplyContext, LogReplaySync, StateMachine},
-    *,
-};
-
-type Payload = [u8; 16];
-
-/// Counts its commands.
-#[derive(Debug, Default)]
-struct Tally(u64);
-
-impl StateMachine for Tally {
-    type Command = Payload;
-    type Query = ();
-    type QueryResult = u64;
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        unique_id!("mosaik.bench.groups")
-    }
-
-    fn apply(&mut self, _: Payload, _: &dyn ApplyContext) {
-        self.0 += 1;
-    }
-
-    fn query(&self, (): ()) -> u64 {
-        self.0
-    }
-
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-}
+use mosaik::{discovery::Config, *};
+use tally::Tally;
 
 #[derive(Clone, Debug)]
 struct Options {
@@ -245,7 +215,7 @@ async fn memory(options: &Options, runtime: &str) {
                 continue;
             }
             let beside = role == "leader" && tasks == 1;
-            let mut quinn = if beside { Some(raw::PingPong::new().await) } else { None };
+            let mut quinn = if beside { Some(raw::PingPong::to(raw::echo()).await) } else { None };
             let (mut rates, mut raws, mut p50s, mut raw_p50s) = (vec![], vec![], vec![], vec![]);
             for _ in 0..options.rounds {
                 let (rate, trips) = trio.load(member, tasks, options.time, false).await;
@@ -258,8 +228,7 @@ async fn memory(options: &Options, runtime: &str) {
                 }
             }
             let (rate, p50) = (median(rates), median(p50s));
-            if let Some(quinn) = quinn {
-                quinn.end();
+            if beside {
                 let (raw, raw_p50) = (median(raws), median(raw_p50s));
                 println!(
                     "RESULT name={name} ours={rate:.0} peer=quinn-round-trips theirs={raw:.0} ratio={:.3} unit=commits/s",

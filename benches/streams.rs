@@ -1,4 +1,4 @@
-//! Streams beside raw quinn, over loopback, in one process.
+//! Streams beside raw quinn, over loopback, in one process; round trips also between two.
 //!
 //! `cargo bench --bench streams [-- [--runtime tokio1|tokio|smol1|smol] [--rounds N] [--seconds S] filter…]`
 //!
@@ -9,6 +9,8 @@
 //!
 //! The rows of smol compare our nodes there with our nodes on tokio.
 
+#[path = "support/child.rs"]
+mod child;
 #[path = "support/home.rs"]
 mod home;
 #[path = "streams/homes.rs"]
@@ -22,10 +24,15 @@ mod side;
 #[path = "streams/tls.rs"]
 mod tls;
 
-use std::time::Duration;
+use std::{any::Any, time::Duration};
 
+use child::Child;
+use mosaik::Network;
 use raw::Peer;
 use side::{Large, Load, Medium, Side, Small};
+
+/// The argument that makes this program the other process of round trips.
+const ECHO: &str = "--echo";
 
 /// Results of one run of a row: a number per name.
 type Measured = Vec<f64>;
@@ -84,25 +91,38 @@ impl Options {
     }
 }
 
+fn executor(runtime: &str) -> tokio::runtime::Runtime {
+    let mut builder = match runtime {
+        "tokio1" => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    builder.enable_all().build().expect("a runtime")
+}
+
 fn main() {
+    if let Some(runtime) = std::env::args().skip_while(|arg| arg != ECHO).nth(1) {
+        child::end_with_parent();
+        return executor(&runtime).block_on(async {
+            let (_node, addrs) = echoes().await;
+            println!("{addrs}");
+            std::future::pending().await
+        });
+    }
     let Some(options) = Options::parse() else { return };
     println!("# two sides on loopback, {} rounds of {:?} each", options.rounds, options.time);
     for runtime in ["tokio1", "tokio"] {
         if !options.runs(runtime) {
             continue;
         }
-        let mut builder = match runtime {
-            "tokio1" => tokio::runtime::Builder::new_current_thread(),
-            _ => tokio::runtime::Builder::new_multi_thread(),
-        };
-        let executor = builder.enable_all().build().expect("a runtime");
+        let executor = executor(runtime);
         executor.block_on(async {
             for fan_out in [1, 8] {
                 flows::<Small>(&options, runtime, fan_out).await;
                 flows::<Medium>(&options, runtime, fan_out).await;
                 flows::<Large>(&options, runtime, fan_out).await;
             }
-            round_trips(&options, runtime).await;
+            round_trips(&options, runtime, false).await;
+            round_trips(&options, runtime, true).await;
         });
         executor.shutdown_timeout(Duration::from_secs(3));
     }
@@ -147,13 +167,32 @@ async fn flows<D: Load>(options: &Options, runtime: &str, fan_out: usize) {
     tokio::time::sleep(Duration::from_millis(200)).await;
 }
 
-async fn round_trips(options: &Options, runtime: &str) {
-    let names = ["p50", "p99"].map(|what| format!("pingpong/{what}/{runtime}"));
+/// Starts the far ends of round trips: ours, and two raw ones. Returns their addresses in one line.
+async fn echoes() -> (Network, String) {
+    let node = ours::echo().await;
+    let addrs = format!("{} {} {}", node.local().addr(), raw::echo(), raw::echo());
+    (node, addrs)
+}
+
+/// Measures round trips within this process, or to another one if `apart`.
+async fn round_trips(options: &Options, runtime: &str, apart: bool) {
+    let row = if apart { "pingpong-processes" } else { "pingpong" };
+    let names = ["p50", "p99"].map(|what| format!("{row}/{what}/{runtime}"));
     if !options.wants(&names) {
         return;
     }
-    let mut ours = ours::PingPong::new().await;
-    let mut raws = [raw::PingPong::new().await, raw::PingPong::new().await];
+    let (_far, addrs): (Box<dyn Any>, _) = if apart {
+        let mut child = Child::start(&[ECHO, runtime]).expect("a process");
+        let addrs = child.line().expect("its addresses");
+        (Box::new(child), addrs)
+    } else {
+        let (node, addrs) = echoes().await;
+        (Box::new(node), addrs)
+    };
+    let addrs: Vec<_> = addrs.split(' ').collect();
+    let mut ours = ours::PingPong::to(addrs[0].parse().expect("an address")).await;
+    let raw = |at: usize| raw::PingPong::to(addrs[at].parse().expect("an address"));
+    let mut raws = [raw(1).await, raw(2).await];
     let mut rounds = Vec::new();
     for round in 0..options.rounds {
         let mut measured = [Vec::new(), Vec::new(), Vec::new()];
@@ -168,7 +207,6 @@ async fn round_trips(options: &Options, runtime: &str) {
     }
     report(options, &names.each_ref().map(String::as_str), "quinn-frame", "us", &rounds);
     ours.end().await;
-    raws.into_iter().for_each(raw::PingPong::end);
 }
 
 async fn trips(

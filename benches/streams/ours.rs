@@ -8,6 +8,7 @@ use std::{
 use mosaik::{
     Network, NetworkId, StreamId,
     discovery::Config,
+    proto::discovery::EndpointAddr,
     streams::{Consumer, Producer},
 };
 
@@ -63,37 +64,38 @@ pub(crate) async fn flow<D: Load>(fan_out: usize) -> Side {
     side
 }
 
-/// Two nodes with a stream each way; the far one echoes.
+/// A node with a stream in each direction.
+async fn ends(out: &str, into: &str) -> (Network, Producer<Small>, Consumer<Small>) {
+    let node = node(NetworkId::from("mosaik.bench.pingpong")).await;
+    let producer = node.streams().producer().with_stream_id(StreamId::from(out)).build();
+    let consumer = node.streams().consumer().with_stream_id(StreamId::from(into)).build();
+    (node, producer.expect("a producer"), consumer)
+}
+
+/// A node that sends back every item.
+pub(crate) async fn echo() -> Network {
+    let (node, out, mut into) = ends("back", "there").await;
+    tokio::spawn(async move {
+        while let Some(item) = into.next().await {
+            out.send(item).await.expect("echoed");
+        }
+    });
+    node
+}
+
+/// A node with streams to and from an [`echo`].
 pub(crate) struct PingPong {
     near: Network,
-    far: Network,
     ends: Option<(Producer<Small>, Consumer<Small>)>,
-    echo: tokio::task::JoinHandle<()>,
 }
 
 impl PingPong {
-    pub(crate) async fn new() -> Self {
-        let network = NetworkId::random();
-        let far = node(network).await;
-        let near = linked(&far, network).await;
-        let (there, back) = (StreamId::from("there"), StreamId::from("back"));
-        let open = |node: &Network, out: StreamId, into: StreamId| {
-            let producer = node.streams().producer::<Small>().with_stream_id(out).build();
-            let consumer = node.streams().consumer::<Small>().with_stream_id(into).build();
-            (producer.expect("a producer"), consumer)
-        };
-        let ends = open(&near, there, back);
-        let (out, mut into) = open(&far, back, there);
-        ends.0.when().subscribed().await;
-        ends.1.when().subscribed().await;
+    pub(crate) async fn to(echo: EndpointAddr) -> Self {
+        let (near, out, into) = ends("there", "back").await;
+        near.discovery().sync_with(echo).await.expect("the nodes meet");
         out.when().subscribed().await;
         into.when().subscribed().await;
-        let echo = tokio::spawn(async move {
-            while let Some(item) = into.next().await {
-                out.send(item).await.expect("echoed");
-            }
-        });
-        Self { near, far, ends: Some(ends), echo }
+        Self { near, ends: Some((out, into)) }
     }
 
     /// Makes round trips, one after the other, and returns their times.
@@ -118,8 +120,6 @@ impl PingPong {
     }
 
     pub(crate) async fn end(self) {
-        self.echo.abort();
         self.near.shutdown().await;
-        self.far.shutdown().await;
     }
 }

@@ -79,24 +79,35 @@ fn endpoint(server: Option<ServerConfig>) -> Endpoint {
     Endpoint::new(config, server, socket.into(), runtime).expect("an endpoint")
 }
 
-/// A listener, and `count` endpoints with a connection to it.
-async fn connected(count: usize) -> (Endpoint, Vec<(Connection, Connection, Endpoint)>) {
+fn listener() -> Endpoint {
     let key = SecretKey::generate();
     let crypto = QuicServerConfig::try_from(tls::server(&key)).expect("a server's TLS");
     let mut server = ServerConfig::with_crypto(Arc::new(crypto));
     server.transport_config(transport());
+    endpoint(Some(server))
+}
+
+async fn dial(to: SocketAddr) -> (Connection, Endpoint) {
     let crypto = QuicClientConfig::try_from(tls::client()).expect("a client's TLS");
     let mut client = ClientConfig::new(Arc::new(crypto));
     client.transport_config(transport());
-    let listener = endpoint(Some(server));
+    let dialler = endpoint(None);
+    let dial = dialler.connect_with(client, to, "peer").expect("a dial");
+    (dial.await.expect("connected"), dialler)
+}
+
+async fn accept(listener: &Endpoint) -> Connection {
+    listener.accept().await.expect("a dial").await.expect("accepted")
+}
+
+/// A listener, and `count` endpoints with a connection to it.
+async fn connected(count: usize) -> (Endpoint, Vec<(Connection, Connection, Endpoint)>) {
+    let listener = listener();
     let to = listener.local_addr().expect("an address");
     let mut all = Vec::new();
     for _ in 0..count {
-        let dialler = endpoint(None);
-        let dial = dialler.connect_with(client.clone(), to, "peer").expect("a dial");
-        let accept = async { listener.accept().await.expect("a dial").await };
-        let (dialled, accepted) = tokio::join!(dial, accept);
-        all.push((accepted.expect("accepted"), dialled.expect("connected"), dialler));
+        let ((dialled, dialler), accepted) = tokio::join!(dial(to), accept(&listener));
+        all.push((accepted, dialled, dialler));
     }
     (listener, all)
 }
@@ -203,25 +214,29 @@ fn length(bytes: &[u8]) -> Option<usize> {
     Some(u32::from_be_bytes(*length) as usize)
 }
 
-/// Two endpoints with a stream; the far one echoes frames of 32 bytes.
+/// Starts an endpoint that echoes frames of 32 bytes on one stream, until that ends.
+pub(crate) fn echo() -> SocketAddr {
+    let listener = listener();
+    let addr = listener.local_addr().expect("an address");
+    tokio::spawn(async move {
+        let Ok((mut out, mut into)) = accept(&listener).await.accept_bi().await else { return };
+        let mut frame = [0; LENGTH + Small::BYTES];
+        while into.read_exact(&mut frame).await.is_ok() {
+            out.write_all(&frame).await.expect("echoed");
+        }
+    });
+    addr
+}
+
+/// A stream to an [`echo`].
 pub(crate) struct PingPong {
     stream: Option<(SendStream, RecvStream)>,
-    _keep: (Endpoint, Vec<(Connection, Connection, Endpoint)>),
-    echo: tokio::task::JoinHandle<()>,
 }
 
 impl PingPong {
-    pub(crate) async fn new() -> Self {
-        let (listener, connections) = connected(1).await;
-        let (near, far, _) = &connections[0];
-        let ((mut out, mut into), stream) = stream(near, far).await;
-        let echo = tokio::spawn(async move {
-            let mut frame = [0; LENGTH + Small::BYTES];
-            while into.read_exact(&mut frame).await.is_ok() {
-                out.write_all(&frame).await.expect("echoed");
-            }
-        });
-        Self { stream: Some(stream), _keep: (listener, connections), echo }
+    pub(crate) async fn to(echo: SocketAddr) -> Self {
+        let (connection, _) = dial(echo).await;
+        Self { stream: Some(connection.open_bi().await.expect("a stream")) }
     }
 
     /// Makes round trips, one after the other, and returns their times.
@@ -246,9 +261,5 @@ impl PingPong {
         let (trips, out, into) = run.await.expect("a run");
         self.stream = Some((out, into));
         trips
-    }
-
-    pub(crate) fn end(self) {
-        self.echo.abort();
     }
 }

@@ -1,5 +1,5 @@
 //! TLS with our settings, for the raw side: ring, AES-128-GCM, one raw ed25519 key. No certificate
-//! is checked, because both ends are in this process.
+//! is checked, because both ends are this program.
 
 #[path = "../../tests/support/stranger_tls.rs"]
 mod stranger;
