@@ -70,6 +70,7 @@ mod clocks;
 mod config;
 mod entry;
 pub mod frames;
+pub(crate) mod guests;
 mod hidden;
 mod info;
 mod liveness;

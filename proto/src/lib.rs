@@ -36,6 +36,7 @@ pub mod groups;
 #[cfg(feature = "host")]
 mod host;
 pub mod ids;
+pub mod inspect;
 pub mod limits;
 pub mod links;
 pub mod mutant;

@@ -13,6 +13,12 @@ pub const REQUESTS: usize = 4_096;
 pub const REFUSALS: usize = 1_024;
 /// Peers that an answer to "why" lists for one stream or group.
 pub const FINDINGS: usize = 64;
+/// Streams, functions and groups that a node lists in a report; further ones are counted.
+pub const REPORT_TOPICS: usize = 8_192;
+/// Topics of a report that the event loop fills in before it turns to other work.
+pub const REPORT_TOPICS_PER_TURN: usize = 16;
+/// Reports that a node makes at once; further watchers wait.
+pub const REPORTS: usize = 8;
 
 // --- links ------------------------------------------------------------------------------------
 

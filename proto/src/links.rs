@@ -217,7 +217,7 @@ impl Links {
         };
         if let Some(code) = code {
             if !self.closed && !superfluous {
-                self.refused(peer, By::Us, code);
+                self.refused(peer, By::Us, code, env.now.mono);
                 out.push(Action::Count(Counter::Refused(code)));
             }
             out.push(Action::CloseLink { link, code });
@@ -277,7 +277,7 @@ impl Links {
         }
         let peer = state.peer;
         if let DownReason::Closed(code) = reason {
-            self.refused(peer, By::Them, code);
+            self.refused(peer, By::Them, code, env.now.mono);
         }
         if state.side == Side::Listener && state.admitted_at.is_none() {
             self.strangers -= 1;
@@ -331,7 +331,7 @@ impl Links {
     fn refuse(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Action>) {
         out.push(Action::Count(Counter::Refused(code)));
         if let Some(state) = self.links.get(&link) {
-            self.refused(state.peer, By::Us, code);
+            self.refused(state.peer, By::Us, code, env.now.mono);
         }
         self.close(env, link, code, out);
     }
@@ -353,7 +353,7 @@ impl Links {
         out: &mut Outbox<Action>,
     ) {
         let wanted = self.dialing.on_failed(&peer, env.now.mono);
-        self.not_reached(peer, reason);
+        self.not_reached(peer, reason, env.now.mono);
         let answered = matches!(reason, DialError::Closed(_));
         if wanted && !answered && !self.chosen.contains_key(&peer) {
             out.push(Action::Unreachable { peer, foreign: false });

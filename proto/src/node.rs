@@ -29,6 +29,7 @@
 //! - INV-NODE-1: after a step the work queue and all scratch outboxes are empty.
 //! - INV-NODE-2: a step passes at most [`limits::HOPS`] internal events.
 
+mod inspect;
 mod route;
 mod vocabulary;
 

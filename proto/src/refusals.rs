@@ -1,9 +1,9 @@
 //! Refusals: which end refused the other, and for what. Each is logged once and remembered.
 
 use alloc::collections::BTreeMap;
-use core::fmt;
+use core::{fmt, time::Duration};
 
-use crate::{limits, tickets, wire::CloseCode};
+use crate::{limits, tickets, time::Instant, wire::CloseCode};
 
 /// The end that refused the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,7 +79,8 @@ impl fmt::Display for Refusal {
 /// The latest refusal of each peer, or of each peer and topic.
 #[derive(Debug)]
 pub(crate) struct Refusals<K> {
-    latest: BTreeMap<K, Refusal>,
+    /// Each refusal, and when it was last repeated.
+    latest: BTreeMap<K, (Refusal, Instant)>,
     told: usize,
 }
 
@@ -91,13 +92,25 @@ impl<K: Ord> Refusals<K> {
     /// Remembers a refusal. `Some` if it is to be logged: it differs from the last one, and not too
     /// many were logged before.
     pub(crate) fn note(&mut self, of: K, by: By, code: CloseCode) -> Option<Refusal> {
+        self.note_at(of, by, code, Instant::ZERO)
+    }
+
+    /// Remembers a refusal as [`note`](Self::note) does, with its time.
+    pub(crate) fn note_at(
+        &mut self,
+        of: K,
+        by: By,
+        code: CloseCode,
+        now: Instant,
+    ) -> Option<Refusal> {
         let refusal = Refusal { by, code };
         refusal.reason()?;
-        let known = self.latest.get(&of);
-        if known == Some(&refusal) || known.is_none() && self.latest.len() >= limits::REFUSALS {
+        if self.latest.len() >= limits::REFUSALS && !self.latest.contains_key(&of) {
             return None;
         }
-        self.latest.insert(of, refusal);
+        if self.latest.insert(of, (refusal, now)).is_some_and(|(known, _)| known == refusal) {
+            return None;
+        }
         self.told += 1;
         (self.told <= limits::REFUSALS).then_some(refusal)
     }
@@ -108,11 +121,15 @@ impl<K: Ord> Refusals<K> {
     }
 
     pub(crate) fn get(&self, of: &K) -> Option<Refusal> {
-        self.latest.get(of).copied()
+        self.latest.get(of).map(|(refusal, _)| *refusal)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, Refusal)> {
-        self.latest.iter().map(|(of, refusal)| (of, *refusal))
+        self.latest.iter().map(|(of, (refusal, _))| (of, *refusal))
+    }
+
+    pub(crate) fn with_ages(&self, now: Instant) -> impl Iterator<Item = (&K, Refusal, Duration)> {
+        self.latest.iter().map(move |(of, (refusal, at))| (of, *refusal, now.since(*at)))
     }
 }
 

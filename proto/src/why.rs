@@ -216,6 +216,10 @@ impl Findings {
     pub(crate) fn push(&mut self, peer: PeerId, reason: Reason) {
         if self.0.len() < limits::FINDINGS {
             self.0.push(Finding { peer, reason });
+        } else if reason != Reason::Connected {
+            // The few peers with trouble matter more than the many without, of which one stays.
+            let mut well = self.0.iter_mut().filter(|found| found.reason == Reason::Connected);
+            well.nth(1).into_iter().for_each(|found| *found = Finding { peer, reason });
         }
     }
 

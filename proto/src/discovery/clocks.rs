@@ -185,6 +185,11 @@ impl Discovery {
         }
     }
 
+    /// How far the clock at the other end of a link is ahead of ours, in milliseconds, if that is known.
+    pub(crate) fn clock_of(&self, link: LinkId) -> Option<i64> {
+        Some(self.clocks.told.get(&link)?.saturating_sub(self.clocks.own?))
+    }
+
     /// Notes what a peer's wall clock shows.
     pub(super) fn clock_told(&mut self, link: LinkId, wall: UnixMillis, step: &Step<'_>) {
         if self.clocks.tell(link, distance(wall, step.now.mono)) {

@@ -186,6 +186,14 @@ impl Outlet {
         if self.closed || self.debt >= limits::CHANNEL_DEBT / 2 {
             return None;
         }
+        if let Some(guest) = catalog.local().filter(|ours| ours.is_guest()) {
+            // INS-04: watching must not change who knows whom, nor the common date.
+            let ours = |peer: &PeerId| *peer == guest.id();
+            self.promised.retain(ours);
+            self.dirty.retain(ours);
+            self.suspects.clear();
+            self.clock = false;
+        }
         let clock = core::mem::take(&mut self.clock);
         let clock = clock.then(|| (frames::CLOCK, wire::encode(&now.wall)));
         let hidden = || self.hidden.take().map(|hidden| (frames::HIDDEN, hidden));

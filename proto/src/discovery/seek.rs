@@ -18,8 +18,11 @@ impl Discovery {
 
     /// Sets or stops the timer for the search: it begins after a while alone (DISC-51).
     pub(super) fn company_changed(&mut self, step: &mut Step<'_>) {
-        let alone = self.links.is_empty() && self.catalog.signed_count() == 0;
-        if self.sought || !alone {
+        let alone = !self.sought
+            && self.links.keys().all(|peer| self.catalog.is_guest(peer))
+            && (self.catalog.signed_count() == 0
+                || self.catalog.signed_peers().all(|entry| entry.is_guest()));
+        if !alone {
             self.timers.cancel(&Timer::Seek);
         } else if self.timers.at(&Timer::Seek).is_none() {
             self.timers.set(Timer::Seek, Some(step.now.mono + limits::LONELY_AFTER));

@@ -116,7 +116,7 @@ fn place(peer: &PeerId) -> Place {
 impl Discovery {
     /// Notes that a peer became visible or invisible, and has the links chosen anew a little later.
     pub(super) fn standing_changed(&mut self, peer: PeerId, visible: bool, step: &mut Step<'_>) {
-        self.standing.update(peer, visible);
+        self.standing.update(peer, visible && !self.catalog.is_guest(&peer));
         if self.timers.at(&Timer::Standing).is_none() {
             self.timers.set(Timer::Standing, Some(step.now.mono + DEBOUNCE));
         }

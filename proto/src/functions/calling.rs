@@ -110,6 +110,11 @@ impl Calling {
         for peer in caller.handlers.keys() {
             if self.known.remove(peer, &id) {
                 cx.out.push(Action::Unwant(*peer));
+                // A guest visits node after node, and every line that stayed would keep its link.
+                let visits = cx.env.catalog.local().is_some_and(|ours| ours.is_guest());
+                if let Some(line) = cx.shared.ours.get(peer).copied().filter(|_| visits) {
+                    cx.close(line, CloseCode::SUCCESS);
+                }
             }
         }
     }
@@ -132,11 +137,15 @@ impl Calling {
 
     /// The handlers that callers of a function know, if there are callers.
     pub(super) fn handlers_of(&self, function: &FunctionId) -> Option<BTreeSet<PeerId>> {
-        let all = (*function, CallerId(0))..=(*function, CallerId(u64::MAX));
-        let mut callers = self.by_function.range(all).peekable();
+        let mut callers = self.callers_of(*function).peekable();
         callers.peek()?;
-        let callers = callers.filter_map(|(_, id)| self.callers.get(id));
         Some(callers.flat_map(|caller| caller.handlers.keys().copied()).collect())
+    }
+
+    /// The callers of a function.
+    pub(super) fn callers_of(&self, function: FunctionId) -> impl Iterator<Item = &Caller> {
+        let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
+        self.by_function.range(all).filter_map(|(_, id)| self.callers.get(id))
     }
 
     /// Whether a peer is a handler for a caller.

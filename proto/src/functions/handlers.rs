@@ -10,6 +10,9 @@ use super::{Demands, Ranking};
 use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{CallId, FunctionId, PeerId},
+    inspect::{Partner, Topic},
+    limits,
+    paths::Paths,
     time::Instant,
 };
 
@@ -104,6 +107,19 @@ impl Caller {
     pub(super) fn knows_streams(&self, peer: &PeerId) -> bool {
         let handler = self.handlers.get(peer);
         handler.is_some_and(|it| it.entry.abilities().has(Abilities::CALL_STREAMS))
+    }
+
+    /// Adds this caller's calls and linked handlers to a report.
+    pub(super) fn inspect(&self, paths: &Paths, topic: &mut Topic) {
+        topic.backlog += self.waiting.len() as u64;
+        for (peer, handler) in self.handlers.iter().filter(|(peer, _)| paths.get(peer).is_some()) {
+            let lag = u64::from(handler.pending);
+            let wait_us = handler.answers.map_or(0, |(took, _)| took.as_micros() as u64);
+            topic.backlog += lag;
+            if topic.partners.len() < limits::FINDINGS {
+                topic.partners.push(Partner { lag, wait_us, ..Partner::new(*peer) });
+            }
+        }
     }
 
     /// The entries of all handlers.

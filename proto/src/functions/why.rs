@@ -5,7 +5,8 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use super::{Env, Functions, context::Way};
 use crate::{
     ids::{FunctionId, PeerId},
-    why::{Findings, Question, Reason, Topic, What},
+    inspect::{self, Role},
+    why::{Finding, Findings, Question, Reason, Topic, What},
 };
 
 impl Functions {
@@ -29,6 +30,21 @@ impl Functions {
         let function = FunctionId::from(name);
         let serves = env.catalog.peers().filter(|entry| entry.serves(&function));
         serves.for_each(|entry| findings.push(entry.id(), Reason::HasIt));
+    }
+
+    /// Fills in the calls of a function for a report, and says how each peer stands to it.
+    pub(crate) fn inspect(
+        &self,
+        env: Env<'_>,
+        topic: &mut inspect::Topic,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Vec<Finding> {
+        if topic.role == Role::Handler {
+            return self.why_served(topic.id).findings;
+        }
+        self.calling.callers_of(topic.id).for_each(|caller| caller.inspect(env.paths, topic));
+        let handlers = self.calling.handlers_of(&topic.id).unwrap_or_default();
+        self.why_called(env, (topic.id, &handlers), link).findings
     }
 
     fn why_served(&self, function: FunctionId) -> Topic {

@@ -52,7 +52,7 @@ type Taken = Result<LogIndex, raft::Refused>;
 pub(super) struct Group {
     config: GroupConfig,
     pub(super) bonds: Bonds,
-    history: History,
+    pub(super) history: History,
     commands: Commands,
     snapshots: Snapshots,
     operator: Operator,

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::{Env, Groups};
 use crate::{
     ids::{ChannelId, GroupId, PeerId},
+    inspect,
     links::DownReason,
     refusals::By,
     why::{Findings, Question, Reason, Topic, What},
@@ -27,6 +28,18 @@ impl Groups {
         link: &dyn Fn(&PeerId) -> Reason,
     ) -> Vec<Topic> {
         question.groups.iter().map(|group| self.why_group(env, group, question, link)).collect()
+    }
+
+    /// Fills in how many entries of the log each member lacks, if this node leads the group.
+    pub(crate) fn inspect(&self, topic: &mut inspect::Topic) {
+        let Some(raft) = self.groups.get(&topic.id).and_then(|group| group.history.raft()) else {
+            return;
+        };
+        for lag in raft.lags().filter(|lag| lag.linked) {
+            if let Some(member) = topic.partners.iter_mut().find(|it| it.peer == lag.seat.peer) {
+                member.lag = raft.log().last().index.0.saturating_sub(lag.received.0);
+            }
+        }
     }
 
     fn why_group(

@@ -86,6 +86,11 @@ impl TypeMark {
         self.crates == other.crates
     }
 
+    /// The name of a type with this path, without its modules.
+    pub(crate) fn name_of(path: &str) -> String {
+        taken_apart(path).0
+    }
+
     /// True if a type of this name, written without its modules, has this mark.
     #[must_use]
     pub fn is_named(&self, name: &str) -> bool {

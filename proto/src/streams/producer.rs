@@ -2,6 +2,7 @@
 
 mod closing;
 mod crews;
+mod inspect;
 
 use alloc::{collections::BTreeMap, sync::Arc};
 

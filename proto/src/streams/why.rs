@@ -10,7 +10,9 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     ids::{PeerId, StreamId},
-    why::{Findings, Question, Reason, Topic, What},
+    inspect::{self, Role},
+    refusals::By,
+    why::{Finding, Findings, Question, Reason, Topic, What},
 };
 
 impl Streams {
@@ -49,6 +51,28 @@ impl Streams {
             entry.produces(&named) || types.any(|(_, mark)| mark.is_named(name))
         };
         env.catalog.peers().filter(has).for_each(|entry| findings.push(entry.id(), Reason::HasIt));
+    }
+
+    /// Fills in the counts of a stream for a report, and says how each peer stands to it.
+    pub(crate) fn inspect(
+        &self,
+        env: Env<'_>,
+        topic: &mut inspect::Topic,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Vec<Finding> {
+        if topic.role == Role::Producer {
+            let producer = self.serving.get(&topic.id).and_then(|id| self.producers.get(id));
+            producer.into_iter().for_each(|producer| producer.inspect(env.now.mono, topic));
+            return self.why_produced(&topic.id).findings;
+        }
+        let mut findings = self.why_consumed(env, &topic.id, link).findings;
+        // A refusal of ours says what is wrong with the producer's ticket.
+        for found in findings.iter_mut().filter(|found| found.reason == Reason::NotAllowed) {
+            let refusal = self.shared.refusals.get(&(Way::In, topic.id, found.peer));
+            let ours = refusal.filter(|refusal| refusal.by == By::Us);
+            found.reason = ours.map_or(found.reason, Reason::Refused);
+        }
+        findings
     }
 
     fn why_produced(&self, stream: &StreamId) -> Topic {

@@ -1,0 +1,72 @@
+//! The cores' part of a report.
+
+use alloc::vec::Vec;
+
+use super::Node;
+use crate::{
+    functions, groups,
+    ids::PeerId,
+    inspect::{Link, Obstacle, Partner, Report, Role, Topic},
+    limits, streams,
+    time::Now,
+    why::{Findings, Question, Reason},
+};
+
+impl Node {
+    /// A report of the node's clocks and links. The host adds names and topics.
+    #[must_use]
+    pub fn inspect(&self, now: Now) -> Report {
+        let catalog = self.catalog();
+        let is_member = |peer: &PeerId| !catalog.is_guest(peer);
+        let links = self.paths().iter().filter(|(peer, _)| is_member(peer));
+        let links = links.take(limits::FINDINGS).map(|(peer, path)| Link {
+            peer: *peer,
+            rtt_us: path.rtt.as_micros() as u64,
+            clock_ms: self.discovery.clock_of(path.link),
+        });
+        let mut entries = Findings::default();
+        self.discovery.why_all(&mut entries);
+        let mut obstacles: Vec<_> = self.links.obstacles(now.mono).collect();
+        obstacles.extend(entries.into_inner().iter().filter_map(Obstacle::of));
+        obstacles.retain(|obstacle| is_member(&obstacle.peer));
+        Report {
+            wall_ms: now.wall.0,
+            uptime_ms: now.mono.as_millis(),
+            known: catalog.peers().filter(|entry| !entry.is_guest()).count() as u64,
+            links: links.collect(),
+            obstacles,
+            ..Report::default()
+        }
+    }
+
+    /// Adds to a topic its peers, its obstacles, and the counts that only the cores have.
+    pub fn inspect_topic(&self, now: Now, topic: &mut Topic) {
+        let (catalog, paths) = (self.catalog(), self.paths());
+        let link = |peer: &PeerId| self.links.why(peer);
+        let findings = match topic.role {
+            Role::Producer | Role::Consumer => {
+                self.streams.inspect(streams::Env { now, catalog, paths }, topic, &link)
+            }
+            Role::Handler | Role::Caller => {
+                self.functions.inspect(functions::Env { now, catalog, paths }, topic, &link)
+            }
+            Role::Member | Role::Replica | Role::Other => {
+                let Some(membership) = &topic.membership else { return };
+                let groups = alloc::vec![topic.id];
+                let question = Question { groups, key: membership.key, ..Question::default() };
+                let found = self.groups.why(groups::Env { now, catalog, paths }, &question, &link);
+                found.into_iter().flat_map(|group| group.findings).collect()
+            }
+        };
+        if topic.partners.is_empty() {
+            let connected = findings.iter().filter(|found| found.reason == Reason::Connected);
+            topic.partners.extend(connected.map(|found| Partner::new(found.peer)));
+        }
+        if topic.membership.is_some() {
+            self.groups.inspect(topic);
+        }
+        // Refusals are remembered for longer than their peers are there.
+        let present = findings.iter().filter(|found| catalog.get(&found.peer).is_some());
+        topic.obstacles.extend(present.filter_map(Obstacle::of));
+    }
+}
