@@ -8,10 +8,10 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Value, Version, When,
+    content::slot::Slot,
     handle::{Handle, WriteFuture},
     key::{EncodeError, value, value_of},
     opened::collection,
-    slot::Slot,
 };
 
 /// One value or none, shared by all who open a cell of this name with the same type.

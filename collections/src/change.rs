@@ -17,8 +17,8 @@ use mosaik_driver::groups::Index;
 
 use crate::{
     Version,
+    content::{Content, Held},
     handle::Handle,
-    replica::{Content, Held},
 };
 
 /// One change of a collection.

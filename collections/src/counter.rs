@@ -1,19 +1,13 @@
 //! A number that many add to.
 
-use mosaik_driver::{Network, groups::Index};
-use mosaik_proto::{
-    collections::{Change, RestoreError},
-    ids::{GroupId, StoreId, UniqueId},
-    wire,
-};
+use mosaik_driver::Network;
+use mosaik_proto::ids::{GroupId, StoreId};
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Version, When,
+    content::sum::Sum,
     handle::{Handle, WriteFuture},
-    key::signature,
     opened::collection,
-    replica::{Content, Held, SessionNumber},
-    shelves::Kind,
 };
 
 /// A number that many add to, shared by all who open a counter of this name.
@@ -46,67 +40,6 @@ pub type CounterWriter = Counter<true>;
 pub type CounterReader = Counter<false>;
 
 collection!(Counter [] [], CounterReader, CounterWriter, () => i64);
-
-/// The content of a counter on one member.
-#[derive(Debug)]
-pub(crate) struct Sum(i64);
-
-impl Content for Sum {
-    type Command = i64;
-    type Answer = i64;
-    type At = ();
-    type Key = ();
-    type Raw = i64;
-    type Value = i64;
-
-    const KIND: Kind = Kind::Sum;
-
-    fn signature() -> UniqueId {
-        signature("mosaik.collections.counter", &[])
-    }
-
-    fn empty(_: SessionNumber) -> Self {
-        Self(0)
-    }
-
-    fn apply(&mut self, by: i64, _: Index, mut told: impl FnMut(Held<Self>)) -> Option<i64> {
-        let before = self.0;
-        self.0 = before.saturating_add(by);
-        if before != self.0 {
-            told(Change { at: (), before: Some(before), after: Some(self.0), ended: false });
-        }
-        Some(self.0)
-    }
-
-    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
-        let value = self.0;
-        move |into| wire::encode_into(&value, into)
-    }
-
-    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
-        Ok(Self(wire::decode(bytes)?))
-    }
-
-    fn digest(&self) -> u64 {
-        self.0.cast_unsigned()
-    }
-
-    fn all(&self) -> impl Iterator<Item = ((), i64)> + Send + use<> {
-        std::iter::once(((), self.0))
-    }
-
-    fn key((): &()) -> Option<()> {
-        Some(())
-    }
-
-    fn value(raw: &i64) -> Option<i64> {
-        Some(*raw)
-    }
-
-    fn size(_: &i64) -> usize {
-        0
-    }
-}
 
 impl<const IS_WRITER: bool> Counter<IS_WRITER> {
     /// The value that is known here.

@@ -11,13 +11,18 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     PeerId,
+    collections::{
+        Blob, Lease, Session,
+        table::{Command, Condition, Step},
+    },
     ids::{GroupId, StoreId},
 };
 
 use crate::{
-    Changes, CollectionConfig, Error, Version, When, change,
-    key::EncodeError,
-    replica::{Content, Replica, SessionNumber},
+    CollectionConfig, Error, Exchange, Key, Value, Version, When,
+    content::{Content, SessionNumber, entries::Entries},
+    key::{EncodeError, key},
+    replica::Replica,
     shelves::{Part, Shelves},
 };
 
@@ -91,11 +96,6 @@ impl<C: Content> Handle<C> {
     pub(crate) fn in_store(peer: PeerId, group: Group<Shelves>, name: StoreId) -> Self {
         let when = When::new(group.when());
         Self { peer, home: Home::Store(group, Part::of::<C>(name)), when }
-    }
-
-    /// The changes behind a version; without one, behind the present one.
-    pub(crate) fn changes(&self, since: Option<Version>) -> Changes<C::Key, C::Value> {
-        change::watch(self.clone(), since)
     }
 
     pub(crate) const fn when(&self) -> &When {
@@ -208,6 +208,21 @@ impl<C: Content> Handle<C> {
                 }))
             }
         }
+    }
+}
+
+impl<K: Key, V: Value> Handle<Entries<K, V>> {
+    /// A step that sets the value of a key for as long as this node is there.
+    pub(crate) fn lend_here(&self, key: Blob, value: Blob) -> Step {
+        let number = self.read(Entries::session);
+        Step::Lend(key, value, Lease::While(Session { peer: self.peer, number }))
+    }
+
+    /// Lets the lease of a key begin again.
+    pub(crate) fn touch(&self, at: &K) -> WriteFuture<K, Exchange> {
+        let command = key(at)
+            .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
+        self.call(at.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 }
 

@@ -11,9 +11,9 @@
 mod cell;
 mod change;
 mod config;
+mod content;
 mod counter;
 mod definition;
-mod entries;
 mod error;
 mod handle;
 mod key;
@@ -25,7 +25,6 @@ mod priority_queue;
 mod replica;
 mod set;
 mod shelves;
-mod slot;
 mod store;
 mod transaction;
 mod vec;

@@ -13,11 +13,13 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Transaction, Value, Version, When,
-    entries::{ALL, Entries, between, bounds, lend_for},
+    content::{
+        Content as _,
+        entries::{ALL, Entries, between, bounds, lend_for},
+    },
     handle::{Handle, WriteFuture},
     key::{EncodeError, key, key_of, value, value_of},
     opened::{collection, iterates},
-    replica::Content,
 };
 
 /// Keys with values, shared by all who open a map of this name with the same types.

@@ -8,10 +8,10 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Value, Version, When,
+    content::slot::Slot,
     handle::{Handle, WriteFuture},
     key::{value, value_of},
     opened::collection,
-    slot::Slot,
 };
 
 /// One value, shared by all who open it under this name with the same type: the first that is written stays for

@@ -66,14 +66,14 @@ macro_rules! collection {
 
             /// What changes from now on.
             pub fn changes(&self) -> Changes<$key, $value> {
-                self.0.changes(None)
+                $crate::change::watch(self.0.clone(), None)
             }
 
             /// What changed behind a version, and from now on. Begins with [`Change::Reset`](crate::Change::Reset)
             /// if that is not known here any more. Who keeps versions to go on from reads
             /// [by version](Changes::by_version).
             pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
-                self.0.changes(Some(version.into()))
+                $crate::change::watch(self.0.clone(), Some(version.into()))
             }
 
             /// The group that has the collection.

@@ -5,93 +5,17 @@ mod tests;
 
 use std::error::Error as StdError;
 
-use mosaik_driver::{
-    Datum,
-    groups::{
-        Answering, ApplyContext, Command, Here, Image, Index, LeadershipPreference,
-        SnapshotMachine, SnapshotSync, StateMachine, Upkeep,
-    },
+use mosaik_driver::groups::{
+    Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
+    SnapshotSync, StateMachine, Upkeep,
 };
 use mosaik_proto::{
     Digest,
-    collections::{Change, Journal, RestoreError, table::Condition},
+    collections::{Journal, RestoreError},
     ids::UniqueId,
 };
 
-use crate::shelves::Kind;
-
-/// A kind of collection, with the types in it: its content on one member.
-pub(crate) trait Content: Send + Sync + Sized + 'static {
-    /// A change.
-    type Command: Command;
-    /// What comes of one.
-    type Answer: Datum;
-    /// A place in the content, as the machine has it, and for its users.
-    type At: Clone + Send + Sync;
-    type Key: Send;
-    /// What a place holds, as the machine has it, and for its users.
-    type Raw: Clone + Send + Sync;
-    type Value: Send;
-
-    /// What a member keeps of it that does not know its types.
-    const KIND: Kind;
-
-    /// Names the kind and its types.
-    fn signature() -> UniqueId;
-
-    /// A collection with nothing in it, on a member with this session.
-    fn empty(session: SessionNumber) -> Self;
-
-    /// Carries out the command at this place, and tells each change. The answer, if the caller of such a command
-    /// waits for one.
-    fn apply(
-        &mut self,
-        command: Self::Command,
-        at: Index,
-        told: impl FnMut(Held<Self>),
-    ) -> Option<Self::Answer>;
-
-    /// The content as it is now, to be written down later.
-    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static;
-
-    /// The content that was written down. What this member alone knows stays.
-    ///
-    /// # Errors
-    /// If it was none of this kind.
-    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError>;
-
-    /// A number for the content, by which members notice that theirs differ. Asking costs next to nothing, and that of an
-    /// empty collection is 0.
-    fn digest(&self) -> u64;
-
-    /// All places with what they hold, in order, as they are now.
-    fn all(&self) -> impl Iterator<Item = (Self::Key, Self::Value)> + Send + use<Self>;
-
-    /// A place for users.
-    fn key(at: &Self::At) -> Option<Self::Key>;
-
-    /// What a place holds, for users.
-    fn value(raw: &Self::Raw) -> Option<Self::Value>;
-
-    /// Bytes that it keeps in memory.
-    fn size(raw: &Self::Raw) -> usize;
-
-    /// True if a condition of a transaction holds.
-    fn holds(&self, _: &Condition) -> bool {
-        false
-    }
-
-    /// What is due though nobody called.
-    fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
-        Upkeep::default()
-    }
-}
-
-/// Tells the lives of a member apart: see [`Session`](mosaik_proto::collections::Session).
-pub(crate) type SessionNumber = [u8; 8];
-
-/// A change of a content, as its machine tells it.
-pub(crate) type Held<C> = Change<<C as Content>::At, <C as Content>::Raw>;
+use crate::content::{Content, Held, SessionNumber};
 
 /// The machine of a collection on one member.
 pub(crate) struct Replica<C: Content> {

@@ -10,7 +10,7 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Version, When,
-    entries::{Entries, between, bounds, lend_for},
+    content::entries::{Entries, between, bounds, lend_for},
     handle::{Handle, WriteFuture},
     key::{key, key_of},
     opened::{collection, iterates},

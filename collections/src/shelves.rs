@@ -28,26 +28,13 @@ use mosaik_proto::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    counter::Sum,
-    entries::Entries,
+    content::{
+        Content, Kind, SessionNumber, entries::Entries, ranks::Ranks, row::Row, slot::Slot,
+        sum::Sum,
+    },
     key::{EncodeError, Raw, signature},
-    priority_queue::Ranks,
-    replica::{Content, Replica, SessionNumber},
-    slot::Slot,
-    vec::Row,
+    replica::Replica,
 };
-
-/// The kinds of collections, as those know them who do not know their types.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Kind {
-    /// A map or a set.
-    Entries,
-    Row,
-    Cell,
-    Once,
-    Sum,
-    Ranks,
-}
 
 impl Kind {
     /// An empty collection without types.

@@ -13,9 +13,9 @@ use mosaik_proto::{
 use crate::{
     Cell, CollectionConfig, CollectionFromDef, Condition, Counter, Error, Exchange, Key, Map, Once,
     OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
+    content::Content,
     handle::{Handle, WriteFuture, answered, join, session},
     key::EncodeError,
-    replica::Content,
     shelves::{Command, Part, Shelves},
 };
 

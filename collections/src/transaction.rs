@@ -6,7 +6,7 @@ use mosaik_proto::collections::table::{self, Command};
 
 use crate::{
     Exchange, Key, Value,
-    entries::{Entries, lend_for},
+    content::entries::{Entries, lend_for},
     handle::{Handle, WriteFuture},
     key::{EncodeError, key, value},
 };

@@ -1,23 +1,17 @@
 //! Values in a row.
 
-use std::{collections::VecDeque, marker::PhantomData};
-
-use mosaik_driver::{Network, groups::Index};
+use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::{
-        Blob, RestoreError, Sequence,
-        sequence::{Came, Command},
-    },
-    ids::{GroupId, StoreId, UniqueId},
+    collections::sequence::{Came, Command},
+    ids::{GroupId, StoreId},
 };
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, Taken, Value, Version, When,
+    content::row::{Row, decoded},
     handle::{Handle, WriteFuture},
-    key::{signature, type_id, value, value_of},
+    key::{value, value_of},
     opened::{collection, iterates},
-    replica::{Content, Held, SessionNumber},
-    shelves::Kind,
 };
 
 /// Values in a row, shared by all who open a vector of this name with the same type.
@@ -55,67 +49,6 @@ pub type VecReader<T> = Vec<T, false>;
 
 collection!(Vec [T: Value] [], VecReader<T>, VecWriter<T>, u64 => T);
 iterates!(Vec [T: Value] T);
-
-/// The content of a vector on one member.
-#[derive(Debug)]
-pub(crate) struct Row<T> {
-    values: Sequence,
-    value: PhantomData<fn() -> T>,
-}
-
-impl<T: Value> Content for Row<T> {
-    type Command = Command;
-    type Answer = Came;
-    type At = u64;
-    type Key = u64;
-    type Raw = Blob;
-    type Value = T;
-
-    const KIND: Kind = Kind::Row;
-
-    fn signature() -> UniqueId {
-        signature("mosaik.collections.vec", &[type_id::<T>()])
-    }
-
-    fn empty(_: SessionNumber) -> Self {
-        Self { values: Sequence::default(), value: PhantomData }
-    }
-
-    fn apply(&mut self, command: Command, _: Index, told: impl FnMut(Held<Self>)) -> Option<Came> {
-        let answers = !matches!(command, Command::Extend(_) | Command::PushFront(_));
-        let came = self.values.apply(command, told);
-        answers.then_some(came)
-    }
-
-    fn freeze(&self) -> impl FnOnce(&mut std::vec::Vec<u8>) + Send + 'static {
-        let values = self.values.clone();
-        move |into| values.write(into)
-    }
-
-    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
-        Ok(Self { values: Sequence::read(bytes)?, value: PhantomData })
-    }
-
-    fn digest(&self) -> u64 {
-        self.values.digest()
-    }
-
-    fn all(&self) -> impl Iterator<Item = (u64, T)> + Send + use<T> {
-        (0..).zip(decoded(self.values.clone()))
-    }
-
-    fn key(at: &u64) -> Option<u64> {
-        Some(*at)
-    }
-
-    fn value(raw: &Blob) -> Option<T> {
-        value_of(raw)
-    }
-
-    fn size(raw: &Blob) -> usize {
-        raw.len()
-    }
-}
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// How many values there are.
@@ -184,14 +117,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
         decoded(self.0.read(|row| row.values.clone()))
     }
-}
-
-/// All values in order.
-fn decoded<T: Value>(values: Sequence) -> impl Iterator<Item = T> {
-    let decoded = |chunk: &VecDeque<Blob>| -> std::vec::Vec<_> {
-        chunk.iter().filter_map(|value| value_of(value)).collect()
-    };
-    values.into_chunks(decoded).flatten()
 }
 
 impl<T: Value> Vec<T, true> {

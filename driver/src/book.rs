@@ -46,14 +46,15 @@ mod host;
 mod lan;
 pub(crate) mod names;
 mod process;
+pub(crate) mod seed;
 pub(crate) mod side;
 pub(crate) mod whereabouts;
 
 pub use self::{
     host::HostBook,
     lan::LanBook,
-    names::{Name, ParseSeedError, Seed, Seeds},
     process::ProcessBook,
+    seed::{Name, ParseSeedError, Seed, Seeds},
 };
 
 /// A node's entry in an address book.

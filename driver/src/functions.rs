@@ -32,14 +32,17 @@
 
 mod answers;
 pub mod caller;
+mod cell;
 mod definition;
 mod error;
 mod flow;
 mod handle;
 pub mod handler;
 mod metrics;
+mod outbox;
 pub(crate) mod registry;
 pub(crate) mod side;
+mod stats;
 mod streamed;
 mod when;
 

@@ -35,6 +35,7 @@
 //!   What is not known to be quick has a thread (`executor.rs`, `workshop.rs`).
 //! - The store has a thread of its own ([`storage`](crate::storage)); reports come back as inputs.
 
+mod alarms;
 mod answers;
 mod bonds;
 pub(crate) mod builder;
@@ -42,6 +43,7 @@ mod callers;
 mod calling;
 mod cell;
 mod commands;
+mod encoding;
 mod error;
 mod executor;
 mod former;
@@ -55,6 +57,7 @@ pub(crate) mod metrics;
 mod noop;
 mod outgoing;
 mod pace;
+mod panics;
 mod place;
 mod reads;
 pub(crate) mod registry;
@@ -63,6 +66,7 @@ mod runner;
 mod settings;
 pub(crate) mod side;
 mod singleton;
+mod site;
 mod slice;
 mod snapshots;
 mod state_sync;

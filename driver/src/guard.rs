@@ -9,7 +9,7 @@ use std::{
 use mosaik_proto::{
     discovery::{PeerEntry, PeerInfo},
     ids::{TicketClass, UniqueId},
-    tickets::{Expiration, InvalidTicket, Refusal, TicketValidator},
+    tickets::{Expiration, InvalidTicket, Refusal, TicketValidator, Zone},
     time::UnixMillis,
 };
 
@@ -39,6 +39,11 @@ pub(crate) fn guarded(
             false
         })
     }
+}
+
+/// The zone with its validators behind guards: one that panics refuses.
+pub(crate) fn guarded_zone(zone: &Zone, shared: &Arc<Shared>) -> Zone {
+    zone.map(|validator| Arc::new(Guarded::new(validator, shared)))
 }
 
 fn panicked(shared: Option<&Shared>) {

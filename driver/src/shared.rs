@@ -101,7 +101,6 @@ pub(crate) struct Shared {
     pub(crate) background: Background,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) catalog: CatalogMirror,
-    pub(crate) replies: Arc<Replies>,
     pub(crate) life: Watched<Life>,
     pub(crate) metrics: NodeMetrics,
     /// The data directory, if the node has one.
@@ -110,11 +109,12 @@ pub(crate) struct Shared {
     desk: Desk,
 }
 
-/// Requests that wait for the loop, and the inbox that announces them.
+/// Requests that wait for the loop, and the places for their replies.
 #[derive(Debug)]
 struct Desk {
     host: Mutex<Host>,
     queued: Queued,
+    replies: Arc<Replies>,
 }
 
 /// The latest entry of the node, its latest rules for others, and what it says to some only.
@@ -143,7 +143,6 @@ impl Shared {
             background,
             inbox: Arc::default(),
             catalog,
-            replies: Arc::default(),
             life: Watched::new(Life::Running),
             metrics: NodeMetrics::new(&network),
             home,
@@ -154,6 +153,7 @@ impl Shared {
                     ..Host::default()
                 }),
                 queued: Queued::default(),
+                replies: Arc::default(),
             },
             said: Said {
                 entry: Mutex::new(entry),
@@ -297,12 +297,12 @@ impl Shared {
 
     /// Sends a request to discovery; it is under way when this returns.
     pub(crate) fn request(self: &Arc<Self>, command: Command) -> Reply {
-        let id = self.replies.open();
+        let id = self.desk.replies.open();
         if let Ok(id) = id {
             self.post(|host| host.requests.push_back((id, command)));
         }
         let weak: Weak<Self> = Arc::downgrade(self);
-        Reply::new(Arc::clone(&self.replies), id, move |id| {
+        Reply::new(Arc::clone(&self.desk.replies), id, move |id| {
             if let Some(shared) = weak.upgrade() {
                 shared.post(|host| host.cancelled.push(id));
             }
@@ -311,10 +311,15 @@ impl Shared {
 
     /// Sends a request whose answer is not needed. Fails if too many wait already.
     pub(crate) fn tell(self: &Arc<Self>, command: Command) -> Result<(), CommandError> {
-        let id = self.replies.open()?;
+        let id = self.desk.replies.open()?;
         self.post(|host| host.requests.push_back((id, command)));
-        self.replies.ignore(id);
+        self.desk.replies.ignore(id);
         Ok(())
+    }
+
+    /// The places for the replies to requests.
+    pub(crate) fn replies(&self) -> &Replies {
+        &self.desk.replies
     }
 
     /// Asks the loop about the state of the cores. `None` once the node has ended.
@@ -382,7 +387,7 @@ impl Shared {
 
     /// Resolves all waiting requests, because the loop has ended.
     pub(crate) fn end(&self) {
-        self.replies.close();
+        self.desk.replies.close();
         self.catalog.events.close();
     }
 

@@ -1,14 +1,12 @@
 //! Zones: which of them this node takes part in, and with what.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use mosaik_proto::{
     discovery::Presence,
     ids::{CallerId, ConsumerId, FunctionId, GroupId, StreamId, UniqueId},
     tickets::Zone,
 };
-
-use crate::{guard::Guarded, shared::Shared};
 
 /// Something that this node has in a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,11 +76,6 @@ impl Zones {
         }
         all.into_values().collect()
     }
-}
-
-/// The zone with its validators behind guards: one that panics refuses.
-pub(crate) fn guarded(zone: &Zone, shared: &Arc<Shared>) -> Zone {
-    zone.map(|validator| Arc::new(Guarded::new(validator, shared)))
 }
 
 #[cfg(test)]

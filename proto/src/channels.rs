@@ -57,6 +57,15 @@ pub(crate) struct Opened {
     pub(crate) reader: FrameReader,
 }
 
+/// An event of a channel that came to the desk of one core and belongs to another.
+#[derive(Debug)]
+pub(crate) enum Forwarded {
+    /// The first frame arrived.
+    Opened(Opened),
+    /// A later event.
+    Channel(ChannelId, News),
+}
+
 /// An event of a channel, for the core that has the channels of its protocol.
 #[derive(Debug)]
 pub(crate) enum News {

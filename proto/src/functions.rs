@@ -38,6 +38,7 @@ mod handlers;
 mod kept;
 mod keys;
 mod line;
+mod outgoing;
 mod serving;
 mod vocabulary;
 mod why;
@@ -167,7 +168,7 @@ impl Functions {
             let heard = match line.reader.read(&mut chunk, line::limit) {
                 Ok(Some(frame)) => line.hear(frame.kind, frame.payload),
                 Ok(None) => return,
-                Err(_) => Err(line::Violation),
+                Err(_) => Err(frames::Violation),
             };
             let (peer, ours) = (line.peer, line.ours);
             let Self { calling, serving, shared } = self;
@@ -208,7 +209,7 @@ impl Functions {
                     cx.flush(channel);
                 }
                 Ok(Heard::Nothing) => {}
-                Err(line::Violation) => {
+                Err(frames::Violation) => {
                     let line = cx.close(channel, CloseCode::PROTOCOL_VIOLATION);
                     return self.ended(env, channel, line, out);
                 }

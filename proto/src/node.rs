@@ -197,7 +197,7 @@ impl Node {
         }
         reports(&mut self.streams, out);
         while let Some(event) = self.streams.call() {
-            self.work.push_back(Internal::Functions(event));
+            self.work.push_back(Internal::Functions(event.into()));
         }
     }
 }

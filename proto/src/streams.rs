@@ -77,6 +77,7 @@ mod namesakes;
 mod outgoing;
 mod own;
 mod producer;
+mod reports;
 mod requests;
 mod terms;
 mod unsent;
@@ -90,17 +91,6 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub use self::{
-    condition::Condition,
-    difference::Difference,
-    namesakes::StreamType,
-    requests::{Jobs, Report, Request, Work},
-    terms::{EndReason, Replay, StreamKind, Terms},
-    vocabulary::{
-        Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
-        Predicate, ProducerConfig, State,
-    },
-};
 use self::{
     consumer::Consumer,
     context::{Cx, Route, Shared, Timer, Way},
@@ -109,10 +99,10 @@ use self::{
     terms::End,
 };
 use crate::{
-    channels::{News, Opened},
+    channels::{Forwarded, News, Opened},
     core::{Core, Outbox},
     discovery::SignedPeerEntry,
-    functions::{self, frames::CALLS},
+    functions::frames::CALLS,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
     paths::DownReason,
@@ -120,6 +110,19 @@ use crate::{
     rng::Rng,
     time::Instant,
     wire::CloseCode,
+};
+
+pub use self::{
+    condition::Condition,
+    difference::Difference,
+    namesakes::StreamType,
+    reports::{Jobs, Report, Work},
+    requests::Request,
+    terms::{EndReason, Replay, StreamKind, Terms},
+    vocabulary::{
+        Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
+        Predicate, ProducerConfig, State,
+    },
 };
 
 /// The core of streams. See the module's documentation.
@@ -183,7 +186,7 @@ impl Streams {
     }
 
     /// The next event of a channel on which a peer calls functions; to be asked for after each step.
-    pub(crate) fn call(&mut self) -> Option<functions::Event> {
+    pub(crate) fn call(&mut self) -> Option<Forwarded> {
         self.shared.calls.pop_front()
     }
 
@@ -330,7 +333,7 @@ impl Streams {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
             Some(Ok(opened)) if opened.frame.kind == CALLS => {
                 self.shared.channels.assign(channel, Route::Calls);
-                self.shared.call(functions::Event::Opened(opened));
+                self.shared.call(Forwarded::Opened(opened));
             }
             Some(Ok(opened)) => self.on_subscribe(env, opened, out),
             Some(Err(_)) => self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out),
@@ -348,7 +351,7 @@ impl Streams {
                     (consumer.and_then(|c| c.reader(&peer)), frames::to_consumer)
                 }
                 Route::Calls => {
-                    let news = functions::Event::Channel(channel, News::Data(chunk));
+                    let news = Forwarded::Channel(channel, News::Data(chunk));
                     return self.shared.call(news);
                 }
             };
@@ -462,7 +465,7 @@ impl Streams {
                 self.with_consumer(env, id, out, |c, cx| c.on_drained(&peer, bytes, cx));
             }
             Some(Route::Calls) => {
-                self.shared.call(functions::Event::Channel(channel, News::Drained(bytes)));
+                self.shared.call(Forwarded::Channel(channel, News::Drained(bytes)));
             }
             None => {}
         }
@@ -485,7 +488,7 @@ impl Streams {
                 self.with_consumer(env, id, out, |c, cx| c.on_channel_down(&peer, reason, cx));
             }
             Some(Route::Calls) => {
-                self.shared.call(functions::Event::Channel(channel, News::Down(reason)));
+                self.shared.call(Forwarded::Channel(channel, News::Down(reason)));
             }
             None => {}
         }

@@ -26,6 +26,7 @@ mod member;
 mod model;
 mod play;
 pub mod soak;
+mod told;
 
 pub use self::{
     follow::{Bookmark, follow},

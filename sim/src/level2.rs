@@ -67,6 +67,7 @@ mod program;
 mod ready;
 mod runtime;
 mod scenario;
+mod socket;
 mod tap;
 mod transport;
 mod workers;

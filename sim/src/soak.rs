@@ -31,6 +31,7 @@
 
 mod chaos;
 mod clients;
+mod command;
 mod damage;
 mod fleet;
 mod judge;

@@ -2,27 +2,28 @@
 
 use std::{mem, time::Duration};
 
-use crate::{net::HostId, world::Fault};
+use crate::net::HostId;
 
-/// The traps that are set in a world.
-#[derive(Debug, Default)]
-pub(crate) struct Traps(Vec<Trap>);
+/// The traps that are set in a world whose faults are `F`.
+#[derive(Debug)]
+pub(crate) struct Traps<F>(Vec<Trap<F>>);
 
 #[derive(Debug)]
-struct Trap {
+struct Trap<F> {
     path: (HostId, HostId),
     left: u64,
-    faults: Vec<(Duration, Fault)>,
+    faults: Vec<(Duration, F)>,
 }
 
-impl Traps {
+impl<F> Default for Traps<F> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<F> Traps<F> {
     /// Sets a trap that the `count`-th message from now on along a path springs.
-    pub(crate) fn set(
-        &mut self,
-        path: (HostId, HostId),
-        count: u64,
-        faults: Vec<(Duration, Fault)>,
-    ) {
+    pub(crate) fn set(&mut self, path: (HostId, HostId), count: u64, faults: Vec<(Duration, F)>) {
         self.0.push(Trap { path, left: count.max(1), faults });
     }
 
@@ -32,7 +33,7 @@ impl Traps {
     }
 
     /// Counts a message that arrived along a path. Returns the faults that it sets off, each after its delay.
-    pub(crate) fn count(&mut self, path: Option<(HostId, HostId)>) -> Vec<(Duration, Fault)> {
+    pub(crate) fn count(&mut self, path: Option<(HostId, HostId)>) -> Vec<(Duration, F)> {
         let mut faults = Vec::new();
         for trap in self.0.iter_mut().filter(|trap| Some(trap.path) == path) {
             trap.left -= 1;

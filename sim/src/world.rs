@@ -77,7 +77,7 @@ pub struct World {
     trace: Trace,
     checkers: Checkers,
     out: Outbox<Action>,
-    traps: Traps,
+    traps: Traps<Fault>,
     failure: Option<Failure>,
     /// The last value that a client of a group wrote, or the last name of a command.
     values: u64,

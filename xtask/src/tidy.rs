@@ -1,5 +1,6 @@
 //! `cargo xtask tidy`: the house rules that a text search can see.
 
+mod circles;
 mod leftovers;
 mod markdown;
 mod orphans;
@@ -74,6 +75,7 @@ fn is_test_path(path: &str) -> bool {
 pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     let rust = rust_files(tree);
     let mut found = sizes::check(&rust);
+    found.extend(circles::check(&rust));
     found.extend(purity::check(&rust));
     found.extend(leftovers::check(tree, &rust));
     found.extend(markdown::check(tree));

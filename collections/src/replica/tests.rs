@@ -11,7 +11,7 @@ use mosaik_proto::{
 };
 
 use super::*;
-use crate::{entries::Entries, vec::Row};
+use crate::content::{entries::Entries, row::Row};
 
 /// The command that the faulty member carries out in another way.
 const WRONG: Index = Index(9);

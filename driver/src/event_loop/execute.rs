@@ -80,7 +80,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             Action::Raise { above } => shared.raise(above, self.node.date_correction()),
             Action::Seek => self.books.seek(),
             Action::Stopped => self.stop(),
-            Action::Reply { request, result } => shared.replies.answer(request, result),
+            Action::Reply { request, result } => shared.replies().answer(request, result),
             Action::Catalog(change) => shared.catalog.show(&change, &shared.metrics),
             Action::Path { peer, rtt } => {
                 shared.catalog.set_rtt(&peer, rtt);

@@ -11,11 +11,7 @@ use mosaik_proto::{
 use super::{EventLoop, clocked::Clocked, host::Host, late};
 use crate::{
     background::Background,
-    book::{
-        self, Books,
-        names::{self, Name},
-        whereabouts::Whereabouts,
-    },
+    book::{self, Books, names, seed::Name, whereabouts::Whereabouts},
     clock::Clock,
     discovery::catalog::CatalogMirror,
     functions, groups,

@@ -72,7 +72,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let (open, registry) = (Arc::clone(&self.open), &self.open.registry);
         let call = registry.number();
         // The loop finds it when the first bytes come.
-        let end = Arc::new(End::new(registry, Flow::Call(call)));
+        let end = Arc::new(End::new(&registry.pipes, Flow::Call(call)));
         let pending = registry.call(call, &self.cell, argument, self.terms(form));
         Ongoing { call, pending, end, open }
     }

@@ -22,43 +22,21 @@ use mosaik_proto::{
 };
 
 use super::{
+    cell::CallerCell,
     metrics::CallerMetrics,
     registry::{Pending, Registry},
-    when::{HandlerConditions, Status, When},
+    when::{HandlerConditions, When},
 };
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded},
+    guard::{Guarded, guarded, guarded_zone},
     one_or_many::OneOrMany,
-    sync::cell::Watched,
-    zones,
 };
 
 pub use super::error::CallError;
 
 /// Time for a call, unless the caller says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// What handles and the loop know of one caller.
-#[derive(Debug)]
-pub(crate) struct CallerCell {
-    id: CallerId,
-    online_when: Condition,
-    status: Arc<Watched<Status>>,
-    pub(super) metrics: Arc<CallerMetrics>,
-}
-
-impl CallerCell {
-    pub(super) const fn id(&self) -> CallerId {
-        self.id
-    }
-
-    /// Shows the handlers that can be called now.
-    pub(super) fn show(&self, handlers: Vec<PeerEntry>) {
-        let online = self.online_when.is_met(handlers.iter());
-        self.status.change(|status| *status = Status { online, handlers });
-    }
-}
 
 /// Calls one function, wherever it is served. Calls may be made at the same time.
 pub struct Caller<Req, Res, E = ()> {
@@ -299,7 +277,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// Has the function in a zone: only handlers with its tickets are called, and only members learn that the function exists. In
     /// a zone it is another function than the one of the same id outside. A later call takes the place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(zones::guarded(zone, &self.registry.shared));
+        self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 
@@ -350,15 +328,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let Self { function, online_when, timeout, hedge, zone, .. } = self;
         let registry = Arc::clone(self.registry);
         let cell = registry.open(function, (self.demands, self.ranking), zone.as_ref(), |id| {
-            let status = Arc::<Watched<Status>>::default();
-            let metrics = Arc::new(CallerMetrics::new(&self.registry.shared.metrics, &function));
-            let cell = CallerCell { id, online_when, status, metrics };
-            // A condition may be met without any handler.
-            cell.show(Vec::new());
-            cell
+            CallerCell::new(
+                id,
+                online_when,
+                CallerMetrics::new(&registry.shared.metrics, &function),
+            )
         });
         let when = When::new(Arc::clone(&cell.status));
-        let open = Arc::new(Open { id: cell.id, registry });
+        let open = Arc::new(Open { id: cell.id(), registry });
         Caller { function, cell, open, when, timeout, hedge, types: PhantomData }
     }
 }

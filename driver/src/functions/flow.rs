@@ -1,7 +1,7 @@
 //! Flows: the streams of calls, as handles and the loop share them.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
@@ -16,13 +16,40 @@ use mosaik_proto::{
     streams::item,
 };
 
-use super::registry::Registry;
+use super::outbox::Outbox;
 use crate::{datum::Datum, sync::cell::lock};
 
 /// Bytes of items from which on a batch does not wait for more.
 const BATCH: usize = 16 * 1024;
 /// Bytes taken before the core hears of it.
 const TOLD: u64 = limits::FLOW_WINDOW / 4;
+
+/// The pipes of all calls with streams of one node.
+#[derive(Debug)]
+pub(super) struct Pipes {
+    open: Mutex<BTreeMap<Flow, Arc<Pipe>>>,
+    outbox: Arc<Outbox>,
+}
+
+impl Pipes {
+    pub(super) fn new(outbox: Arc<Outbox>) -> Self {
+        Self { open: Mutex::default(), outbox }
+    }
+
+    /// Does something with one end of a call with streams, if somebody has it still.
+    pub(super) fn with(&self, flow: Flow, act: impl FnOnce(&Pipe)) {
+        let pipe = lock(&self.open).get(&flow).cloned();
+        if let Some(pipe) = pipe {
+            act(&pipe);
+        }
+    }
+
+    /// Ends every pipe, because the node has ended.
+    pub(super) fn end(&self) {
+        let open = std::mem::take(&mut *lock(&self.open));
+        open.into_values().for_each(|pipe| pipe.end());
+    }
+}
 
 /// The bytes that arrived at one end of a call with streams, and the number that may leave it.
 #[derive(Debug, Default)]
@@ -100,7 +127,7 @@ impl Pipe {
 pub(super) struct End {
     flow: Flow,
     pipe: Arc<Pipe>,
-    registry: Arc<Registry>,
+    pipes: Arc<Pipes>,
 }
 
 /// A stream has an item without an encoding, or a larger one than a call may carry.
@@ -114,9 +141,10 @@ pub(super) struct Unsendable(String);
 pub(super) struct Malformed;
 
 impl End {
-    pub(super) fn new(registry: &Arc<Registry>, flow: Flow) -> Self {
-        let pipe = registry.open_pipe(flow);
-        Self { flow, pipe, registry: Arc::clone(registry) }
+    pub(super) fn new(pipes: &Arc<Pipes>, flow: Flow) -> Self {
+        let pipe = Arc::<Pipe>::default();
+        lock(&pipes.open).insert(flow, Arc::clone(&pipe));
+        Self { flow, pipe, pipes: Arc::clone(pipes) }
     }
 
     /// Sends all items of a stream, as the other end has room. Ends with the stream's own error, behind the items before it.
@@ -159,13 +187,13 @@ impl End {
     }
 
     fn send(&self, bytes: Bytes) {
-        self.registry.post(Request::Send(self.flow, bytes));
+        self.pipes.outbox.post(Request::Send(self.flow, bytes));
     }
 }
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.registry.close_pipe(self.flow);
+        lock(&self.pipes.open).remove(&self.flow);
     }
 }
 
@@ -206,7 +234,7 @@ impl Reader {
                     self.buffer.extend_from_slice(&bytes);
                     if self.untold >= TOLD {
                         let taken = std::mem::take(&mut self.untold);
-                        self.end.registry.post(Request::Took(self.end.flow, taken));
+                        self.end.pipes.outbox.post(Request::Took(self.end.flow, taken));
                     }
                 }
                 Poll::Ready(None) if self.buffer.is_empty() => return Poll::Ready(None),

@@ -1,15 +1,6 @@
 //! Handlers: functions that this node serves.
 
-use std::{
-    fmt,
-    future::Future,
-    marker::PhantomData,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -27,12 +18,14 @@ use super::{
     flow::End,
     metrics::HandlerMetrics,
     registry::{Outcome, Registry, Run},
+    stats::Counted,
 };
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded},
-    zones,
+    guard::{Guarded, guarded, guarded_zone},
 };
+
+pub use super::stats::Stats;
 
 /// A function that this node serves. Dropping it ends that: calls that run are given to other handlers.
 #[must_use = "the function is served as long as its handler lives"]
@@ -67,84 +60,6 @@ impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (function, stats) = (&self.function, &self.stats);
         f.debug_struct("Handler").field("function", function).field("stats", stats).finish()
-    }
-}
-
-/// The longest that a function may keep its thread when it begins, if others are to wait for it.
-const QUICK: Duration = Duration::from_micros(50);
-
-/// Counts of one handler.
-#[derive(Debug)]
-pub struct Stats {
-    served: AtomicU64,
-    failed: AtomicU64,
-    inflight: AtomicU64,
-    /// True while the function keeps its thread for long.
-    slow: AtomicBool,
-    metrics: HandlerMetrics,
-}
-
-impl Stats {
-    fn new(metrics: HandlerMetrics) -> Self {
-        let [served, failed, inflight] = [0; 3].map(AtomicU64::new);
-        Self { served, failed, inflight, slow: AtomicBool::new(false), metrics }
-    }
-
-    /// True if the function kept its thread for long when it began last: it begins in a task of its own then.
-    pub(super) fn is_slow(&self) -> bool {
-        self.slow.load(Ordering::Relaxed)
-    }
-
-    /// Notes how long it kept its thread when it began. Returns whether that was long.
-    pub(super) fn took(&self, time: Duration) -> bool {
-        let slow = time > QUICK;
-        self.slow.store(slow, Ordering::Relaxed);
-        slow
-    }
-
-    /// Calls that were answered, be it with the function's own error.
-    #[must_use]
-    pub fn served(&self) -> u64 {
-        self.served.load(Ordering::Relaxed)
-    }
-
-    /// Calls without an answer: the argument could not be decoded or the result not be encoded, the function
-    /// panicked, or nobody waited any more.
-    #[must_use]
-    pub fn failed(&self) -> u64 {
-        self.failed.load(Ordering::Relaxed)
-    }
-
-    /// Calls that run now.
-    #[must_use]
-    pub fn inflight(&self) -> u64 {
-        self.inflight.load(Ordering::Relaxed)
-    }
-}
-
-/// One call, as the counts see it: it has failed unless it says otherwise.
-pub(super) struct Counted {
-    stats: Arc<Stats>,
-    pub(super) served: bool,
-}
-
-impl Counted {
-    pub(super) fn begin(stats: &Arc<Stats>) -> Self {
-        stats.inflight.fetch_add(1, Ordering::Relaxed);
-        stats.metrics.active.increment(1.0);
-        Self { stats: Arc::clone(stats), served: false }
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
-        let Stats { served, failed, metrics, .. } = &*self.stats;
-        metrics.active.decrement(1.0);
-        let (count, metric) =
-            if self.served { (served, &metrics.served) } else { (failed, &metrics.failed) };
-        count.fetch_add(1, Ordering::Relaxed);
-        metric.increment(1);
     }
 }
 
@@ -209,7 +124,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// Has the function in a zone: only callers with its tickets are accepted, and only members learn that the function exists. In
     /// a zone it is another function than the one of the same id outside. A later call takes the place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(zones::guarded(zone, &self.registry.shared));
+        self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 

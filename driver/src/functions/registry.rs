@@ -1,7 +1,7 @@
 //! The functions that a node serves and calls, as handles and the loop share them.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex,
@@ -21,15 +21,16 @@ use mosaik_proto::{
 };
 
 use super::{
-    caller::CallerCell,
+    cell::CallerCell,
     definition::CallContext,
-    flow::{End, Pipe},
-    handler::Stats,
+    flow::{End, Pipe, Pipes},
     metrics::CallerMetrics,
+    outbox::Outbox,
+    stats::Stats,
 };
 use crate::{
     shared::{Life, Shared},
-    sync::{cell::lock, inbox::Queued, source::Source},
+    sync::cell::lock,
     zones::Part,
 };
 
@@ -58,12 +59,11 @@ pub(super) trait Run: Send + Sync {
 /// The functions of one node.
 pub(crate) struct Registry {
     pub(super) shared: Arc<Shared>,
-    requests: Mutex<VecDeque<Request>>,
-    queued: Queued,
+    pub(super) outbox: Arc<Outbox>,
     served: Mutex<BTreeMap<FunctionId, Arc<dyn Run>>>,
     callers: Mutex<BTreeMap<CallerId, Arc<CallerCell>>>,
     calls: Mutex<BTreeMap<CallId, Arc<Pending>>>,
-    pipes: Mutex<BTreeMap<Flow, Arc<Pipe>>>,
+    pub(super) pipes: Arc<Pipes>,
     last: AtomicU64,
 }
 
@@ -117,46 +117,20 @@ impl Pending {
 
 impl Registry {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let outbox = Arc::new(Outbox::new(Arc::clone(&shared.inbox)));
         Self {
             shared,
-            requests: Mutex::default(),
-            queued: Queued::default(),
             served: Mutex::default(),
             callers: Mutex::default(),
             calls: Mutex::default(),
-            pipes: Mutex::default(),
+            pipes: Arc::new(Pipes::new(Arc::clone(&outbox))),
+            outbox,
             last: AtomicU64::new(0),
         }
     }
 
     fn next(&self) -> u64 {
         self.last.fetch_add(1, Ordering::Relaxed)
-    }
-
-    /// Gives the loop a request.
-    pub(super) fn post(&self, request: Request) {
-        lock(&self.requests).push_back(request);
-        if self.queued.raise() {
-            self.shared.inbox.push(Source::Functions);
-        }
-    }
-
-    /// Gives the loop several requests at once.
-    pub(super) fn post_all(&self, all: impl IntoIterator<Item = Request>) {
-        let mut all = all.into_iter().peekable();
-        if all.peek().is_none() {
-            return;
-        }
-        lock(&self.requests).extend(all);
-        if self.queued.raise() {
-            self.shared.inbox.push(Source::Functions);
-        }
-    }
-
-    /// Takes all requests, for the loop.
-    pub(super) fn take(&self) -> VecDeque<Request> {
-        self.queued.lower();
-        std::mem::take(&mut *lock(&self.requests))
     }
 
     fn has_ended(&self) -> bool {
@@ -179,7 +153,7 @@ impl Registry {
         }
         let form = run.form();
         served.insert(function, run);
-        self.post(Request::Serve { function, form, demands, max_concurrent });
+        self.outbox.post(Request::Serve { function, form, demands, max_concurrent });
         // Others learn of it when it can be called.
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, Part::Function(function));
@@ -202,7 +176,7 @@ impl Registry {
                     entry.functions().remove(function);
                 });
             }
-            self.post(Request::Withdraw(*function));
+            self.outbox.post(Request::Withdraw(*function));
         }
     }
 
@@ -225,14 +199,14 @@ impl Registry {
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, Part::Caller(caller));
         }
-        self.post(Request::OpenCaller { caller, function, demands, ranking });
+        self.outbox.post(Request::OpenCaller { caller, function, demands, ranking });
         cell
     }
 
     pub(super) fn close(&self, caller: CallerId) {
         if lock(&self.callers).remove(&caller).is_some() {
             self.shared.leave_zone(&Part::Caller(caller));
-            self.post(Request::CloseCaller(caller));
+            self.outbox.post(Request::CloseCaller(caller));
         }
     }
 
@@ -258,14 +232,14 @@ impl Registry {
         if self.has_ended() {
             self.answer(call, Err(Failure::Unavailable), Duration::ZERO);
         } else {
-            self.post(Request::Call { call, caller, argument, terms });
+            self.outbox.post(Request::Call { call, caller, argument, terms });
         }
         pending
     }
 
     pub(super) fn give_up(&self, call: CallId) {
         if lock(&self.calls).remove(&call).is_some() {
-            self.post(Request::GiveUp(call));
+            self.outbox.post(Request::GiveUp(call));
         }
     }
 
@@ -274,35 +248,14 @@ impl Registry {
         if let Some(pending) = pending {
             pending.answer(result, took);
         }
-        self.with_pipe(Flow::Call(call), Pipe::end);
-    }
-
-    // --- streams of calls ------------------------------------------------------------------
-
-    pub(super) fn open_pipe(&self, flow: Flow) -> Arc<Pipe> {
-        let pipe = Arc::<Pipe>::default();
-        lock(&self.pipes).insert(flow, Arc::clone(&pipe));
-        pipe
-    }
-
-    pub(super) fn close_pipe(&self, flow: Flow) {
-        lock(&self.pipes).remove(&flow);
-    }
-
-    /// Does something with one end of a call with streams, if somebody has it still.
-    pub(super) fn with_pipe(&self, flow: Flow, act: impl FnOnce(&Pipe)) {
-        let pipe = lock(&self.pipes).get(&flow).cloned();
-        if let Some(pipe) = pipe {
-            act(&pipe);
-        }
+        self.pipes.with(Flow::Call(call), Pipe::end);
     }
 
     /// Ends every call, because the node has ended.
     pub(crate) fn end(&self) {
         let calls = std::mem::take(&mut *lock(&self.calls));
         calls.into_values().for_each(|pending| pending.answer(Err(Failure::Lost), Duration::ZERO));
-        let pipes = std::mem::take(&mut *lock(&self.pipes));
-        pipes.into_values().for_each(|pipe| pipe.end());
+        self.pipes.end();
         let callers: Vec<_> = lock(&self.callers).values().cloned().collect();
         callers.iter().for_each(|cell| cell.show(Vec::new()));
     }

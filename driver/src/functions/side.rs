@@ -21,8 +21,8 @@ use mosaik_proto::{
 use super::{
     definition::CallContext,
     flow::End,
-    handler::Stats,
     registry::{Outcome, Registry},
+    stats::Stats,
 };
 use crate::runtime::Runtime;
 
@@ -45,7 +45,7 @@ impl<R: Runtime> Side<R> {
 
     /// Begins a turn: there are requests.
     pub(crate) fn turn(&mut self) {
-        self.requests.extend(self.registry.take());
+        self.requests.extend(self.registry.outbox.take());
     }
 
     /// The next request, as an event for the node.
@@ -79,12 +79,13 @@ impl<R: Runtime> Side<R> {
             Report::Invoke { invocation, function, peer, argument, left } => {
                 let Some(run) = self.registry.served(&function) else {
                     let outcome = Err(CloseCode::FUNCTION_NOT_FOUND);
-                    return self.registry.post(Request::Answer { invocation, outcome });
+                    return self.registry.outbox.post(Request::Answer { invocation, outcome });
                 };
                 let stats = Arc::clone(run.stats());
                 let streams = run.form() != Form::PLAIN;
                 // The core's next report may be about its stream.
-                let end = streams.then(|| End::new(&self.registry, Flow::Invocation(invocation)));
+                let end =
+                    streams.then(|| End::new(&self.registry.pipes, Flow::Invocation(invocation)));
                 let context = CallContext { caller: peer, left };
                 // Not even its argument is decoded in the loop.
                 let run = async move { run.run(argument, context, end).await };
@@ -97,8 +98,8 @@ impl<R: Runtime> Side<R> {
                     handle.abort();
                 }
             }
-            Report::Came(flow, bytes) => self.registry.with_pipe(flow, |pipe| pipe.come(bytes)),
-            Report::Room(flow, bytes) => self.registry.with_pipe(flow, |pipe| pipe.allow(bytes)),
+            Report::Came(flow, bytes) => self.registry.pipes.with(flow, |pipe| pipe.come(bytes)),
+            Report::Room(flow, bytes) => self.registry.pipes.with(flow, |pipe| pipe.allow(bytes)),
             Report::Answered { call, result, took } => self.registry.answer(call, result, took),
             Report::Handlers { caller, peers } => {
                 if let Some(cell) = self.registry.caller(caller) {
@@ -145,12 +146,12 @@ fn begin<R: Runtime>(together: Vec<Invoked>, runtime: &R, registry: &Arc<Registr
             break;
         }
     }
-    registry.post_all(answers);
+    registry.outbox.post_all(answers);
     for mut one in waiting.into_iter().chain(together) {
         let registry = Arc::clone(registry);
         runtime.spawn(async move {
             let outcome = (&mut one.run).await;
-            registry.post_all(one.answer(outcome, &registry));
+            registry.outbox.post_all(one.answer(outcome, &registry));
         });
     }
 }

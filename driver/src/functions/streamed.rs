@@ -23,8 +23,9 @@ use mosaik_proto::{
 use super::{
     definition::CallContext,
     flow::{End, Reader},
-    handler::{Builder, BuilderError, Counted, Handler, Stats, argument, encode},
+    handler::{Builder, BuilderError, Handler, argument, encode},
     registry::{Outcome, Run},
+    stats::{Counted, Stats},
 };
 use crate::datum::Datum;
 

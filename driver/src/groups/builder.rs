@@ -33,9 +33,8 @@ use super::{
     settings,
 };
 use crate::{
-    guard::{Guarded, guarded},
+    guard::{Guarded, guarded, guarded_zone},
     storage::{LogStore, Wal},
-    zones,
 };
 
 /// Joins groups. Get it from `network.groups()`.
@@ -190,7 +189,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// [`require_ticket`](Self::require_ticket), and only members of the zone learn that the group exists. In a zone
     /// it is another group than the one of the same key outside. A later call takes the place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(zones::guarded(zone, &self.groups.registry.shared));
+        self.zone = Some(guarded_zone(zone, &self.groups.registry.shared));
         self
     }
 

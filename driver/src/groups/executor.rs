@@ -20,7 +20,8 @@ use super::{
     jobs::{Job, Work},
     pace::Pace,
     reads::Verdict,
-    runner::{Carried, Run, Site},
+    runner::{Carried, Run},
+    site::Site,
     store::Store,
     workshop,
 };

@@ -10,52 +10,23 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::BytesMut;
 use event_listener::EventListener;
-use mosaik_proto::{
-    groups::{Index, IndexRange, Rejection},
-    limits,
-};
+use mosaik_proto::groups::{Index, IndexRange, Rejection};
 
 use super::{
     answers::Heard,
     cell::GroupCell,
     commands::{Call, Ending, Refused, Until},
+    encoding::{Unsendable, write},
     error::{CommandError, QueryError},
     hosted::{Hosted, State},
     machine::StateMachine,
+    panics,
     reads::{self, Place, Verdict},
-    runner,
     view::View,
     workshop,
 };
-use crate::{
-    datum::Datum,
-    runtime::Machines,
-    sync::{cell::Watched, framing::frame},
-};
-
-pub(super) enum Unsendable<D: Datum> {
-    Encoding(D::EncodeError),
-    Decoding(D::DecodeError),
-    TooLarge(usize),
-}
-
-/// Appends a command to a batch, if all members can read it.
-pub(super) fn write<D: Datum>(
-    command: &D,
-    batch: &mut BytesMut,
-    long: bool,
-) -> Result<usize, Unsendable<D>> {
-    let encode = |batch: &mut BytesMut| command.encode_into(batch).map_err(Unsendable::Encoding);
-    frame(batch, long, encode, |bytes| {
-        if bytes.len() > limits::COMMAND_BYTES {
-            return Err(Unsendable::TooLarge(bytes.len()));
-        }
-        // A command that does not decode would fence every member, for ever.
-        D::decode(bytes).map(drop).map_err(Unsendable::Decoding)
-    })
-}
+use crate::{runtime::Machines, sync::cell::Watched};
 
 fn unsendable<M: StateMachine>(
     commands: Vec<M::Command>,
@@ -345,7 +316,7 @@ impl<M: StateMachine> QueryFuture<M> {
         }
         let slot = Arc::new(Watched::new(None));
         let (cell, hosted, told) = (Arc::clone(cell), Arc::clone(&self.hosted), Arc::clone(&slot));
-        let background = cell.background.clone();
+        let background = cell.queries.background.clone();
         workshop::run(&background, move || {
             let state = hosted.read();
             let begun = cell.queries.now();
@@ -383,7 +354,7 @@ fn answer<M: StateMachine>(
     let at_position = state.applied.index();
     catch_unwind(AssertUnwindSafe(|| state.machine.query(query)))
         .map(|result| QueryResultAt { result, at_position })
-        .map_err(|panic| QueryError::Panicked(runner::message(&*panic)))
+        .map_err(|panic| QueryError::Panicked(panics::message(&*panic)))
 }
 
 impl<M: StateMachine> Unpin for QueryFuture<M> {}

@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_proto::time::Instant;
 
-use crate::{clock::Clock, runtime::Machines};
+use crate::{background::Background, clock::Clock, runtime::Machines};
 
 /// Quick calls in a row after which a machine may work in tasks.
 const PROOF: u32 = 1_000;
@@ -74,12 +74,14 @@ impl Pace {
 pub(crate) struct Queries {
     pub(crate) machines: Machines,
     pub(crate) pace: Pace,
+    /// The place for queries that are not quick.
+    pub(crate) background: Background,
     clock: Clock,
 }
 
 impl Queries {
-    pub(super) fn new(machines: Machines, clock: Clock) -> Self {
-        Self { machines, pace: Pace::default(), clock }
+    pub(super) fn new(machines: Machines, clock: Clock, background: Background) -> Self {
+        Self { machines, pace: Pace::default(), background, clock }
     }
 
     /// The node's monotonic time.

@@ -1,15 +1,12 @@
 //! The runner of a group's machine: the only code that calls a machine to change it.
 
 use std::{
-    any::Any,
     cell::{Cell, RefCell},
     marker::PhantomData,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
 
 use bytes::Bytes;
-use metrics::Gauge;
 use mosaik_proto::{
     Digest, NetworkId,
     groups::{Applying, Cursor, Index, Input, InstallFault},
@@ -21,62 +18,18 @@ use mosaik_proto::{
 };
 
 use super::{
+    alarms::Alarms,
     answers::{Answers, Said},
-    callers::Callers,
     hosted::{Hosted, State},
-    jobs::{Jobs, Whole, Work},
+    jobs::{Whole, Work},
     machine::{ApplyContext, StateMachine, StateSync},
     outgoing::Outgoing,
+    panics::guarded,
+    site::Site,
     slice::Slice,
-    snapshots::{self, Snapshots},
-    upkeep::Alarms,
-    view::Shown,
+    snapshots,
 };
-use crate::{background::Background, clock::Clock, datum::Datum};
-
-/// The surroundings of a machine at work: the time, and everybody who hears of what it did.
-pub(crate) struct Site {
-    pub(super) network: NetworkId,
-    pub(super) clock: Clock,
-    pub(super) background: Background,
-    pub(super) out: Arc<Outgoing>,
-    pub(super) shown: Arc<Shown>,
-    pub(super) snapshots: Arc<Snapshots>,
-    pub(super) callers: Arc<Callers>,
-    pub(super) jobs: Arc<Jobs>,
-    /// The metric of the last command that was applied.
-    pub(super) committed: Gauge,
-}
-
-impl Site {
-    /// The node's monotonic time.
-    pub(super) fn now(&self) -> Instant {
-        self.clock.mono()
-    }
-
-    /// Notes that the machine applied everything up to `through`, `bytes` more than before as the
-    /// core counts them.
-    fn applied(&self, at: Cursor, through: LogIndex, bytes: usize) {
-        self.shown.applied(at);
-        self.committed.set(at.index().0 as f64);
-        self.out.applied(through, bytes);
-    }
-
-    /// Reads a chunk for another member: from a disk, perhaps.
-    fn read_chunk(&self, read: u64, last: LogIndex, chunk: u64) {
-        let (snapshots, out) = (Arc::clone(&self.snapshots), Arc::clone(&self.out));
-        self.background.run(move || {
-            let data = snapshots.chunk(last, chunk);
-            out.report(Input::Chunk { read, data });
-        });
-    }
-
-    /// The machine begins anew.
-    fn reset(&self) {
-        self.out.reset();
-        self.shown.reset();
-    }
-}
+use crate::datum::Datum;
 
 /// The way in which a piece of work ended.
 pub(crate) enum Carried {
@@ -386,18 +339,6 @@ impl<M: StateMachine> Run for Runner<M> {
     fn answer(&self, at: Index) -> Option<Said> {
         self.answers.get(at)
     }
-}
-
-/// Runs code of the application; a panic is returned as its words.
-pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| message(&*panic))
-}
-
-/// The words of a panic.
-pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("it panicked: {}", text.unwrap_or("(no text)"))
 }
 
 /// The rest of a run whose data was taken up to `at`, and whose last command taken is `last`.

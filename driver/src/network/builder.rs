@@ -16,7 +16,7 @@ use mosaik_proto::{
 
 use super::{Network, config::Config, error::Error};
 use crate::{
-    book::{Books, names::Seeds},
+    book::{Books, seed::Seeds},
     discovery::ConfigBuilder,
     guard::guard,
     one_or_many::{OneOrMany, Variant},

@@ -13,7 +13,7 @@ use super::error::Error;
 use crate::{
     book::{
         Books,
-        names::{Name, ParseSeedError, Seed},
+        seed::{Name, ParseSeedError, Seed},
     },
     discovery::ConfigBuilder,
     home::Home,

@@ -8,7 +8,7 @@ use mosaik_proto::{
     links::LimitsError,
 };
 
-use crate::{book::names::ParseSeedError, discovery::config::ConfigError};
+use crate::{book::seed::ParseSeedError, discovery::config::ConfigError};
 
 /// The reason why a node could not be started. `Debug` prints the text too, because `main` and
 /// `unwrap` use it.

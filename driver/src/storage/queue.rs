@@ -17,7 +17,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use super::{Loaded, SnapshotReader, StoreError, worker::Worker};
+use super::{Loaded, SnapshotReader, StoreError};
 use crate::sync::cell::{Watched, lock};
 
 /// A request to a store. Requests are carried out in their order.
@@ -75,23 +75,21 @@ pub enum Report {
 #[error("the store takes no more tasks at present")]
 pub struct Busy(pub Box<Task>);
 
-/// The tasks of a store, and its worker while that has nothing to do.
-#[derive(Default)]
-pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+/// The tasks of a store, and its worker `W` while that has nothing to do.
+pub(super) struct Queue<W> {
+    waiting: Mutex<Waiting<W>>,
     /// The store is closed, or was given up.
     over: Watched<bool>,
 }
 
-#[derive(Default)]
-struct Waiting {
+struct Waiting<W> {
     tasks: VecDeque<Task>,
     bytes: usize,
     /// True if the store that is wiped next is to be set aside.
     keeps: bool,
     /// True if the handle is gone.
     closed: bool,
-    rest: Option<Rest>,
+    rest: Option<Rest<W>>,
     /// The next call of [`Queue::on_alarm`].
     alarm: Option<Instant>,
     /// The caller's function for the end of the store.
@@ -102,14 +100,27 @@ struct Waiting {
 pub(super) type Ended = Box<dyn FnOnce() + Send>;
 
 /// A worker that waits for tasks, or for a moment.
-struct Rest {
-    worker: Box<Worker>,
+struct Rest<W> {
+    worker: Box<W>,
     until: Option<Instant>,
 }
 
-impl Queue {
+impl<W> Queue<W> {
+    pub(super) fn new() -> Self {
+        let waiting = Waiting {
+            tasks: VecDeque::new(),
+            bytes: 0,
+            keeps: false,
+            closed: false,
+            rest: None,
+            alarm: None,
+            ended: None,
+        };
+        Self { waiting: Mutex::new(waiting), over: Watched::default() }
+    }
+
     /// Adds a task, within the limits. Returns the worker if that was at rest: the caller sends it to work.
-    pub(super) fn submit(&self, task: Task) -> Result<Option<Box<Worker>>, Busy> {
+    pub(super) fn submit(&self, task: Task) -> Result<Option<Box<W>>, Busy> {
         let bytes = task.bytes();
         let mut waiting = lock(&self.waiting);
         let over = waiting.bytes > 0 && waiting.bytes + bytes > limits::STORE_QUEUE_BYTES;
@@ -140,9 +151,9 @@ impl Queue {
     /// if tasks came meanwhile.
     pub(super) fn rest(
         &self,
-        worker: Box<Worker>,
+        worker: Box<W>,
         until: Option<Instant>,
-    ) -> Result<Option<Instant>, Box<Worker>> {
+    ) -> Result<Option<Instant>, Box<W>> {
         let waiting = &mut *lock(&self.waiting);
         if !waiting.tasks.is_empty() || waiting.closed {
             return Err(worker);
@@ -152,14 +163,10 @@ impl Queue {
     }
 
     /// Answers an alarm: with the worker if it is due, or with the moment of the next alarm.
-    pub(super) fn on_alarm(
-        &self,
-        at: Instant,
-        now: Instant,
-    ) -> (Option<Box<Worker>>, Option<Instant>) {
+    pub(super) fn on_alarm(&self, at: Instant, now: Instant) -> (Option<Box<W>>, Option<Instant>) {
         let waiting = &mut *lock(&self.waiting);
         waiting.alarm.take_if(|alarm| *alarm <= at);
-        let due = |rest: &Rest| rest.until.is_some_and(|until| until <= now);
+        let due = |rest: &Rest<W>| rest.until.is_some_and(|until| until <= now);
         if waiting.rest.as_ref().is_some_and(due) {
             return (waiting.wake(), None);
         }
@@ -178,7 +185,7 @@ impl Queue {
 
     /// Closes the queue; `ended` is called when the store is closed. Returns the worker if that was at rest: the caller
     /// sends it to work once more.
-    pub(super) fn close(&self, ended: Ended) -> Option<Box<Worker>> {
+    pub(super) fn close(&self, ended: Ended) -> Option<Box<W>> {
         let waiting = &mut *lock(&self.waiting);
         waiting.closed = true;
         waiting.ended = Some(ended);
@@ -217,8 +224,8 @@ impl Queue {
     }
 }
 
-impl Waiting {
-    fn wake(&mut self) -> Option<Box<Worker>> {
+impl<W> Waiting<W> {
+    fn wake(&mut self) -> Option<Box<W>> {
         self.rest.take().map(|rest| rest.worker)
     }
 
@@ -230,7 +237,7 @@ impl Waiting {
     }
 }
 
-impl fmt::Debug for Queue {
+impl<W> fmt::Debug for Queue<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Queue").field("over", &self.over).finish_non_exhaustive()
     }

@@ -44,7 +44,7 @@ impl StoreThread {
         store: Box<dyn LogStore>,
         report: impl FnMut(Report) + Send + 'static,
     ) -> Self {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new());
         let worker = Worker::new(store, Box::new(report), Arc::clone(&queue), background.clone());
         let desk = Desk { queue, background };
         desk.call(Box::new(worker));
@@ -98,7 +98,7 @@ impl Drop for StoreThread {
 /// The queue of a store, and where its worker is called.
 #[derive(Clone, Debug)]
 struct Desk {
-    queue: Arc<Queue>,
+    queue: Arc<Queue<Worker>>,
     background: Background,
 }
 

@@ -79,7 +79,7 @@ enum Before {
 pub(super) struct Worker {
     store: Box<dyn LogStore>,
     report: Box<dyn FnMut(Report) + Send>,
-    queue: Arc<Queue>,
+    queue: Arc<Queue<Self>>,
     background: Background,
     before: Before,
     owed: Vec<Owed>,
@@ -100,7 +100,7 @@ impl Worker {
     pub(super) fn new(
         store: Box<dyn LogStore>,
         report: Box<dyn FnMut(Report) + Send>,
-        queue: Arc<Queue>,
+        queue: Arc<Queue<Self>>,
         background: Background,
     ) -> Self {
         Self {

@@ -10,7 +10,7 @@ use super::{
     handle::Streams,
     producer::{Producer, builder::BuilderError},
 };
-use crate::{datum::Datum, zones::Part};
+use crate::{datum::Datum, guard::guarded_zone, zones::Part};
 
 /// Why a hop of a corridor cannot begin. Nothing was opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +68,7 @@ impl Streams {
         zone: &Zone,
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
         let shared = &self.registry.shared;
-        let zone = crate::zones::guarded(zone, shared);
+        let zone = guarded_zone(zone, shared);
         let name = || zone.name().to_owned();
         zone.judge(shared.me().entry(), shared.clock.now().wall)
             .map_err(|refusal| CorridorError::Outside { zone: name(), refusal })?;

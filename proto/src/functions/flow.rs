@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::line::{Outgoing, Violation};
+use super::{frames::Violation, outgoing::Outgoing};
 use crate::limits;
 
 /// The flows of one line, by the numbers of their calls.

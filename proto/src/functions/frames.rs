@@ -117,3 +117,7 @@ impl Message {
         }
     }
 }
+
+/// The peer broke the protocol.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Violation;

@@ -13,8 +13,9 @@ use super::{
     flow::{Flows, Next},
     frames::{
         self, ANSWER, Answer, CALL, CANCEL, Call, FLOW, GRANT, Message, NUMBER, PART, REFUSED,
-        STREAM, Streamed,
+        STREAM, Streamed, Violation,
     },
+    outgoing::{Outgoing, Sending},
 };
 use crate::{
     ids::PeerId,
@@ -39,24 +40,6 @@ pub(super) struct Line {
     /// Bytes of messages that are not complete.
     held: usize,
     flows: Flows,
-}
-
-/// A message of which something is still to be sent.
-#[derive(Debug)]
-pub(super) struct Outgoing {
-    number: u64,
-    front: Sending,
-    rest: Bytes,
-}
-
-/// How far a message is.
-#[derive(Debug)]
-enum Sending {
-    /// The kind and the front of the first frame are still to be sent.
-    First(u8, Vec<u8>),
-    Further,
-    /// The turn of a flow, which keeps its bytes itself.
-    Flow,
 }
 
 /// A message of which a part has come.
@@ -88,10 +71,6 @@ pub(super) enum Heard {
     Grant(u64, u64),
     Nothing,
 }
-
-/// The peer broke the protocol.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Violation;
 
 impl Line {
     pub(super) fn new(peer: PeerId, ours: bool, reader: FrameReader) -> Self {
@@ -318,13 +297,6 @@ impl Line {
         let coming = self.coming.remove(&number)?;
         self.held -= coming.size;
         Some(coming)
-    }
-}
-
-impl Outgoing {
-    /// True for the call with this number, if nothing of it was sent.
-    const fn is_unsent(&self, number: u64) -> bool {
-        self.number == number && matches!(self.front, Sending::First(CALL | STREAM, _))
     }
 }
 

@@ -6,15 +6,16 @@ use core::{fmt, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use crate::streams::Env;
 use crate::{
-    channels::{News, Opened},
+    channels::{Forwarded, News, Opened},
     discovery::{PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     streams::Predicate,
     tickets::TicketValidator,
     wire::{CloseCode, Head},
 };
+
+pub use crate::streams::Env;
 
 /// Whom one end of a function accepts at the other.
 #[derive(Clone)]
@@ -257,6 +258,15 @@ pub(crate) enum Event {
     Request(Request),
     /// The node ends.
     Shutdown,
+}
+
+impl From<Forwarded> for Event {
+    fn from(event: Forwarded) -> Self {
+        match event {
+            Forwarded::Opened(opened) => Self::Opened(opened),
+            Forwarded::Channel(channel, news) => Self::Channel(channel, news),
+        }
+    }
 }
 
 /// A request to links.

@@ -14,9 +14,9 @@ use self::work::first_frame;
 use super::{
     Action, Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Owner, State,
     context::{Cx, Route, Timer, Way},
-    frames::{self, Accept, Credit, Position, Undecodable},
+    frames::{self, Accept, Credit, Position, Undecodable, Violation},
     held::Held,
-    incoming::{Arrival, Incoming, Phase, Violation},
+    incoming::{Arrival, Incoming, Phase},
     item,
 };
 use crate::{

@@ -1,24 +1,23 @@
 //! The context that producers and consumers share within a step: timers, channels, wants.
 
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    string::String,
+};
+
 use bytes::Bytes;
 
 use super::{
     Action, Change, Env, Jobs,
     namesakes::Types,
     own::{OwnChannels, is_own},
-    requests::Reports,
+    reports::Reports,
 };
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    string::String,
-};
-
 use crate::{
     by_peer::ByPeer,
-    channels::Desk,
+    channels::{Desk, Forwarded},
     core::Outbox,
     discovery::{PeerEntry, PeerInfo},
-    functions,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     refusals::{By, Refusals},
@@ -86,7 +85,7 @@ pub(super) struct Shared {
     leases: Leases,
     next_subscription: u64,
     /// Events of channels on which peers call functions, for the core of these.
-    pub(super) calls: VecDeque<functions::Event>,
+    pub(super) calls: VecDeque<Forwarded>,
 }
 
 impl Shared {
@@ -121,7 +120,7 @@ pub(super) struct Cx<'a> {
 impl Shared {
     /// Passes an event of a channel on which a peer calls on to functions. A host that has this core alone never takes
     /// any: then they are dropped.
-    pub(super) fn call(&mut self, event: functions::Event) {
+    pub(super) fn call(&mut self, event: Forwarded) {
         if self.calls.len() < limits::STREAM_REPORTS {
             self.calls.push_back(event);
         }

@@ -227,3 +227,7 @@ pub(super) fn read_jobs(payload: Bytes) -> Result<(u64, u32, u32, Bytes), Decode
     }
     Ok((first, items, rest.get_u32(), rest))
 }
+
+/// The producer broke the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Violation;

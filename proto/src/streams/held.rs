@@ -2,10 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{
-    frames::{Credit, Settle},
-    incoming::Violation,
-};
+use super::frames::{Credit, Settle, Violation};
 use crate::limits;
 
 /// The jobs of one producer that a worker has, and its words about them.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{
     ConsumerConfig, Terms,
-    frames::{self, Accept, Credit, Position, Subscribe, Undecodable, reads_words},
+    frames::{self, Accept, Credit, Position, Subscribe, Undecodable, Violation, reads_words},
     held::Held,
 };
 use crate::{
@@ -26,10 +26,6 @@ pub(super) enum Phase {
     /// Items flow.
     Active(ChannelId, FrameReader),
 }
-
-/// The producer broke the protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Violation;
 
 /// STR-06: with this much of the byte window free, one item of any size may be sent. Not more than
 /// half, because what the application took is reported a quarter of a window late.

@@ -16,7 +16,7 @@ use super::{
     frames::{self, Accept, Credit, Position, Subscribe, Undecodable, Wish},
     log::{Cursor, Log},
     outgoing::Outgoing,
-    requests::{Report, Work},
+    reports::{Report, Work},
     terms::{End, EndReason},
     unsent::Unsent,
 };

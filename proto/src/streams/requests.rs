@@ -1,10 +1,8 @@
-//! Requests and reports between a host and streams, beside [`Event`](super::Event) and
+//! Requests of a host to streams, beside [`Event`](super::Event) and
 //! [`Action`](super::Action): those two are closed, so that a driver can match all of them. A host
 //! that never asks misses nothing that it was promised.
 
-use alloc::{collections::VecDeque, string::String};
-
-use bytes::Bytes;
+use alloc::string::String;
 
 use super::{
     Action, Env, StreamType, Streams,
@@ -13,8 +11,7 @@ use super::{
 };
 use crate::{
     core::Outbox,
-    ids::{ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
-    limits,
+    ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
 };
 
 /// A request of the host.
@@ -22,7 +19,7 @@ use crate::{
 #[non_exhaustive]
 pub enum Request {
     /// Tell when every consumer's node has all items before this number
-    /// ([`Report::Arrived`], STR-24). A later request of the same producer takes the place of this one.
+    /// ([`Report::Arrived`](super::Report::Arrived), STR-24). A later request of the same producer takes the place of this one.
     Await {
         /// The producer.
         producer: ProducerId,
@@ -51,7 +48,7 @@ pub enum Request {
         /// The name, of at most [`limits::CREW_NAME`] bytes.
         crew: String,
     },
-    /// The application has done items of [`Report::Jobs`], or will not (STR-31).
+    /// The application has done items of [`Report::Jobs`](super::Report::Jobs), or will not (STR-31).
     Settle {
         /// The consumer.
         consumer: ConsumerId,
@@ -76,117 +73,6 @@ pub enum Request {
         /// The type.
         of: StreamType,
     },
-}
-
-/// A report to the host.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Report {
-    /// Items for a worker, to be [settled](Request::Settle).
-    Jobs(Jobs),
-    /// Every consumer's node has all items before this number.
-    Arrived {
-        /// The producer.
-        producer: ProducerId,
-        /// The number that the request named.
-        upto: u64,
-    },
-    /// The application at the other end could not decode items that it got.
-    Undecodable {
-        /// The producer.
-        producer: ProducerId,
-        /// The subscription.
-        subscription: SubscriptionId,
-        /// The number of such items since the last report.
-        items: u64,
-        /// The number of the last such item.
-        last: u64,
-    },
-    /// How a producer stands to its workers, whenever that changes.
-    Work {
-        /// The producer.
-        producer: ProducerId,
-        /// The numbers.
-        work: Work,
-    },
-    /// The producer has closed, and the workers of a name went before they had confirmed all items. Told before the
-    /// producer is finished (STR-33).
-    Undone {
-        /// The producer.
-        producer: ProducerId,
-        /// The number of items that nobody confirmed.
-        items: u64,
-    },
-    /// The producer has closed, and a consumer whose link was lost did not come back for the rest
-    /// (STR-28). Told before the producer is finished.
-    Missed {
-        /// The producer.
-        producer: ProducerId,
-        /// The consumer's peer.
-        peer: PeerId,
-        /// The first item that the consumer is not known to have.
-        first: u64,
-        /// The last item.
-        last: u64,
-    },
-}
-
-/// Items of a producer that workers have or had.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Work {
-    /// Items that were handed out and not confirmed.
-    pub unconfirmed: u64,
-    /// How often an item was handed out again, in all.
-    pub repeated: u64,
-    /// True if the producer may be offered nothing more until workers confirm something.
-    pub waits: bool,
-}
-
-/// Items that one worker of several has to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Jobs {
-    /// The consumer.
-    pub consumer: ConsumerId,
-    /// The subscription through which the items came.
-    pub subscription: SubscriptionId,
-    /// The producer's incarnation.
-    pub incarnation: u64,
-    /// The sequence number of the first item within it.
-    pub first: u64,
-    /// The number of items.
-    pub items: u32,
-    /// The number of times that they were handed out, this time included. From the second on, others had them before.
-    pub deliveries: u32,
-    /// The items, each with its length in front.
-    pub data: Bytes,
-}
-
-/// Reports that the host has not taken yet.
-#[derive(Debug, Default)]
-pub(super) struct Reports(VecDeque<Report>);
-
-impl Reports {
-    pub(super) const fn new() -> Self {
-        Self(VecDeque::new())
-    }
-
-    /// Adds a report; the oldest goes if a host never takes any.
-    pub(super) fn push(&mut self, report: Report) {
-        if self.0.len() >= limits::STREAM_REPORTS {
-            self.0.pop_front();
-        }
-        self.0.push_back(report);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(super) fn pop(&mut self) -> Option<Report> {
-        self.0.pop_front()
-    }
 }
 
 impl Streams {

@@ -2,15 +2,13 @@
 
 use std::{
     future::pending,
-    pin::Pin,
     sync::{Mutex, PoisonError},
 };
 
-use futures_util::{Stream, StreamExt};
-use mosaik_collections::{Change, Changes, Version};
-use mosaik_proto::{groups::Index, rng::Rng};
+use futures_util::StreamExt;
+use mosaik_proto::rng::Rng;
 
-use super::{history::Event, member::Member, model::Entry, play::Site};
+use super::{history::Event, member::Member, model::Entry, play::Site, told::Told};
 
 /// Where a follower is: the last version whose changes it took, and what they made. It outlives the follower.
 pub type Bookmark = Mutex<Option<(u64, Vec<Entry>)>>;
@@ -79,61 +77,6 @@ fn take(copy: &mut Vec<Entry>, behind: u64, told: Vec<Told>) -> Result<(u64, Vec
         }
     }
     Ok((version, over))
-}
-
-/// A change, whatever kind of collection it is of.
-#[derive(Clone, Debug)]
-pub(super) struct Told {
-    version: u64,
-    /// The whole content, if changes are missing.
-    whole: Option<Vec<Entry>>,
-    /// The place, in a row.
-    place: Option<usize>,
-    before: Option<Entry>,
-    after: Option<Entry>,
-    ended: bool,
-}
-
-/// The changes of one version after the other.
-pub(super) type Following = Pin<Box<dyn Stream<Item = Vec<Told>> + Send>>;
-
-pub(super) const fn behind(version: u64) -> Version {
-    Version(Index(version))
-}
-
-/// Changes whose keys and values make entries, and have places in a row.
-pub(super) fn told<K: Send + 'static, V: Send + 'static>(
-    changes: Changes<K, V>,
-    entry: fn(&K, &V) -> Entry,
-    place: fn(&K) -> Option<usize>,
-) -> Following {
-    let told = move |change: Change<K, V>| {
-        let version = change.version().0.0;
-        let ended = matches!(change, Change::Expired { .. });
-        let one = |key: &K, before: Option<&V>, after: Option<&V>| {
-            let entry = |value: &V| entry(key, value);
-            let (before, after) = (before.map(entry), after.map(entry));
-            Told { version, whole: None, place: place(key), before, after, ended }
-        };
-        match &change {
-            Change::Inserted { key, value, .. } => one(key, None, Some(value)),
-            Change::Updated { key, from, to, .. } => one(key, Some(from), Some(to)),
-            Change::Removed { key, value, .. } | Change::Expired { key, value, .. } => {
-                one(key, Some(value), None)
-            }
-            Change::Reset { entries, .. } => {
-                let mut whole: Vec<_> =
-                    entries.iter().map(|(key, value)| entry(key, value)).collect();
-                // Rows have their order; all others that of their entries.
-                if entries.first().is_some_and(|(key, _)| place(key).is_none()) {
-                    whole.sort_unstable();
-                }
-                let (place, before, after) = (None, None, None);
-                Told { version, whole: Some(whole), place, before, after, ended }
-            }
-        }
-    };
-    changes.by_version().map(move |all| all.into_iter().map(told).collect()).boxed()
 }
 
 #[cfg(test)]

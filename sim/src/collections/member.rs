@@ -9,9 +9,9 @@ use mosaik_collections::{
 use mosaik_driver::Network;
 
 use super::{
-    follow::{Following, behind, told},
     history::End,
     model::{Answer, CAPACITY, Entry, Kind, Op, Term},
+    told::{Following, behind, told},
 };
 
 /// A write under way.

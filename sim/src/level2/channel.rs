@@ -5,7 +5,8 @@ use std::{fmt, future::poll_fn, sync::Arc, task::Poll};
 use bytes::Bytes;
 use mosaik_driver::transport::{ChunkRead, ChunkWrite};
 use mosaik_proto::{
-    ids::ChannelId,
+    PeerId,
+    ids::{ChannelId, LinkId},
     links::DownReason,
     wire::{CloseCode, Head},
 };
@@ -13,16 +14,38 @@ use mosaik_proto::{
 use super::{
     kernel::{Kernel, State},
     port::ChannelPort,
-    transport::SimLink,
 };
 use crate::net::Process;
+
+/// One end of a link, which is closed when the link and all its channels are dropped.
+pub(super) struct LinkHandle {
+    pub(super) kernel: Kernel,
+    pub(super) process: Process,
+    pub(super) id: LinkId,
+    pub(super) peer: PeerId,
+}
+
+impl Drop for LinkHandle {
+    fn drop(&mut self) {
+        self.kernel.with(|state| {
+            let Some(port) = state.port(self.process) else { return };
+            let down = port.links.remove(&self.id).is_none_or(|link| link.down.is_some());
+            port.channels.retain(|_, channel| channel.link != self.id);
+            if !down {
+                // The other end is told no reason, as with QUIC.
+                let (now, host) = (state.now, self.process.host);
+                state.net.close_link(now, host, self.id, CloseCode::UNEXPECTED);
+            }
+        });
+    }
+}
 
 /// The shared part of both halves: the link stays up as long as one of its channels is held.
 pub(super) struct Handle {
     pub(super) kernel: Kernel,
     pub(super) process: Process,
     pub(super) channel: ChannelId,
-    pub(super) link: SimLink,
+    pub(super) link: Arc<LinkHandle>,
 }
 
 impl Handle {
@@ -30,7 +53,7 @@ impl Handle {
     fn down(&self, state: &mut State) -> Option<DownReason> {
         match state.port(self.process) {
             None => Some(DownReason::Lost),
-            Some(port) => port.links.get(&self.link.id()).and_then(|link| link.down),
+            Some(port) => port.links.get(&self.link.id).and_then(|link| link.down),
         }
     }
 

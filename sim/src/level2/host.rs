@@ -25,8 +25,8 @@ use mosaik_proto::{
 use super::{
     disk::{Platter, SimDisk},
     kernel::{Due, Kernel, Owner, SWEEP},
-    packets::SimSocket,
     runtime::{SimRuntime, SimTimer},
+    socket::SimSocket,
     tap::Recorder,
     transport::SimTransport,
 };

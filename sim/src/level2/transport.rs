@@ -11,7 +11,7 @@ use std::{
 };
 
 use mosaik_driver::{
-    runtime::{Runtime, Timer},
+    runtime::{Runtime as _, Timer as _},
     transport::{Link, Refused, Transport},
 };
 use mosaik_proto::{
@@ -22,7 +22,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    channel::{Handle, SimRead, SimWrite},
+    channel::{Handle, LinkHandle, SimRead, SimWrite},
     kernel::{Kernel, State},
     port::{ChannelPort, DialPort, LinkPort},
     runtime::SimRuntime,
@@ -161,13 +161,6 @@ impl fmt::Debug for SimTransport {
 #[derive(Clone)]
 pub struct SimLink(Arc<LinkHandle>);
 
-struct LinkHandle {
-    kernel: Kernel,
-    process: Process,
-    id: LinkId,
-    peer: PeerId,
-}
-
 impl SimLink {
     fn new(kernel: &Kernel, process: Process, id: LinkId, peer: PeerId) -> Self {
         Self(Arc::new(LinkHandle { kernel: kernel.clone(), process, id, peer }))
@@ -205,13 +198,9 @@ impl SimLink {
 
     fn halves(&self, channel: ChannelId) -> (SimRead, SimWrite) {
         let LinkHandle { kernel, process, .. } = &*self.0;
-        let (kernel, process, link) = (kernel.clone(), *process, self.clone());
+        let (kernel, process, link) = (kernel.clone(), *process, Arc::clone(&self.0));
         let handle = Arc::new(Handle { kernel, process, channel, link });
         (SimRead::new(Arc::clone(&handle)), SimWrite::new(handle))
-    }
-
-    pub(super) fn id(&self) -> LinkId {
-        self.0.id
     }
 }
 
@@ -269,21 +258,6 @@ impl Link for SimLink {
             Err(reason) => reason,
             Ok(()) => unreachable!("nothing was waited for"),
         }
-    }
-}
-
-impl Drop for LinkHandle {
-    fn drop(&mut self) {
-        self.kernel.with(|state| {
-            let Some(port) = state.port(self.process) else { return };
-            let down = port.links.remove(&self.id).is_none_or(|link| link.down.is_some());
-            port.channels.retain(|_, channel| channel.link != self.id);
-            if !down {
-                // The other end is told no reason, as with QUIC.
-                let (now, host) = (state.now, self.process.host);
-                state.net.close_link(now, host, self.id, CloseCode::UNEXPECTED);
-            }
-        });
     }
 }
 

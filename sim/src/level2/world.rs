@@ -54,7 +54,7 @@ pub struct World {
     next: u64,
     polls: u64,
     polls_at_once: u64,
-    traps: Traps,
+    traps: Traps<Fault>,
 }
 
 impl World {

@@ -2,6 +2,7 @@
 
 mod config;
 mod copies;
+mod counts;
 mod ending;
 mod operator;
 mod spare;
@@ -12,7 +13,7 @@ use std::{fmt, time::Duration};
 use mosaik_proto::{Digest, ids::GroupId, rng::Rng, time::Instant};
 
 use self::copies::Copies;
-pub use self::swarm::{FaultCounts, GroupSwarm};
+pub use self::{counts::FaultCounts, swarm::GroupSwarm};
 use super::generator;
 use crate::{
     checkers::groups::{Figures, Judged},

@@ -2,32 +2,11 @@
 
 use std::{fmt, str::FromStr};
 
+pub use super::command::{Command, NoLine, Update};
 use super::store::Store;
 
 /// Prefix of an [`Answer::Status`] whose member votes.
 pub const VOTES: &str = "votes";
-
-/// A change of the store that all members hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Command {
-    /// The client that executes the command.
-    pub client: u64,
-    /// The command's number: a client counts from 0 and uses none twice.
-    pub number: u64,
-    /// The key that changes.
-    pub key: u64,
-    /// The change.
-    pub update: Update,
-}
-
-/// Change of one key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Update {
-    /// Put this value.
-    Put(u64),
-    /// Put the second value if the key holds the first.
-    Cas(Option<u64>, u64),
-}
 
 /// Lines to a member. Numbers that come first name the question.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,11 +44,6 @@ pub enum Answer {
     /// under its present seat.
     Status(u64, String),
 }
-
-/// The error for a line that is not of the protocol.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a line of the protocol: {0}")]
-pub struct NoLine(pub(super) String);
 
 fn or_dash(value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())

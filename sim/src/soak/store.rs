@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-use super::protocol::{Command, NoLine, Update};
+use super::command::{Command, NoLine, Update};
 
 /// How many commands that were applied twice are remembered; one is enough to fail.
 const REMEMBERED: usize = 16;

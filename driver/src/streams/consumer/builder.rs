@@ -13,9 +13,8 @@ use mosaik_proto::{
 use super::Consumer;
 use crate::{
     datum::{Datum, type_of},
-    guard::{Guarded, guarded},
+    guard::{Guarded, guarded, guarded_zone},
     streams::{registry::Registry, when::ChannelConditions, worker::builder::WorkerBuilder},
-    zones,
 };
 
 /// Configures a consumer; [`build`](Self::build) opens it.
@@ -56,7 +55,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// exists. In a zone it is another stream than the one of the same id outside. A later call takes the
     /// place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(zones::guarded(zone, &self.registry.shared));
+        self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 

@@ -13,9 +13,8 @@ use mosaik_proto::{
 use super::Producer;
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded},
+    guard::{Guarded, guarded, guarded_zone},
     streams::{registry::Registry, undelivered::UndeliveredSink, when::ChannelConditions},
-    zones,
 };
 
 /// The reason why no new producer was made.
@@ -91,7 +90,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// exists. In a zone it is another stream than the one of the same id outside. A later call takes the
     /// place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        self.zone = Some(zones::guarded(zone, &self.registry.shared));
+        self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 

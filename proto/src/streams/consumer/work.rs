@@ -11,8 +11,8 @@ use crate::{
     streams::{
         Change, ConsumerConfig, EndReason, Jobs,
         context::{Cx, Way},
-        frames::{self, Credit, Settle, Share},
-        incoming::{Incoming, Phase, Violation},
+        frames::{self, Credit, Settle, Share, Violation},
+        incoming::{Incoming, Phase},
         item,
     },
     wire::{CloseCode, Head},

@@ -11,7 +11,7 @@ use crate::{
         absent::Absent,
         context::{Cx, Timer},
         frames::{self, Subscribe, Wish},
-        requests::Report,
+        reports::Report,
         terms::End,
     },
     wire::CloseCode,

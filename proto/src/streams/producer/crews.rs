@@ -13,7 +13,7 @@ use crate::{
         crew::{Crew, Handout},
         frames::{self, Credit, Settle, Share, Subscribe},
         log::Cursor,
-        requests::{Report, Work},
+        reports::{Report, Work},
         terms::End,
     },
     time::Instant,

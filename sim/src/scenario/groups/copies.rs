@@ -4,7 +4,7 @@
 
 use mosaik_proto::{ids::GroupId, rng::Rng, time::Instant};
 
-use super::{pick, spare::may_roll_back, swarm::FaultCounts};
+use super::{counts::FaultCounts, pick, spare::may_roll_back};
 use crate::{
     swarm::millis,
     verdict::Failure,

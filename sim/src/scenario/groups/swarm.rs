@@ -1,10 +1,10 @@
 //! Kinds of faults that a seed has, and a run of them.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 use mosaik_proto::{ids::GroupId, rng::Rng, time::Instant};
 
-use super::{config::habits, copies::Copies, pick, spare::may_lose};
+use super::{config::habits, copies::Copies, counts::FaultCounts, pick, spare::may_lose};
 use crate::{
     disk::{DiskError, Part},
     net::HostId,
@@ -77,30 +77,6 @@ kinds! {
     /// Disks refuse to write, once or for a while, and work again: the disk of one host, or all at
     /// once.
     full_disks,
-}
-
-/// Injected faults, counted by kind.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FaultCounts(pub BTreeMap<&'static str, u64>);
-
-impl FaultCounts {
-    pub(super) fn count(&mut self, kind: &'static str) {
-        *self.0.entry(kind).or_default() += 1;
-    }
-
-    /// Adds the counts of another run.
-    pub fn add(&mut self, other: &Self) {
-        for (kind, count) in &other.0 {
-            *self.0.entry(kind).or_default() += count;
-        }
-    }
-}
-
-impl fmt::Display for FaultCounts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> = self.0.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        f.write_str(&counts.join(", "))
-    }
 }
 
 /// Faults with their repairs, each after its delay.

@@ -8,11 +8,10 @@ use mosaik_proto::{
     ids::UniqueId,
 };
 
+use super::{Content, Held, Kind, SessionNumber};
 use crate::{
     Value,
     key::{signature, type_id, value_of},
-    replica::{Content, Held, SessionNumber},
-    shelves::Kind,
 };
 
 /// One value, or none. In one that is `ONCE` the first stays.

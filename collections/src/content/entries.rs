@@ -10,19 +10,17 @@ use std::{
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Exchanged, Lease, Leased, RestoreError, Session, Table,
+        Blob, Exchanged, Lease, Leased, RestoreError, Table,
         lease::Watch,
         table::{Command, Condition, Step},
     },
     ids::UniqueId,
 };
 
+use super::{Content, Held, Kind, SessionNumber};
 use crate::{
-    Exchange, Key, Value,
-    handle::{Handle, WriteFuture},
+    Key, Value,
     key::{ByKey, key, key_of, signature, type_id, value_of},
-    replica::{Content, Held, SessionNumber},
-    shelves::Kind,
 };
 
 /// Keys with values. Those of a set are `()`.
@@ -41,6 +39,13 @@ struct Leases {
     fresh: BTreeSet<Blob>,
     /// The number of this member's session.
     session: SessionNumber,
+}
+
+impl<K, V> Entries<K, V> {
+    /// The session of this member, to which its keys are bound.
+    pub(crate) const fn session(&self) -> SessionNumber {
+        self.leases.session
+    }
 }
 
 impl<K: Key, V: Value> Content for Entries<K, V> {
@@ -163,21 +168,6 @@ impl Leases {
         }
         let commands = if over.is_empty() { Vec::new() } else { vec![Command::End(over)] };
         Upkeep { commands, again: self.watch.next(now) }
-    }
-}
-
-impl<K: Key, V: Value> Handle<Entries<K, V>> {
-    /// A step that sets the value of a key for as long as this node is there.
-    pub(crate) fn lend_here(&self, key: Blob, value: Blob) -> Step {
-        let number = self.read(|entries| entries.leases.session);
-        Step::Lend(key, value, Lease::While(Session { peer: self.peer, number }))
-    }
-
-    /// Lets the lease of a key begin again.
-    pub(crate) fn touch(&self, at: &K) -> WriteFuture<K, Exchange> {
-        let command = key(at)
-            .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
-        self.call(at.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 }
 

@@ -1,0 +1,72 @@
+//! The content of a counter on one member: a number.
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::{
+    collections::{Change, RestoreError},
+    ids::UniqueId,
+    wire,
+};
+
+use super::{Content, Held, Kind, SessionNumber};
+use crate::key::signature;
+
+/// The content of a counter on one member.
+#[derive(Debug)]
+pub(crate) struct Sum(pub(crate) i64);
+
+impl Content for Sum {
+    type Command = i64;
+    type Answer = i64;
+    type At = ();
+    type Key = ();
+    type Raw = i64;
+    type Value = i64;
+
+    const KIND: Kind = Kind::Sum;
+
+    fn signature() -> UniqueId {
+        signature("mosaik.collections.counter", &[])
+    }
+
+    fn empty(_: SessionNumber) -> Self {
+        Self(0)
+    }
+
+    fn apply(&mut self, by: i64, _: Index, mut told: impl FnMut(Held<Self>)) -> Option<i64> {
+        let before = self.0;
+        self.0 = before.saturating_add(by);
+        if before != self.0 {
+            told(Change { at: (), before: Some(before), after: Some(self.0), ended: false });
+        }
+        Some(self.0)
+    }
+
+    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        let value = self.0;
+        move |into| wire::encode_into(&value, into)
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+        Ok(Self(wire::decode(bytes)?))
+    }
+
+    fn digest(&self) -> u64 {
+        self.0.cast_unsigned()
+    }
+
+    fn all(&self) -> impl Iterator<Item = ((), i64)> + Send + use<> {
+        std::iter::once(((), self.0))
+    }
+
+    fn key((): &()) -> Option<()> {
+        Some(())
+    }
+
+    fn value(raw: &i64) -> Option<i64> {
+        Some(*raw)
+    }
+
+    fn size(_: &i64) -> usize {
+        0
+    }
+}

@@ -1,0 +1,121 @@
+//! Reports of streams to their host, beside [`Action`](super::Action), which is closed.
+
+use alloc::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::{
+    ids::{ConsumerId, PeerId, ProducerId, SubscriptionId},
+    limits,
+};
+
+/// A report to the host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// Items for a worker, to be [settled](super::Request::Settle).
+    Jobs(Jobs),
+    /// Every consumer's node has all items before this number.
+    Arrived {
+        /// The producer.
+        producer: ProducerId,
+        /// The number that the request named.
+        upto: u64,
+    },
+    /// The application at the other end could not decode items that it got.
+    Undecodable {
+        /// The producer.
+        producer: ProducerId,
+        /// The subscription.
+        subscription: SubscriptionId,
+        /// The number of such items since the last report.
+        items: u64,
+        /// The number of the last such item.
+        last: u64,
+    },
+    /// How a producer stands to its workers, whenever that changes.
+    Work {
+        /// The producer.
+        producer: ProducerId,
+        /// The numbers.
+        work: Work,
+    },
+    /// The producer has closed, and the workers of a name went before they had confirmed all items. Told before the
+    /// producer is finished (STR-33).
+    Undone {
+        /// The producer.
+        producer: ProducerId,
+        /// The number of items that nobody confirmed.
+        items: u64,
+    },
+    /// The producer has closed, and a consumer whose link was lost did not come back for the rest
+    /// (STR-28). Told before the producer is finished.
+    Missed {
+        /// The producer.
+        producer: ProducerId,
+        /// The consumer's peer.
+        peer: PeerId,
+        /// The first item that the consumer is not known to have.
+        first: u64,
+        /// The last item.
+        last: u64,
+    },
+}
+
+/// Items of a producer that workers have or had.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Work {
+    /// Items that were handed out and not confirmed.
+    pub unconfirmed: u64,
+    /// How often an item was handed out again, in all.
+    pub repeated: u64,
+    /// True if the producer may be offered nothing more until workers confirm something.
+    pub waits: bool,
+}
+
+/// Items that one worker of several has to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Jobs {
+    /// The consumer.
+    pub consumer: ConsumerId,
+    /// The subscription through which the items came.
+    pub subscription: SubscriptionId,
+    /// The producer's incarnation.
+    pub incarnation: u64,
+    /// The sequence number of the first item within it.
+    pub first: u64,
+    /// The number of items.
+    pub items: u32,
+    /// The number of times that they were handed out, this time included. From the second on, others had them before.
+    pub deliveries: u32,
+    /// The items, each with its length in front.
+    pub data: Bytes,
+}
+
+/// Reports that the host has not taken yet.
+#[derive(Debug, Default)]
+pub(super) struct Reports(VecDeque<Report>);
+
+impl Reports {
+    pub(super) const fn new() -> Self {
+        Self(VecDeque::new())
+    }
+
+    /// Adds a report; the oldest goes if a host never takes any.
+    pub(super) fn push(&mut self, report: Report) {
+        if self.0.len() >= limits::STREAM_REPORTS {
+            self.0.pop_front();
+        }
+        self.0.push_back(report);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Report> {
+        self.0.pop_front()
+    }
+}
