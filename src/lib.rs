@@ -84,6 +84,7 @@ pub mod network {
     pub use mosaik_proto::{
         crypto::ParseSecretKeyError,
         links::{LimitsError, LinkLimits},
+        reach::{ParseRelayModeError, Reachability, RelayMode, Way},
         refusals::{By, Refusal},
         why::{Finding, Reason, Topic, What, Why},
         wire::CloseCode,
@@ -457,6 +458,8 @@ mod manual {
     struct Collections;
     #[doc = include_str!("../docs/functions.md")]
     struct Functions;
+    #[doc = include_str!("../docs/reach.md")]
+    struct Reach;
     #[doc = include_str!("../docs/running-a-node.md")]
     struct RunningANode;
     #[doc = include_str!("../docs/runtimes.md")]

@@ -48,7 +48,6 @@ pub(crate) mod names;
 mod process;
 pub(crate) mod seed;
 pub(crate) mod side;
-pub(crate) mod whereabouts;
 
 pub use self::{
     host::HostBook,

@@ -43,6 +43,7 @@ use self::{clocked::Clocked, ending::Ending, host::Host};
 use crate::{
     book, functions, groups, links,
     quic::Polled,
+    reach,
     runtime::{Runtime, Timer},
     streams,
     sync::source::Source,
@@ -70,7 +71,8 @@ struct EventLoop<R: Runtime, T> {
     streams: streams::side::Side,
     functions: functions::side::Side<R>,
     groups: groups::side::Side<R>,
-    books: book::side::Side<T>,
+    books: book::side::Side,
+    reach: reach::side::Side<T>,
     /// The end of the node, from its request until everything is delivered.
     ending: Option<Ending>,
     stopped: bool,
@@ -144,7 +146,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     /// Handles requests, our own entry, address books and shutdown.
     fn on_host(&mut self) {
         let end = self.host.take();
-        while let Some(event) = self.host.next() {
+        while let Some(event) = self.host.next().or_else(|| self.reach.next()) {
             self.step(event);
         }
         self.host.answer(|question| self.node.why(self.clock.now, question));
@@ -185,7 +187,9 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             self.step(event);
         }
         self.groups.on_time(now);
-        self.books.on_time(now);
+        if let Some(event) = self.reach.on_time(self.clock.now) {
+            self.step(event);
+        }
         if self.ending.is_some() {
             self.look_at_end();
         }
@@ -215,7 +219,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         let polled = self.links.polled().and_then(|polled| polled.deadline());
         let sides = sides.into_iter().chain([polled]).flatten();
         let all = self.node.deadline().into_iter().chain(sides);
-        let next = all.chain([self.books.deadline()]).min();
+        let next = all.chain([self.reach.deadline()]).min();
         self.clock.poll(next, cx)
     }
 }

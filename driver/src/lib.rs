@@ -35,6 +35,7 @@ mod one_or_many;
 #[cfg(feature = "prometheus")]
 mod prometheus;
 pub mod quic;
+mod reach;
 pub mod runtime;
 mod shared;
 pub mod storage;

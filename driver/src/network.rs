@@ -16,13 +16,14 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits};
+use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits, reach::Reachability};
 
 use self::admission::Admission;
 use crate::{
     discovery::handle::Discovery,
     functions::{self, Functions},
     groups::{self, Groups},
+    reach::cell::ReachCell,
     shared::{Life, Shared},
     streams::{self, Streams},
     sync::cell::Watched,
@@ -46,11 +47,13 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     admission: Admission,
+    reach: Arc<ReachCell>,
 }
 
 impl Network {
     pub(crate) fn new(
         shared: Arc<Shared>,
+        reach: Arc<ReachCell>,
         streams: Arc<streams::registry::Registry>,
         functions: Arc<functions::registry::Registry>,
         groups: Arc<groups::registry::Registry>,
@@ -62,6 +65,7 @@ impl Network {
             functions: Functions { registry: functions },
             groups: Groups { registry: groups },
             admission: Admission { shared: Arc::clone(&shared) },
+            reach,
             _owned: Arc::new(Owned(Arc::clone(&shared))),
             shared,
         }
@@ -107,6 +111,12 @@ impl Network {
     #[must_use]
     pub const fn admission(&self) -> &Admission {
         &self.admission
+    }
+
+    /// The node's belief about how others reach it, and the way of each of its links. As text it gives the reason.
+    #[must_use]
+    pub fn reachability(&self) -> Reachability {
+        self.reach.status.read(Reachability::clone)
     }
 
     /// Resolves when the node can be reached by others. This is at once, because its sockets are

@@ -62,11 +62,13 @@ mod loopback;
 mod packets;
 mod polled;
 mod port;
+mod routes;
 mod socket;
 mod start;
 mod timer;
 mod tls;
 mod transport;
+mod tunnel;
 
 #[cfg(feature = "conformance")]
 pub(crate) use self::polled::Hand;

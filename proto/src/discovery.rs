@@ -63,6 +63,7 @@
 //! [`TOMBSTONE_LIFE`]: crate::limits::TOMBSTONE_LIFE
 //! [`CHANNEL_DEBT`]: crate::limits::CHANNEL_DEBT
 
+mod access;
 mod address;
 mod admit;
 mod catalog;
@@ -97,6 +98,7 @@ use alloc::{
 use bytes::Bytes;
 
 pub use self::{
+    access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
     admit::EntryRules,
     catalog::Catalog,

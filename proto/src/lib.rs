@@ -11,6 +11,7 @@
 //!    which turn clocks and chance into arguments; [`limits`], every bound by name.
 //! 2. [`ids`], [`crypto`], [`wire`]: names, signatures, frames.
 //! 3. [`links`]: one authenticated connection per pair of peers; hello, admission, channels.
+//!    [`reach`]: the ways to peers behind NATs.
 //! 4. [`discovery`]: who is there. The catalog is a CRDT of signed entries.
 //! 5. [`streams`]: typed data from producers to consumers, with credit end to end.
 //! 6. [`raft`]: one log that the members of a group agree on.
@@ -43,6 +44,7 @@ pub mod mutant;
 pub mod node;
 mod paths;
 pub mod raft;
+pub mod reach;
 pub mod refusals;
 pub mod rng;
 pub mod streams;

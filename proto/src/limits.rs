@@ -69,6 +69,69 @@ pub const STRANGER_DIALS: usize = 96;
 /// Peers whose link was lost and that are therefore dialled before strangers.
 pub const LOST_PEERS: usize = LINKS;
 
+// --- reach ------------------------------------------------------------------------------------
+
+/// Time for a direct dial before a neighbour is asked for an introduction as well.
+pub const INTRODUCTION_AFTER: Duration = Duration::from_millis(250);
+/// Time for an introduction, besides four round trips to the introducer.
+pub const INTRODUCTION: Duration = Duration::from_secs(1);
+/// Introductions that one attempt to reach a peer asks for.
+pub const INTRODUCTIONS_PER_ATTEMPT: usize = 6;
+/// Average time between two introductions that one neighbour may ask for or bring.
+pub const INTRODUCTION_SPACING: Duration = Duration::from_millis(50);
+/// Introductions that one neighbour may ask for in a burst: a node that joins calls all that it dials.
+pub const INTRODUCTIONS_AT_ONCE: u32 = 2 * DIALS as u32;
+/// Neighbours among which introducers are chosen.
+pub const INTRODUCERS: usize = 16;
+/// Relays that a node behind a NAT names in its entry: one may leave.
+pub const VIA_PEERS: usize = 2;
+/// Addresses of NATs that a node believes in: two uplinks for each family.
+pub const PUBLIC_ADDRS: usize = 4;
+/// How long both ends dial in a round.
+pub const ROUND: Duration = Duration::from_secs(2);
+/// Addresses that each end dials in a round.
+pub const ROUND_ADDRS: usize = 8;
+/// Head start of the end that leads a round.
+pub const ROUND_LEAD: Duration = Duration::from_millis(100);
+/// Silence between two rounds: Linux keeps a port that an early packet took for 30 s. Doubles from the third round on.
+pub const ROUND_QUIET: Duration = Duration::from_secs(35);
+/// Longest silence between two rounds.
+pub const ROUND_QUIET_MAX: Duration = Duration::from_secs(600);
+/// Time for a round before the relay is tried beside it.
+pub const RELAY_AFTER: Duration = Duration::from_millis(700);
+/// Pairs that a node introduces or relays at a time: more than a full mesh has.
+pub const RELAY_PAIRS: usize = 1_024;
+/// Pairs of one neighbour.
+pub const RELAY_PAIRS_PER_PEER: usize = 256;
+/// Bytes per second that a node relays for others, unless its operator says otherwise.
+pub const RELAY_RATE: u64 = 16 * 1024 * 1024;
+/// Bytes that a relay passes on at once, above its rate.
+pub const RELAY_BURST: u64 = 4 * 1024 * 1024;
+/// Bytes that wait in all tunnels of a node, in equal shares; a share is never less than twice [`DRAIN_REPORT`].
+pub const RELAY_DEBT: u64 = 4 * DRAIN_REPORT * RELAY_PAIRS as u64;
+/// Bytes that wait in one direction of a tunnel. Further packets are dropped.
+pub const TUNNEL_DEBT: u64 = 512 * 1024;
+/// Bytes of a packet in a tunnel.
+pub const TUNNEL_PACKET: u32 = 6_000;
+/// Time for a dial through a tunnel.
+pub const TUNNEL_DIAL: Duration = Duration::from_secs(5);
+/// Average time between two checks or changes of address with which one neighbour makes work for a node.
+pub const CHECK_SPACING: Duration = Duration::from_secs(1);
+/// First wait before an address that did not pass its check is checked again.
+pub const RECHECK_MIN: Duration = Duration::from_secs(10);
+/// Longest wait between two checks of an address.
+pub const RECHECK_MAX: Duration = Duration::from_secs(30 * 60);
+/// Average time between two changes of a node's entry that come of what peers see.
+pub const ADVERT_SPACING: Duration = Duration::from_secs(15);
+/// Such changes in a burst: a NAT is seen, relays are found, a check passes.
+pub const ADVERTS_AT_ONCE: u32 = 6;
+/// How long a node dials beside a link whose address it lost. A link that lasts longer has a path.
+pub const STALE_MAX: Duration = Duration::from_secs(7);
+/// How long a subscription stays listed while its link is replaced by another.
+pub const MOVE_GRACE: Duration = Duration::from_secs(3);
+/// Lead of the wall clock over the monotonic one from which a host is taken to have slept.
+pub const SLEEP_MIN: Duration = Duration::from_secs(5);
+
 // --- discovery --------------------------------------------------------------------------------
 
 /// A signed entry with everything in it. A TDX quote is 5–8 kB, so several fit.

@@ -23,8 +23,8 @@
 //! same: if both dials are connected, the one of the smaller peer id stays. A dial that is not
 //! connected yet yields to an arriving hello. So no link is closed on which a sibling has work.
 //!
-//! **Replacement** (LINK-05). A peer dials only when it has no link to us. A new hello from a peer
-//! with a chosen link therefore means that the peer lost that link or was restarted, *unless* the
+//! **Replacement** (LINK-05). A peer dials only when it has no good link to us. A new hello from a peer
+//! with a chosen link therefore means that the peer lost that link, found a better way or was restarted, *unless* the
 //! hello is older than the link. Hellos carry (incarnation, serial), which orders them: a later one
 //! replaces the link, an earlier one is refused as a duplicate.
 //!
@@ -53,6 +53,8 @@ mod hello;
 mod link_limits;
 mod need;
 mod policy;
+mod steering;
+mod traffic;
 mod vocabulary;
 mod why;
 
@@ -62,11 +64,9 @@ use bytes::Bytes;
 
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub use self::policy::Policy;
+pub(crate) use self::steering::Steer;
 pub use self::vocabulary::{Action, Counter, Env, Event, Interest};
-use self::{
-    channels::{Channels, Named},
-    dialing::Dialing,
-};
+use self::{channels::Channels, dialing::Dialing, steering::Steering};
 pub use crate::paths::{DialError, DownReason, Path, Paths};
 use crate::{
     core::{Core, Outbox},
@@ -124,6 +124,8 @@ struct Link {
     order: (u64, u64),
     /// True if the peer said farewell: the link ends when its channels have (LINK-08).
     retiring: bool,
+    /// True if this end closes the link when it does not need it (LINK-07).
+    ours: bool,
     admitted_at: Option<Instant>,
 }
 
@@ -144,6 +146,7 @@ pub struct Links {
     paths: Paths,
     channels: Channels,
     dialing: Dialing,
+    steering: Steering,
     timers: TimerQueue<Timer>,
     next_channel: u64,
     policy: Policy,
@@ -172,6 +175,7 @@ impl Links {
             paths: Paths::default(),
             channels: Channels::default(),
             dialing: Dialing::new(rng),
+            steering: Steering::default(),
             timers: TimerQueue::new(),
             next_channel: 0,
             policy: Policy::default(),
@@ -199,14 +203,17 @@ impl Links {
         Proved { peer, side, rtt, binding }: Proved,
         out: &mut Outbox<Action>,
     ) {
-        let superfluous = side == Side::Dialer && {
-            let asked = self.dialing.on_connected(&peer, link);
+        let word = self.steering.next.take();
+        let superfluous = side == Side::Dialer && self.is_superfluous(link, peer, word);
+        if side == Side::Dialer {
             self.start_waiting(env, out);
-            !asked || self.chosen.contains_key(&peer)
-        };
+        }
         let code = if self.closed {
             Some(CloseCode::GRACEFUL_SHUTDOWN)
-        } else if superfluous || peer == self.me {
+        } else if superfluous
+            || peer == self.me
+            || matches!(word, Some(Steer::Refuse(it)) if it == link)
+        {
             Some(CloseCode::DUPLICATE)
         } else if !self.policy.may_try(&peer) {
             Some(CloseCode::NOT_ADMITTED)
@@ -238,9 +245,11 @@ impl Links {
             reader: FrameReader::new(),
             order: (0, 0),
             retiring: false,
+            ours: side == Side::Dialer,
             admitted_at: None,
         };
         if side == Side::Dialer {
+            self.steering.invited.extend(word.map(|_| (peer, link)));
             let channel = Protocol::Control.channel(self.next_channel);
             self.next_channel += 1;
             state.control = Some(channel);
@@ -266,7 +275,7 @@ impl Links {
         self.timers.cancel(&Timer::Idle(link));
         self.timers.cancel(&Timer::Retire(link));
         for (channel, protocol) in self.channels.close_link(link) {
-            if protocol != Protocol::Control {
+            if state.control != Some(channel) {
                 out.push(Action::ChannelDown { channel, protocol, reason });
             }
         }
@@ -275,6 +284,7 @@ impl Links {
             self.chosen.remove(&state.peer);
             self.timers.cancel(&Timer::Tickets(state.peer));
         }
+        self.steering.answered(&state.peer, link);
         let peer = state.peer;
         if let DownReason::Closed(code) = reason {
             self.refused(peer, By::Them, code, env.now.mono);
@@ -362,111 +372,6 @@ impl Links {
         self.start_waiting(env, out);
     }
 
-    // --- channels --------------------------------------------------------------------------
-
-    fn on_channel_up(
-        &mut self,
-        env: Env<'_>,
-        link: LinkId,
-        channel: ChannelId,
-        out: &mut Outbox<Action>,
-    ) {
-        let Some(state) = self.links.get_mut(&link) else { return };
-        match state.phase {
-            Phase::AwaitHello if state.side == Side::Listener && state.control.is_none() => {
-                state.control = Some(channel);
-                self.channels.expect_control(link, channel);
-            }
-            Phase::AwaitHello => self.violation(env, link, out),
-            // The dialler opens channels only after it admitted us.
-            Phase::AwaitReady(_) => {
-                self.admit(env, link, out);
-                self.channels.accept(link, channel, &self.limits, out);
-            }
-            Phase::Admitted => self.channels.accept(link, channel, &self.limits, out),
-        }
-    }
-
-    fn on_data(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        mut chunk: Bytes,
-        out: &mut Outbox<Action>,
-    ) {
-        match self.channels.name(channel, &mut chunk) {
-            Named::Unknown | Named::Waiting => {}
-            Named::Nonsense(link) => self.violation(env, link, out),
-            Named::Owned { link, protocol: Protocol::Control, .. } => {
-                self.on_control(env, link, chunk, out);
-            }
-            Named::Owned { link, protocol, fresh } => {
-                if fresh {
-                    let peer = self.links[&link].peer;
-                    out.push(Action::Accepted { peer, channel, protocol });
-                }
-                if !chunk.is_empty() {
-                    out.push(Action::Data { channel, protocol, chunk });
-                }
-            }
-        }
-    }
-
-    fn on_drained(&self, channel: ChannelId, bytes: u32, out: &mut Outbox<Action>) {
-        match self.channels.owner(channel) {
-            Some((link, Protocol::Control)) => out.push(Action::ControlDrained { link, bytes }),
-            Some((_, protocol)) => out.push(Action::Drained { channel, protocol, bytes }),
-            None => {}
-        }
-    }
-
-    fn on_channel_down(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        reason: DownReason,
-        out: &mut Outbox<Action>,
-    ) {
-        match self.channels.owner(channel) {
-            // Without its control channel a link is of no use. The end of a link may show first as
-            // the end of its channels, so the reason is the link's.
-            Some((link, Protocol::Control)) => {
-                out.push(Action::CloseLink { link, code: CloseCode::UNEXPECTED });
-                self.on_link_down(env, link, reason, out);
-            }
-            Some((link, protocol)) => {
-                self.channels.close(channel);
-                out.push(Action::ChannelDown { channel, protocol, reason });
-                self.channel_ended(env, link, out);
-            }
-            None => {
-                if let Some(link) = self.channels.close(channel) {
-                    self.channel_ended(env, link, out);
-                }
-            }
-        }
-    }
-
-    fn on_open(
-        &mut self,
-        link: LinkId,
-        channel: ChannelId,
-        protocol: Protocol,
-        out: &mut Outbox<Action>,
-    ) {
-        let admitted = self.links.get(&link).is_some_and(|l| matches!(l.phase, Phase::Admitted));
-        if admitted {
-            self.channels.open(link, channel, protocol);
-            out.push(Action::OpenChannel { link, channel, protocol });
-            let head = Head::new().with(&[protocol as u8]);
-            out.push(Action::Write { channel, head, body: Bytes::new() });
-            self.timers.cancel(&Timer::Idle(link));
-        } else {
-            // The link ended in this very step.
-            out.push(Action::ChannelDown { channel, protocol, reason: DownReason::Lost });
-        }
-    }
-
     // --- the control channel ---------------------------------------------------------------
 
     fn on_control(
@@ -476,8 +381,9 @@ impl Links {
         mut chunk: Bytes,
         out: &mut Outbox<Action>,
     ) {
-        let ours = self.limits.hello_bytes;
-        let limit = |kind| frame_limit(kind).map(|limit| hello::local_limit(kind, limit, ours));
+        let (ours, reach) = (self.limits.hello_bytes, self.steering.on);
+        let limit =
+            |kind| frame_limit(kind, reach).map(|limit| hello::local_limit(kind, limit, ours));
         while let Some(state) = self.links.get_mut(&link) {
             match state.reader.read(&mut chunk, limit) {
                 Ok(Some(frame)) => self.on_frame(env, link, frame, out),
@@ -512,7 +418,10 @@ impl Links {
     }
 
     fn send_control(&self, link: LinkId, kind: u8, payload: Bytes, out: &mut Outbox<Action>) {
-        debug_assert!(frame_limit(kind).is_some_and(|limit| payload.len() <= limit as usize));
+        debug_assert!(
+            frame_limit(kind, self.steering.on)
+                .is_some_and(|limit| payload.len() <= limit as usize)
+        );
         if let Some(channel) = self.links.get(&link).and_then(|state| state.control) {
             let head = Head::new().with(&header(kind, payload.len() as u32));
             out.push(Action::Write { channel, head, body: payload });
@@ -531,8 +440,9 @@ impl Links {
 }
 
 /// The longest payload of each kind of frame on the control channel (WIRE-03).
-fn frame_limit(kind: u8) -> Option<u32> {
-    hello::limit(kind).or_else(|| discovery::frames::limit(kind))
+fn frame_limit(kind: u8, reach: bool) -> Option<u32> {
+    let of_reach = crate::reach::frames::control_limit(kind).filter(|_| reach);
+    hello::limit(kind).or_else(|| discovery::frames::limit(kind)).or(of_reach)
 }
 
 impl Core for Links {
@@ -558,12 +468,17 @@ impl Core for Links {
             Event::ChannelDown { channel, reason } => {
                 self.on_channel_down(env, channel, reason, out);
             }
-            Event::Local(entry) => self.local = Some(entry),
+            Event::Local(entry) => {
+                self.steering.on = entry.abilities().has(discovery::Abilities::REACH);
+                self.local = Some(entry);
+            }
             Event::Policy(policy) => self.on_policy(env, policy, out),
             Event::Limits(limits) => self.limits = limits,
             Event::EntryChanged(peer) => self.on_entry_changed(env, &peer, out),
-            Event::Want { interest, peer, addrs } => self.on_want(env, interest, peer, &addrs),
-            Event::Unwant { interest, peer } => self.on_unwant(env, interest, peer),
+            Event::Want { interest, peer, addrs } => {
+                self.on_want(env, interest as u8, peer, &addrs)
+            }
+            Event::Unwant { interest, peer } => self.on_unwant(env, interest as u8, peer),
             Event::SendControl { link, kind, payload } => {
                 self.send_control(link, kind, payload, out);
             }

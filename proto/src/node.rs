@@ -1,4 +1,4 @@
-//! One participant: links, discovery, streams, functions and groups, put together.
+//! One participant: links, reach, discovery, streams, functions and groups, put together.
 //!
 //! # Theory of operation
 //!
@@ -12,6 +12,7 @@
 //!              ┌───────────────────────────── Node ─────────────────────────────┐
 //!   Event ───► │  work queue ──► links ──────┐                                  │ ───► Action
 //!              │      ▲          discovery ──┼── actions: out, or to a sibling ─┤
+//!              │      │          reach ──────┤                                  │
 //!              │      │          streams ────┤            (node/route.rs)       │
 //!              │      │          functions ──┤                                  │
 //!              │      └────────── groups ────┘                                  │
@@ -46,6 +47,7 @@ use crate::{
     ids::{NetworkId, PeerId},
     limits,
     links::{self, Links, Paths},
+    reach::{self, Reach},
     rng::Rng,
     streams::{self, Streams},
     time::{Instant, Now},
@@ -63,6 +65,7 @@ pub struct Config {
 #[derive(Debug)]
 pub struct Node {
     links: Links,
+    reach: Reach,
     discovery: Discovery,
     streams: Streams,
     functions: Functions,
@@ -77,6 +80,7 @@ pub struct Node {
 #[derive(Debug, Default)]
 struct Scratch {
     links: Outbox<links::Action>,
+    reach: Outbox<reach::Action>,
     discovery: Outbox<discovery::Action>,
     streams: Outbox<streams::Action>,
     functions: Outbox<functions::Action>,
@@ -91,6 +95,7 @@ impl Node {
         let rng = Rng::new(seed);
         Self {
             links: Links::new(network, me, rng.fork("links")),
+            reach: Reach::new(rng.fork("reach")),
             discovery: Discovery::new(config.discovery, network, me, rng.fork("discovery"), now),
             streams: Streams::new(me, rng.fork("streams")),
             functions: Functions::new(),
@@ -151,6 +156,32 @@ impl Node {
         self.links.paths()
     }
 
+    fn with_links<O: Vocabulary>(
+        &mut self,
+        now: Now,
+        out: &mut Outbox<O>,
+        act: impl FnOnce(&mut Links, links::Env<'_>, &mut Outbox<links::Action>),
+    ) {
+        let env = links::Env { now, catalog: self.discovery.catalog() };
+        act(&mut self.links, env, &mut self.scratch.links);
+        for action in self.scratch.links.drain() {
+            route::from_links(action, self.links.is_steered(), &mut self.work, out);
+        }
+    }
+
+    fn tell_reach<O: Vocabulary>(&mut self, now: Now, event: reach::Event, out: &mut Outbox<O>) {
+        let (catalog, paths, policy) =
+            (self.discovery.catalog(), self.links.paths(), self.links.policy());
+        self.reach.handle(
+            reach::Env { now, catalog, paths, policy },
+            event,
+            &mut self.scratch.reach,
+        );
+        for action in self.scratch.reach.drain() {
+            route::from_reach(action, &mut self.work, out);
+        }
+    }
+
     fn with_groups<O: Vocabulary>(
         &mut self,
         now: Now,
@@ -171,7 +202,7 @@ impl Node {
 
     fn take_in<O: Vocabulary>(&mut self, now: Now, event: Event, out: &mut Outbox<O>) {
         debug_assert!(self.work.is_empty(), "INV-NODE-1");
-        route::enter(event, &mut self.farewell, &mut self.work);
+        route::enter(event, self.links.is_steered(), &mut self.farewell, &mut self.work);
         self.work_off(now, out);
     }
 
@@ -212,7 +243,7 @@ impl Core for Node {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let below = [self.links.deadline(), self.discovery.deadline()];
+        let below = [self.links.deadline(), self.reach.deadline(), self.discovery.deadline()];
         let above = [self.streams.deadline(), self.functions.deadline(), self.groups.deadline()];
         below.into_iter().chain(above).flatten().min()
     }
@@ -227,12 +258,13 @@ impl Node {
             assert!(hops < limits::HOPS, "INV-NODE-2: cores feed each other for ever");
             match internal {
                 Internal::Links(event) => {
-                    let env = links::Env { now, catalog: self.discovery.catalog() };
-                    self.links.handle(env, event, &mut self.scratch.links);
-                    for action in self.scratch.links.drain() {
-                        route::from_links(action, &mut self.work, out);
-                    }
+                    self.with_links(now, out, |links, env, out| links.handle(env, event, out));
                 }
+                Internal::Steer(steer) => {
+                    self.with_links(now, out, |links, env, out| links.steer(env, steer, out));
+                }
+                Internal::Reach(event) => self.tell_reach(now, event, out),
+                Internal::Retry => self.discovery.retry(now.mono),
                 Internal::Discovery(event) => {
                     let env = discovery::Env { now, paths: self.links.paths() };
                     self.discovery.handle(env, event, &mut self.scratch.discovery);

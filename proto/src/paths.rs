@@ -23,6 +23,13 @@ pub enum DownReason {
     Finished,
 }
 
+impl DownReason {
+    /// True if another link between the same two processes is about to take over (REACH-16).
+    pub(crate) const fn is_move(self) -> bool {
+        matches!(self, Self::Closed(CloseCode::MOVED) | Self::Local(CloseCode::MOVED))
+    }
+}
+
 /// Why a dial failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {

@@ -481,7 +481,7 @@ impl Streams {
         match self.shared.channels.end(channel) {
             Some(Route::Producer(id, subscription)) => {
                 self.with_producer(env, id, out, |p, cx| {
-                    p.end(subscription, End::Down(reason), cx);
+                    p.on_channel_down(subscription, reason, cx);
                 });
             }
             Some(Route::Consumer(id, peer)) => {
@@ -509,6 +509,14 @@ impl Streams {
                 }
                 Timer::Absent(id, subscription) => {
                     self.with_producer(env, id, out, |p, cx| p.give_up(subscription, cx));
+                }
+                Timer::ConsumerMoved(id, subscription) => {
+                    self.with_producer(env, id, out, |p, cx| {
+                        p.end(subscription, End::Down(DownReason::Lost), cx)
+                    });
+                }
+                Timer::ProducerMoved(id, peer) => {
+                    self.with_consumer(env, id, out, |c, cx| c.end_move(&peer, cx));
                 }
                 Timer::Crews(id) => self.with_producer(env, id, out, Producer::look_at_crews),
                 Timer::ConsumerTickets(id, subscription) => {

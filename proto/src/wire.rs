@@ -38,7 +38,8 @@ pub const PROTOCOL_VERSION: u16 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Protocol {
-    /// Hello, then discovery. Exactly one per link, opened by the dialler.
+    /// Hello, then discovery. Exactly one per link, opened by the dialler. Within a node the channels of
+    /// [`reach`](crate::reach) count as this protocol too; their first byte is 4.
     Control = 1,
     /// One subscription, opened by the consumer.
     Stream = 2,

@@ -61,6 +61,7 @@ mod harness;
 mod host;
 mod item;
 mod kernel;
+mod nat;
 mod packets;
 mod port;
 mod program;

@@ -79,6 +79,7 @@ mod host;
 mod hostile;
 pub mod level2;
 pub mod linearize;
+pub mod nat;
 pub mod net;
 pub mod netns;
 mod queue;

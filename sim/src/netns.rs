@@ -1,5 +1,7 @@
 //! Hosts made of network namespaces, joined by a bridge in one more. Needs root and `ip`.
 
+mod internet;
+
 use std::{
     ffi::OsStr,
     hash::{BuildHasher, RandomState},
@@ -7,12 +9,11 @@ use std::{
     process::Command,
 };
 
+pub use self::internet::Internet;
+
 /// A few hosts on one wire. They share everything but the network; dropping this removes them.
 #[derive(Debug)]
-pub struct Hosts {
-    prefix: String,
-    names: Vec<String>,
-}
+pub struct Hosts(Namespaces);
 
 impl Hosts {
     /// Makes `count` hosts.
@@ -20,15 +21,12 @@ impl Hosts {
     /// # Errors
     /// The reason why there can be none here.
     pub fn new(count: u8) -> Result<Self, String> {
-        // The names carry our process id, so that leftovers of a killed program can be told apart.
-        let random = RandomState::new().hash_one(count);
-        let prefix = format!("mosaik-{}-{:06x}", std::process::id(), random & 0xff_ffff);
-        let mut hosts = Self { prefix, names: Vec::new() };
-        let wire = hosts.add("wire")?;
+        let mut hosts = Self(Namespaces::new());
+        let wire = hosts.0.add("wire")?;
         ip(["-n", &wire, "link", "add", "wire", "type", "bridge"])?;
         ip(["-n", &wire, "link", "set", "wire", "up"])?;
         for index in 0..count {
-            let (host, port) = (hosts.add(&index.to_string())?, format!("port{index}"));
+            let (host, port) = (hosts.0.add(&index.to_string())?, format!("port{index}"));
             let peer = ["type", "veth", "peer", "name", &port, "netns", &wire];
             ip([["-n", &host, "link", "add", "eth0"].as_slice(), &peer].concat())?;
             ip(["-n", &wire, "link", "set", &port, "master", "wire", "up"])?;
@@ -49,9 +47,7 @@ impl Hosts {
     /// Runs a program on a host; the process is the program itself.
     #[must_use]
     pub fn command(&self, index: u8, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &format!("{}-{index}", self.prefix)]).arg(program);
-        command
+        Namespaces::command(&self.0.names[usize::from(index) + 1], program)
     }
 
     /// Makes everything that one host sends to another disappear from now on.
@@ -71,8 +67,30 @@ impl Hosts {
     }
 
     fn route(&self, verb: &str, from: u8, to: u8) -> Result<(), String> {
-        let (host, to) = (&self.names[usize::from(from) + 1], self.addr(to).to_string());
+        let (host, to) = (&self.0.names[usize::from(from) + 1], self.addr(to).to_string());
         ip(["-n", host, "route", verb, "blackhole", &to])
+    }
+}
+
+/// Network namespaces that are removed when this is dropped.
+#[derive(Debug)]
+struct Namespaces {
+    prefix: String,
+    names: Vec<String>,
+}
+
+impl Namespaces {
+    fn new() -> Self {
+        // The names carry our process id, so that leftovers of a killed program can be told apart.
+        let random = RandomState::new().hash_one(());
+        let prefix = format!("mosaik-{}-{:06x}", std::process::id(), random & 0xff_ffff);
+        Self { prefix, names: Vec::new() }
+    }
+
+    fn command(name: &str, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", name]).arg(program);
+        command
     }
 
     fn add(&mut self, what: &str) -> Result<String, String> {
@@ -83,7 +101,7 @@ impl Hosts {
     }
 }
 
-impl Drop for Hosts {
+impl Drop for Namespaces {
     fn drop(&mut self) {
         for name in &self.names {
             if let Err(error) = ip(["netns", "del", name]) {
@@ -94,8 +112,11 @@ impl Drop for Hosts {
 }
 
 fn ip<'a>(args: impl IntoIterator<Item = &'a str>) -> Result<(), String> {
-    let mut command = Command::new("ip");
-    let output = command.args(args).output().map_err(|error| format!("ip: {error}"))?;
+    run(Command::new("ip").args(args))
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let output = command.output().map_err(|error| format!("ip: {error}"))?;
     match output.status.success() {
         true => Ok(()),
         false => {

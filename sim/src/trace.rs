@@ -7,6 +7,7 @@ use mosaik_proto::{
     Digest,
     groups::{self, Applying, Input, Output, Status},
     node::{Action, Event},
+    reach,
     time::Instant,
 };
 
@@ -16,6 +17,8 @@ use crate::net::HostId;
 pub struct Trace {
     hasher: blake3::Hasher,
     print: bool,
+    /// True if bytes of channels are left out: over QUIC they may be ciphertext, which differs in every run.
+    pub(crate) lengths_only: bool,
     line: String,
     lines: u64,
 }
@@ -24,7 +27,13 @@ impl Trace {
     /// An empty trace; `print` writes every line to stderr.
     #[must_use]
     pub fn new(print: bool) -> Self {
-        Self { hasher: blake3::Hasher::new(), print, line: String::new(), lines: 0 }
+        Self {
+            hasher: blake3::Hasher::new(),
+            print,
+            line: String::new(),
+            lines: 0,
+            lengths_only: false,
+        }
     }
 
     /// The hash over all lines so far, and over the payload that the lines only count.
@@ -41,7 +50,9 @@ impl Trace {
 
     /// Records that an event is about to be handled.
     pub(crate) fn event(&mut self, at: Instant, host: HostId, event: &Event) {
-        if let Event::Data { chunk, .. } | Event::Offer { data: chunk, .. } = event {
+        if let Event::Data { chunk, .. } | Event::Offer { data: chunk, .. } = event
+            && !self.lengths_only
+        {
             self.hasher.update(chunk);
         }
         if let Event::Group {
@@ -56,7 +67,9 @@ impl Trace {
 
     /// Records an action.
     pub(crate) fn action(&mut self, at: Instant, host: HostId, action: &Action) {
-        if let Action::Write { body, .. } = action {
+        if let Action::Write { body, .. } = action
+            && !self.lengths_only
+        {
             self.hasher.update(body);
         }
         if let Action::Group { output: Output::Apply(Applying { data, .. }), .. } = action {
@@ -100,6 +113,9 @@ impl fmt::Display for EventLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Event::Data { channel, chunk } => write!(f, "Data {channel:?} {} B", chunk.len()),
+            Event::Reach(reach::Request::Packet { tunnel, packet }) => {
+                write!(f, "Packet {tunnel:?} {} B", packet.len())
+            }
             // Its binding differs in every run where nodes speak QUIC.
             Event::LinkUp { link, peer, side, rtt, .. } => {
                 write!(f, "LinkUp {link:?} {peer:?} {side:?} {rtt:?}")

@@ -17,6 +17,7 @@ mod functions;
 mod home;
 mod hostwatch;
 mod offline;
+mod reach;
 mod readme;
 mod restart;
 mod rooms;

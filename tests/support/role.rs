@@ -24,10 +24,15 @@ const ROLE: &str = "MOSAIK_TEST_ROLE";
 /// that plays it stands in the same file: `module` is its `module_path!()`.
 pub(crate) fn command(module: &str, host: Option<(&Hosts, u8)>, role: &str) -> Command {
     let program = env::current_exe().expect("the test is a file");
-    let mut command = match host {
+    let command = match host {
         Some((hosts, index)) => hosts.command(index, program),
         None => Command::new(program),
     };
+    cast(command, module, role)
+}
+
+/// Gives a role to a command that starts this very test program.
+pub(crate) fn cast(mut command: Command, module: &str, role: &str) -> Command {
     let test = full_name(module, "role");
     command.args(["--exact", &test, "--nocapture", "--test-threads", "1"]).env(ROLE, role);
     command

@@ -9,13 +9,14 @@ use std::{
 
 use futures_util::{
     StreamExt as _,
-    future::{Either, select},
+    future::{Either, join_all, select},
     stream::FuturesUnordered,
 };
 use mosaik_proto::discovery::EndpointAddr;
 
 use super::seed::Name;
 use crate::{
+    reach::cell::ReachCell,
     runtime::{Runtime, Timer as _},
     shared::{Life, Shared},
     transport::Transport,
@@ -33,14 +34,21 @@ pub(crate) async fn ask<R: Runtime, T: Transport>(
     runtime: Arc<R>,
     transport: Weak<T>,
     shared: Arc<Shared>,
+    reach: Arc<ReachCell>,
     names: Vec<Name>,
 ) {
     let mut wait = AGAIN_MIN;
-    let mut failed = vec![false; names.len()];
+    let mut told = vec![None; names.len()];
     let ended = || shared.life.until(|life| (*life != Life::Running).then_some(()));
     while !shared.life.read(|life| *life != Life::Running) {
+        let moves = reach.moves.read(|moves| *moves);
         if is_alone(&shared) {
-            let look = look(&transport, &shared, &names, &mut failed);
+            let look = join_all(
+                names
+                    .iter()
+                    .zip(&mut told)
+                    .map(|(name, told)| look(&transport, &shared, name, told)),
+            );
             if let Either::Right(_) = select(pin!(look), pin!(ended())).await {
                 return;
             }
@@ -51,8 +59,11 @@ pub(crate) async fn ask<R: Runtime, T: Transport>(
         timer.arm(Some(runtime.now().mono + wait));
         wait = if is_alone(&shared) { (wait * 2).min(AGAIN_MAX) } else { AGAIN_MIN };
         let patience = std::future::poll_fn(|cx| timer.poll_fired(cx));
-        if let Either::Right(_) = select(pin!(patience), pin!(ended())).await {
-            return;
+        let moved = reach.moves.until(|now| (*now != moves).then_some(()));
+        match select(select(pin!(patience), pin!(moved)), pin!(ended())).await {
+            Either::Left((Either::Left(_), _)) => {}
+            Either::Left((Either::Right(_), _)) => wait = AGAIN_MIN,
+            Either::Right(_) => return,
         }
     }
 }
@@ -60,46 +71,57 @@ pub(crate) async fn ask<R: Runtime, T: Transport>(
 /// True if the node has a link with nobody.
 fn is_alone(shared: &Shared) -> bool {
     let catalog = shared.catalog();
-    !catalog.iter().any(|peer| catalog.rtt(&peer.id()).is_some())
+    !catalog.iter().any(|peer| !peer.is_guest() && catalog.rtt(&peer.id()).is_some())
 }
 
-/// Asks at every address behind the names who is there, all at once: a dead one holds nobody up.
+/// Looks behind one name, and logs why nobody is there unless that was `told` already.
 async fn look<T: Transport>(
     transport: &Weak<T>,
     shared: &Arc<Shared>,
-    names: &[Name],
-    failed: &mut [bool],
+    name: &Name,
+    told: &mut Option<String>,
 ) {
-    let mut addrs = Vec::new();
-    for (name, failed) in names.iter().zip(failed) {
-        let (host, port) = (name.host.clone(), name.port);
-        let resolve = move || (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
-        match shared.background.ask(resolve).await {
-            Ok(found) => {
-                *failed = false;
-                addrs.extend(found.into_iter().take(ADDRS));
-            }
-            Err(error) => {
-                if !std::mem::replace(failed, true) {
-                    tracing::warn!(
-                        %name, %error,
-                        "a name to begin with cannot be resolved; it is asked again while this node is alone"
-                    );
-                }
-            }
-        }
+    let trouble = find(transport, shared, name).await.err();
+    if let Some(trouble) = trouble.as_ref().filter(|_| trouble != *told && is_alone(shared)) {
+        tracing::warn!(%name, "a name to begin with {trouble}; it is asked again while this node is alone");
     }
-    let Some(transport) = transport.upgrade() else { return };
-    let asked =
-        addrs.into_iter().map(async |addr: SocketAddr| (addr, transport.identify(addr).await));
-    let mut answers: FuturesUnordered<_> = asked.collect();
+    *told = trouble;
+}
+
+/// Asks at every address behind a name who is there, all at once: a dead one holds nobody up.
+async fn find<T: Transport>(
+    transport: &Weak<T>,
+    shared: &Arc<Shared>,
+    name: &Name,
+) -> Result<(), String> {
+    let (host, port) = (name.host.clone(), name.port);
+    let resolve = move || (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
+    let addrs = shared
+        .background
+        .ask(resolve)
+        .await
+        .map_err(|error| format!("cannot be resolved: {error}"))?;
+    let Some(transport) = transport.upgrade() else { return Ok(()) };
+    let ask = async |addr: SocketAddr| (addr, transport.identify(addr).await);
+    let mut answers: FuturesUnordered<_> = addrs.into_iter().take(ADDRS).map(ask).collect();
+    let mut outcome =
+        Err("leads to no node: check that one runs there, and that UDP gets through to its port"
+            .into());
     while let Some((addr, answer)) = answers.next().await {
         match answer {
-            Ok(peer) if peer != shared.me => shared.found(vec![EndpointAddr::new(peer, [addr])]),
-            Ok(_) => {}
+            Ok(peer) if peer == shared.me => outcome = Ok(()),
+            Ok(peer) if name.pinned.is_some_and(|pinned| pinned != peer) => {
+                outcome =
+                    outcome.map_err(|_| format!("leads to {peer}, not to the peer that it pins"));
+            }
+            Ok(peer) => {
+                shared.found(vec![EndpointAddr::new(peer, [addr])]);
+                outcome = Ok(());
+            }
             Err(error) => {
                 tracing::debug!(%addr, %error, "nobody answers at an address to begin with")
             }
         }
     }
+    outcome
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use mosaik_proto::discovery::EndpointAddr;
+use mosaik_proto::{PeerId, discovery::EndpointAddr};
 
 use crate::one_or_many::{OneOrMany, Variant};
 
@@ -20,6 +20,8 @@ pub enum Seed {
 pub struct Name {
     pub(super) host: String,
     pub(super) port: u16,
+    /// The only peer that is taken there, if the text names one: `peer@host:port`.
+    pub(super) pinned: Option<PeerId>,
 }
 
 impl fmt::Display for Name {
@@ -31,29 +33,39 @@ impl fmt::Display for Name {
 /// The text names nobody who could be dialled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no peer to begin with: expected `host:port`, `peer`, or `peer@address:port`, with a port other than 0"
+    "`{0}` is no peer to begin with: expected `host:port`, `peer`, or `peer@host:port`, with a port other than 0"
 )]
 pub struct ParseSeedError(String);
 
 impl FromStr for Seed {
     type Err = ParseSeedError;
 
-    /// Reads `host:port` (also with `dns:` in front), an address, or what [`EndpointAddr`] reads.
+    /// Reads `host:port` (also with `dns:` or `peer@` in front), an address, or what [`EndpointAddr`] reads.
     fn from_str(text: &str) -> Result<Self, ParseSeedError> {
         let bare = text.trim_start_matches('\u{feff}').trim();
         if let Ok(peer) = bare.parse() {
             return Ok(Self::Peer(peer));
         }
         let error = || ParseSeedError(text.escape_debug().collect());
-        let (host, port) =
-            bare.strip_prefix("dns:").unwrap_or(bare).rsplit_once(':').ok_or_else(error)?;
+        let (pinned, bare) = match bare.split_once('@') {
+            Some((peer, rest)) => (Some(peer.parse().map_err(|_| error())?), rest),
+            None => (None, bare),
+        };
+        let bare = bare.to_ascii_lowercase();
+        // `dns:4400` is a host of that name.
+        let (host, port) = bare
+            .strip_prefix("dns:")
+            .filter(|rest| rest.contains(':'))
+            .unwrap_or(&bare)
+            .rsplit_once(':')
+            .ok_or_else(error)?;
         let host = host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')).unwrap_or(host);
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(error)?;
         let odd = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | ',');
         if host.is_empty() || host.contains(odd) {
             return Err(error());
         }
-        Ok(Self::Name(Name { host: host.to_ascii_lowercase(), port }))
+        Ok(Self::Name(Name { host: host.into(), port, pinned }))
     }
 }
 
@@ -88,7 +100,8 @@ mod tests {
 
     #[test]
     fn seeds_are_read_as_people_write_them() {
-        let name = |host: &str, port| Ok(Seed::Name(Name { host: host.into(), port }));
+        let name =
+            |host: &str, port| Ok(Seed::Name(Name { host: host.into(), port, pinned: None }));
         let read = |text: &str| text.parse::<Seed>();
         assert_eq!(read("seed.example:4400"), name("seed.example", 4400));
         assert_eq!(read("\u{feff} Seed.Example:4400\r\n"), name("seed.example", 4400));
@@ -98,6 +111,8 @@ mod tests {
         let peer = mosaik_proto::crypto::SecretKey::from([1; 32]).public();
         assert_eq!(read(&format!("{peer}")), Ok(Seed::Peer(peer.into())));
         assert!(matches!(read(&format!("{peer}@127.0.0.1:1")), Ok(Seed::Peer(_))));
+        let pinned = Name { host: "seed".into(), port: 1, pinned: Some(peer) };
+        assert_eq!(read(&format!("{peer}@DNS:seed:1")), Ok(Seed::Name(pinned)));
         for wrong in ["", "seed", "seed:0", ":1", "seed:http", "http://seed:1", "a b:1", "x@y:1"] {
             assert!(read(wrong).is_err(), "{wrong}");
         }

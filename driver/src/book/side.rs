@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
-use mosaik_proto::{PeerId, discovery::SignedPeerEntry, time::Instant};
+use mosaik_proto::{PeerId, discovery::SignedPeerEntry};
 
-use super::{AddressBook, Books, Look, Publication, Record, whereabouts::Whereabouts};
-use crate::{shared::Shared, transport::Transport};
+use super::{AddressBook, Books, Look, Publication, Record};
+use crate::shared::Shared;
 
 /// The address books of a node, and its record in them.
-pub(crate) struct Side<T> {
+pub(crate) struct Side {
     shared: Arc<Shared>,
-    transport: Arc<T>,
     books: Books,
     record: Record,
     /// `None` once the node has stopped.
@@ -18,40 +17,20 @@ pub(crate) struct Side<T> {
     look: Option<Look>,
     /// True if the books may be looked through without being asked.
     looks: bool,
-    whereabouts: Whereabouts,
 }
 
-impl<T: Transport> Side<T> {
+impl Side {
     /// Publishes the node without its network: only those who know its id find it.
-    pub(crate) fn new(
-        shared: &Arc<Shared>,
-        transport: &Arc<T>,
-        books: Books,
-        looks: bool,
-        whereabouts: Whereabouts,
-    ) -> Self {
-        let record = Record { peer: shared.me, addrs: whereabouts.told().clone(), network: None };
+    pub(crate) fn new(shared: &Arc<Shared>, books: Books, looks: bool) -> Self {
+        let record =
+            Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         Self {
             publication: Some(books.publish_in(shared.network, record.clone())),
             shared: Arc::clone(shared),
-            transport: Arc::clone(transport),
             books,
             record,
             look: None,
             looks,
-            whereabouts,
-        }
-    }
-
-    /// The moment at which [`on_time`](Self::on_time) has work.
-    pub(crate) const fn deadline(&self) -> Instant {
-        self.whereabouts.next
-    }
-
-    /// Checks whether the addresses of this host have changed, if that is due.
-    pub(crate) fn on_time(&mut self, now: Instant) {
-        if self.whereabouts.next <= now {
-            self.whereabouts.look(&*self.transport, &self.shared, now);
         }
     }
 
@@ -73,7 +52,7 @@ impl<T: Transport> Side<T> {
     pub(crate) fn resolver(
         &self,
         peer: PeerId,
-    ) -> impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static + use<T> {
+    ) -> impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static + use<> {
         let (books, network) = (self.books.clone(), self.shared.network);
         move |alone| {
             let known = books.resolve_in(&network, &peer);

@@ -45,6 +45,11 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             Output::Action(action) => self.carry_out(action),
             Output::Streams(report) => self.streams.report(report),
             Output::Functions(report) => self.functions.report(report),
+            Output::Reach(report) => {
+                if let Some((report, polled)) = self.reach.report(report).zip(self.links.polled()) {
+                    polled.reach(report);
+                }
+            }
             // Of a core that nothing here asked for anything.
             _ => {}
         }

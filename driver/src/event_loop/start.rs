@@ -1,23 +1,26 @@
 //! Starting a node and its loop.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use mosaik_proto::{
     Outbox,
-    discovery::{EndpointAddr, LocalEntry},
+    discovery::{Abilities, EndpointAddr, LocalEntry},
     node::{self, Node},
+    time::UnixMillis,
 };
 
 use super::{EventLoop, clocked::Clocked, host::Host, late};
 use crate::{
     background::Background,
-    book::{self, Books, names, seed::Name, whereabouts::Whereabouts},
+    book::{self, Books, names, seed::Name},
     clock::Clock,
     discovery::catalog::CatalogMirror,
     functions, groups,
     guard::Guarded,
     links,
     network::{Network, config::Config, error::Error},
+    quic::Sockets,
+    reach,
     runtime::Runtime,
     shared::Shared,
     streams,
@@ -31,6 +34,26 @@ fn check(config: &mut Config) -> Result<(), Error> {
     let undialable = |peer: &&EndpointAddr| peer.undialable().is_some();
     let peer = config.discovery.core.bootstrap.iter().find(undialable);
     peer.map_or(Ok(()), |peer| Err(Error::Bootstrap(peer.clone())))
+}
+
+/// The entry with which a node begins. `traverses`: its transport can punch holes and run through tunnels.
+fn first_entry(
+    config: &Config,
+    interfaces: &BTreeSet<SocketAddr>,
+    traverses: bool,
+    now: UnixMillis,
+) -> Result<LocalEntry, Error> {
+    let mut entry = LocalEntry::new(config.network, config.identity.key.clone(), now);
+    entry.edit(now, |entry| entry.tags().extend(config.discovery.tags.iter().copied()))?;
+    let advert = config.reach.first_advert(interfaces);
+    entry.edit(now, |entry| {
+        entry.addrs().extend(advert.addrs);
+        entry.set_access(&advert.access);
+        if traverses {
+            entry.set_abilities(Abilities::OURS.and(Abilities::REACH));
+        }
+    })?;
+    Ok(entry)
 }
 
 /// Puts the validators of tickets for links behind guards, which count for this node.
@@ -58,9 +81,8 @@ pub fn start<R: Runtime, T: Transport>(
     let runtime = Arc::new(runtime);
     let transport = Arc::new(transport);
     let now = runtime.now();
-    let mut entry = LocalEntry::new(config.network, config.identity.key.clone(), now.wall);
-    entry.edit(now.wall, |entry| entry.tags().extend(config.discovery.tags.iter().copied()))?;
-    let whereabouts = Whereabouts::new(config.announced, &*transport, &mut entry, now)?;
+    let (interfaces, sockets) = (transport.local_addrs(), transport.polled());
+    let entry = first_entry(&config, &interfaces, sockets.is_some(), now.wall)?;
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
@@ -84,8 +106,10 @@ pub fn start<R: Runtime, T: Transport>(
     let groups = groups.with_stores(config.stores);
     let groups = Arc::new(groups);
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
+    let reach = reach::side::Side::new(&shared, &transport, config.reach, interfaces);
     let network = Network::new(
         Arc::clone(&shared),
+        Arc::clone(reach.cell()),
         Arc::clone(&streams),
         Arc::clone(&functions),
         Arc::clone(&groups),
@@ -100,7 +124,8 @@ pub fn start<R: Runtime, T: Transport>(
         functions: Arc::clone(&functions),
         groups: Arc::clone(&groups),
         books: config.books.unwrap_or_else(|| Books::for_nodes(config.mdns)),
-        whereabouts,
+        reach,
+        sockets,
         names: config.names,
         #[cfg(feature = "conformance")]
         tap: config.tap,
@@ -129,7 +154,8 @@ struct Beginning<R, T> {
     functions: Arc<functions::registry::Registry>,
     groups: Arc<groups::registry::Registry>,
     books: Books,
-    whereabouts: Whereabouts,
+    reach: reach::side::Side<T>,
+    sockets: Option<Sockets>,
     names: Vec<Name>,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::conformance::Tap>>,
@@ -138,7 +164,8 @@ struct Beginning<R, T> {
 impl<R: Runtime, T: Transport> Beginning<R, T> {
     /// Starts the loop.
     fn begin(self) {
-        let Self { core, seed, runtime, transport, shared, books, whereabouts, .. } = self;
+        let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
+        let cell = Arc::clone(reach.cell());
         let clock = Clocked::new(&runtime);
         let looks = !core.discovery.no_automatic_bootstrap;
         let task = EventLoop {
@@ -146,11 +173,12 @@ impl<R: Runtime, T: Transport> Beginning<R, T> {
             clock,
             out: Outbox::new(),
             host: Host::new(&shared),
-            links: links::side::Side::new(&runtime, &transport, &shared),
+            links: links::side::Side::new(&runtime, &transport, self.sockets, &shared),
             streams: streams::side::Side::new(self.streams),
             functions: functions::side::Side::new(&runtime, self.functions),
             groups: groups::side::Side::new(&runtime, self.groups),
-            books: book::side::Side::new(&shared, &transport, books, looks, whereabouts),
+            books: book::side::Side::new(&shared, books, looks),
+            reach,
             ending: None,
             stopped: false,
             #[cfg(feature = "conformance")]
@@ -161,7 +189,7 @@ impl<R: Runtime, T: Transport> Beginning<R, T> {
         runtime.spawn(task);
         if !self.names.is_empty() {
             let transport = Arc::downgrade(&transport);
-            runtime.spawn(names::ask(Arc::clone(&runtime), transport, shared, self.names));
+            runtime.spawn(names::ask(Arc::clone(&runtime), transport, shared, cell, self.names));
         }
     }
 }

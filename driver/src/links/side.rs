@@ -23,7 +23,12 @@ use super::{
     registry::Registry,
     slot::{self, LinkSlot},
 };
-use crate::{quic::Polled, runtime::Runtime, shared::Shared, transport::Transport};
+use crate::{
+    quic::{Polled, Sockets},
+    runtime::Runtime,
+    shared::Shared,
+    transport::Transport,
+};
 
 /// How often the round-trip time of a link in use is read.
 const RTT_EVERY: Duration = Duration::from_secs(1);
@@ -69,7 +74,12 @@ pub(crate) struct ChannelTurn {
 }
 
 impl<R: Runtime, T: Transport> Side<R, T> {
-    pub(crate) fn new(runtime: &Arc<R>, transport: &Arc<T>, shared: &Arc<Shared>) -> Self {
+    pub(crate) fn new(
+        runtime: &Arc<R>,
+        transport: &Arc<T>,
+        sockets: Option<Sockets>,
+        shared: &Arc<Shared>,
+    ) -> Self {
         Self {
             runtime: Arc::clone(runtime),
             transport: Arc::clone(transport),
@@ -80,7 +90,7 @@ impl<R: Runtime, T: Transport> Side<R, T> {
             channels: BTreeMap::new(),
             of_link: BTreeSet::new(),
             settling: BTreeMap::new(),
-            polled: transport.polled().map(|sockets| Box::new(Polled::new(sockets, shared))),
+            polled: sockets.map(|sockets| Box::new(Polled::new(sockets, shared))),
         }
     }
 

@@ -11,6 +11,7 @@ use mosaik_proto::{
     discovery::PeerEntry,
     ids::Tag,
     links::LinkLimits,
+    reach::RelayMode,
     tickets::{TicketValidator, Zone},
 };
 
@@ -91,7 +92,28 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Addresses under which others reach the node, besides those of its interfaces and of earlier
     /// calls: of a router or a container host that passes packets on.
     pub fn with_announced_addresses<V>(mut self, addrs: impl OneOrMany<SocketAddr, V>) -> Self {
-        self.config.announced.extend(addrs.into_items());
+        self.config.reach.stated.extend(addrs.into_items());
+        self
+    }
+
+    /// An address under which others reach the node although no interface has it: a forwarded port, the public address of
+    /// a cloud machine. It is announced from the first moment, and a peer checks it
+    /// ([`Network::reachability`]). The same as [`with_announced_addresses`](Self::with_announced_addresses) for one.
+    pub fn with_external_addr(mut self, addr: SocketAddr) -> Self {
+        self.config.reach.stated.insert(addr);
+        self
+    }
+
+    /// The node's part in hole punching and relays. Default: [`RelayMode::Auto`].
+    pub fn with_relay_mode(mut self, mode: RelayMode) -> Self {
+        self.config.reach.mode = mode;
+        self
+    }
+
+    /// The bytes per second that the node relays for all others together; with zero it only introduces them. Default:
+    /// 16 MiB.
+    pub fn with_relay_rate(mut self, bytes_per_second: u64) -> Self {
+        self.config.reach.relay_rate = bytes_per_second;
         self
     }
 
@@ -106,7 +128,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// of a host (`"seed.example:4400"`), behind which there may be many. They are tried from the first moment and never
     /// forgotten; names are resolved again whenever the node is alone.
     ///
-    /// Whoever answers behind a name proves its key, and has to be in the same network.
+    /// Whoever answers behind a name proves its key, and has to be in the same network. `"<peer id>@seed.example:4400"` takes
+    /// only that peer.
     pub fn with_bootstrap<V>(mut self, peers: impl Seeds<V>) -> Self {
         self.config.besides.bootstrap.extend(peers.into_seeds());
         self

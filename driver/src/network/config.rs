@@ -7,6 +7,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     ids::Tag,
     links::{LinkLimits, Policy},
+    reach,
 };
 
 use super::error::Error;
@@ -26,7 +27,7 @@ pub struct Config {
     pub(crate) network: NetworkId,
     pub(crate) identity: Identity,
     pub(crate) addrs: BTreeSet<SocketAddr>,
-    pub(crate) announced: BTreeSet<SocketAddr>,
+    pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
     pub(super) besides: Besides,
     /// Peers to begin with that are known by name.
@@ -75,7 +76,7 @@ impl Config {
                 home: None,
             },
             addrs: BTreeSet::new(),
-            announced: BTreeSet::new(),
+            reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
             besides: Besides::default(),
             names: Vec::new(),

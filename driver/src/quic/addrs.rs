@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Mutex,
 };
 
@@ -12,6 +11,7 @@ use mosaik_proto::limits;
 use super::{
     interfaces::{self, HostAddr},
     loopback,
+    routes::has_route,
 };
 use crate::sync::cell::lock;
 
@@ -61,44 +61,19 @@ impl Host {
     }
 
     /// The addresses of a peer in the order in which to try them. Last come those of bridges that this host made for its
-    /// containers: other hosts have the same on theirs, so a peer with such an address is mostly not on this host.
+    /// containers: other hosts have the same on theirs, so a peer with such an address is mostly not on this host. Its loopback
+    /// addresses come last too if all its others are foreign (REACH-05).
     pub(super) fn in_dial_order(&self, addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
         let host = lock(&self.0);
-        in_dial_order(addrs, |ip| host.iter().any(|addr| addr.bridge && addr.ip == ip))
+        let ours = |ip, bridge| host.iter().any(|addr| addr.bridge == bridge && addr.ip == ip);
+        let here = addrs.iter().any(|addr| ours(addr.ip(), false));
+        in_dial_order(addrs, |ip| ours(ip, true) || ip.is_loopback() && !here)
     }
 }
 
 /// A host may bind `[::]` and still have IPv6 switched off on all its interfaces.
 fn has_loopback_v6() -> bool {
     has_route((Ipv6Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 9).into())
-}
-
-/// True if packets from a socket bound to `local` have a way to `remote`. Asks the routing table
-/// and sends nothing. So an address without a route fails at once instead of after five seconds of
-/// silence, and quinn has no failing system call to warn about.
-pub(super) fn has_route(mut local: SocketAddr, remote: SocketAddr) -> bool {
-    local.set_port(0);
-    let probe = UdpSocket::bind(local).and_then(|probe| probe.connect(remote));
-    !probe.is_err_and(|error| means_no_way(&error))
-}
-
-/// True if an error shows that there is no way. Others do not: a process out of descriptors or a
-/// host out of ports can still dial with the sockets that it has.
-fn means_no_way(error: &io::Error) -> bool {
-    use io::ErrorKind as Kind;
-    /// `EAFNOSUPPORT`, which has no kind of its own.
-    const NO_FAMILY: i32 = match () {
-        () if cfg!(any(target_os = "linux", target_os = "android")) => 97,
-        () if cfg!(windows) => 10_047,
-        () => 47,
-    };
-    let kinds = [
-        Kind::NetworkUnreachable,
-        Kind::HostUnreachable,
-        Kind::AddrNotAvailable,
-        Kind::InvalidInput,
-    ];
-    kinds.contains(&error.kind()) || error.raw_os_error() == Some(NO_FAMILY)
 }
 
 /// The addresses of a peer in the order in which to try them: this host, private networks, the

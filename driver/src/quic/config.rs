@@ -80,6 +80,7 @@ pub(super) struct ByWay<C> {
     host: C,
     jumbo: C,
     pub(super) other: C,
+    pub(super) tunnel: C,
     ways: Arc<Ways>,
 }
 
@@ -87,7 +88,7 @@ impl<C> ByWay<C> {
     fn new(make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
         let of = |way| make(transport(way));
         let (host, jumbo, other) = (of(Way::Host), of(Way::Jumbo), of(Way::Other));
-        Self { host, jumbo, other, ways: Arc::default() }
+        Self { host, jumbo, other, tunnel: make(tunnel()), ways: Arc::default() }
     }
 
     /// The configuration for a path of which nothing is known but that it may take large packets.
@@ -165,4 +166,16 @@ fn transport(way: Way) -> Arc<TransportConfig> {
     });
     config.mtu_discovery_config(search);
     Arc::new(config)
+}
+
+/// The configuration inside a tunnel, which takes large packets, and ends with the links that carry it (REACH-12).
+fn tunnel() -> Arc<TransportConfig> {
+    let mut config = transport(Way::Other);
+    Arc::get_mut(&mut config)
+        .expect("just made")
+        .initial_mtu(limits::TUNNEL_PACKET as u16)
+        .min_mtu(limits::TUNNEL_PACKET as u16)
+        .keep_alive_interval(Some(2 * IDLE_MAX))
+        .max_idle_timeout(Some(VarInt::from_u32(4 * IDLE_MAX.as_millis() as u32).into()));
+    config
 }

@@ -71,6 +71,8 @@ pub(super) struct Engine {
     unsent: VecDeque<LinkId>,
     /// Connections that others began, and that nobody has accepted or refused yet.
     attempts: VecDeque<Attempt>,
+    /// Connections whose other end has a new address.
+    migrated: BTreeMap<LinkId, SocketAddr>,
     timers: TimerQueue<LinkId>,
     mail: Mail,
     /// Packets of endpoints, which are sent at once or not at all.
@@ -113,6 +115,7 @@ impl Engine {
             eventful: VecDeque::new(),
             unsent: VecDeque::new(),
             attempts: VecDeque::new(),
+            migrated: BTreeMap::new(),
             timers: TimerQueue::new(),
             mail,
             reply: Vec::new(),
@@ -172,6 +175,11 @@ impl Engine {
     /// The next connection that another node begins. It has to be accepted, refused or retried.
     pub(super) fn next_attempt(&mut self) -> Option<Attempt> {
         self.attempts.pop_front()
+    }
+
+    /// The next connection whose other end has a new address.
+    pub(super) fn next_migrated(&mut self) -> Option<(LinkId, SocketAddr)> {
+        self.migrated.pop_first()
     }
 
     /// True if others wait for an answer.
@@ -283,6 +291,24 @@ impl Engine {
         }
     }
 
+    /// Adds a socket that is configured like the first, and returns its number.
+    pub(super) fn add_port(
+        &mut self,
+        socket: Arc<Tolerant>,
+        server: &Arc<ServerConfig>,
+        listens: bool,
+        owner: &Arc<AtomicWaker>,
+    ) -> usize {
+        let config = Arc::new(self.ports[0].endpoint.config().clone());
+        let mut port = Port::new(socket, &config, server, owner);
+        if !listens {
+            port.endpoint.set_server_config(None);
+        }
+        port.waker.wake_by_ref();
+        self.ports.push(port);
+        self.ports.len() - 1
+    }
+
     /// Puts another socket in the place of one. Connections go on over it.
     pub(super) fn rebind(&mut self, port: usize, socket: Arc<Tolerant>) {
         self.ports[port].rebind(socket);
@@ -362,7 +388,11 @@ impl Engine {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {
+                    let elsewhere = conn.inner.remote_address() != meta.addr;
                     conn.inner.handle_event(event);
+                    if elsewhere && conn.inner.remote_address() == meta.addr {
+                        self.migrated.insert(id, meta.addr);
+                    }
                     self.touch(id);
                 }
             }

@@ -17,7 +17,7 @@ use std::{
 use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit};
 
-use super::addrs::has_route;
+use super::routes::has_route;
 use crate::sync::cell::lock;
 
 /// Packets that wait for one socket; more are dropped, as a full socket buffer would do.

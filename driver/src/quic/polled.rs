@@ -26,11 +26,13 @@ mod actions;
 mod channel;
 mod dials;
 mod farewell;
+mod flow;
 mod held;
 mod link;
 mod orders;
 mod place;
 mod ports;
+mod reach;
 mod strangers;
 mod transport;
 
@@ -45,6 +47,7 @@ use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
     links::{DialError, DownReason},
     node::Event,
+    reach::Request,
     time::Instant,
     wire::CloseCode,
 };
@@ -61,6 +64,7 @@ use self::{
     link::{Link, Proof},
     place::Place,
     ports::Ports,
+    reach::Paths,
     strangers::Strangers,
 };
 use super::{
@@ -78,6 +82,7 @@ pub(crate) struct Polled {
     place: Arc<Place>,
     shared: Arc<Shared>,
     ports: Ports,
+    paths: Paths,
     strangers: Strangers,
     dials: Dials,
     links: BTreeMap<LinkId, Link>,
@@ -95,6 +100,7 @@ impl Polled {
         Self {
             engine: place.engine(sockets),
             ports: Ports::default(),
+            paths: Paths::default(),
             strangers: Strangers::new(&place),
             place,
             shared: Arc::clone(shared),
@@ -134,6 +140,7 @@ impl Polled {
         while let Some(failed) = self.dials.next_due(&mut self.engine, now) {
             self.dial_failed(Some(failed));
         }
+        self.watch_paths(now);
         self.ports.mend(&mut self.engine, &self.place, now);
         while let Some(link) = self.held.next_cut() {
             self.engine.close(link, now, CloseCode::UNEXPECTED);
@@ -160,12 +167,17 @@ impl Polled {
 
     /// Sends what there is to send. True if there is more and it may leave at once.
     pub(crate) fn flush(&mut self, now: Instant) -> bool {
-        self.engine.flush(now)
+        self.engine.flush(now) | self.fill_tunnels()
     }
 
     /// The moment at which [`receive`](Self::receive) has something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let all = [self.engine.deadline(), self.dials.deadline(), self.ports.deadline()];
+        let all = [
+            self.engine.deadline(),
+            self.dials.deadline(),
+            self.ports.deadline(),
+            self.paths.lulls.next(),
+        ];
         all.into_iter().flatten().min()
     }
 
@@ -233,10 +245,14 @@ impl Polled {
             return self.attempt_failed(id, DialError::WrongPeer);
         };
         match self.dials.won(id, &mut self.engine, self.now) {
-            Some(Goal::Link(_)) if self.held.hold(id, proof.peer) => {
+            Some(goal) if goal.link().is_some() && self.held.hold(id, proof.peer) => {
                 self.link_up(id, Side::Dialer, &proof, None);
             }
-            Some(goal @ Goal::Link(_)) => {
+            Some(Goal::Check(peer, addr)) => {
+                self.engine.close(id, self.now, CloseCode::SUCCESS);
+                self.events.push_back(Event::Reach(Request::Checked { peer, addr, open: true }));
+            }
+            Some(goal @ (Goal::Link(_) | Goal::Round(_) | Goal::Tunnel(_))) => {
                 self.engine.abandon(id, self.now);
                 self.dial_failed(Some((goal, DialError::Timeout)));
             }
@@ -271,7 +287,12 @@ impl Polled {
             Some((Goal::Name(answer), reason)) => {
                 answer.change(|answer| *answer = Some(Err(reason)));
             }
-            None => {}
+            Some((Goal::Check(peer, addr), reason)) => {
+                // A node that is too busy for the check was reached all the same.
+                let open = matches!(reason, DialError::Closed(_));
+                self.events.push_back(Event::Reach(Request::Checked { peer, addr, open }));
+            }
+            Some((Goal::Round(_) | Goal::Tunnel(_), _)) | None => {}
         }
     }
 
@@ -302,6 +323,9 @@ impl Polled {
         let Some(conn) = self.engine.conn(id) else { return };
         if let Some(rtt) = link.sample_rtt(conn, self.now) {
             self.events.push_back(Event::LinkRtt { link: id, rtt });
+        }
+        if let Some(at) = link.flow.as_mut().and_then(|flow| flow.arrived(self.now)) {
+            self.paths.lulls.set(id, Some(at));
         }
         let Some(channel) = link.channels.get(&stream).copied() else { return };
         let Some(state) = self.channels.by_id.get_mut(&channel).filter(|state| state.is_open())

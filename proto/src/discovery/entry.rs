@@ -182,6 +182,12 @@ impl PeerEntry {
         &self.0.functions.served
     }
 
+    /// The ways to the peer besides dialling its addresses: its NAT, and its relays.
+    #[must_use]
+    pub fn access(&self) -> super::Access {
+        self.0.functions.access()
+    }
+
     /// Abilities of the peer's program beyond the first release of its wire version.
     #[must_use]
     pub fn abilities(&self) -> Abilities {

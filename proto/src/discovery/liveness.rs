@@ -222,6 +222,13 @@ impl Discovery {
         }
     }
 
+    /// REACH-14: tries soon the peers that were given up, because this node is somewhere else now.
+    pub(crate) fn retry(&mut self, now: Instant) {
+        for (peer, down) in self.liveness.down.iter().filter(|(_, down)| !down.trying) {
+            self.timers.set(Timer::Redial(*peer), Some(now.max(down.tried + limits::REVIVE_MIN)));
+        }
+    }
+
     /// Lifts the verdict on a peer whose version advanced: it was about the old version.
     pub(super) fn version_advanced(&mut self, peer: PeerId, step: &mut Step<'_>) {
         self.end_down(peer, step);

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::SocketAddr;
 
 use super::{
-    Abilities, EndpointAddr, PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
+    Abilities, Access, EndpointAddr, PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
     entry::Fields, notes::Functions,
 };
 use crate::{
@@ -97,6 +97,11 @@ impl Draft<'_> {
     /// [`Abilities::NONE`] the entry is as the first release wrote it.
     pub fn set_abilities(&mut self, abilities: Abilities) {
         self.0.functions.say(abilities);
+    }
+
+    /// Announces the ways to us besides our addresses.
+    pub fn set_access(&mut self, access: &Access) {
+        self.0.functions.say_access(access);
     }
 
     /// The groups that we are in.

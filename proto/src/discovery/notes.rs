@@ -13,7 +13,11 @@ use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
 
-use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
+use super::access::Access;
+use crate::{
+    ids::{Digest, FunctionId, GroupId, StreamId, TypeMark},
+    wire,
+};
 
 /// The first bytes of every note. The hash of a function's name begins so once in 2^64 names.
 const MAGIC: [u8; 8] = *b"\0mosaik\0";
@@ -27,6 +31,8 @@ const STREAM_TYPE: u8 = 2;
 const GROUP_KEY: u8 = 3;
 /// The kind of the notes that list the streams for which there is no room among the others.
 const FURTHER: u8 = 4;
+/// The kind of the notes that hold the ways to a peer, each a numbered piece of them.
+const ACCESS: u8 = 5;
 /// Bytes that identify such a stream. A note lists `PER_NOTE` of them.
 const BEGIN: usize = 7;
 const PER_NOTE: usize = 3;
@@ -38,10 +44,10 @@ macro_rules! abilities {
         impl Abilities {
             $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
 
-            /// All abilities of this version.
+            /// The abilities that this version has on every host.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name)),*];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH)];
         }
     };
 }
@@ -78,6 +84,10 @@ impl Abilities {
     /// No ability: the first release.
     pub const NONE: Self = Self(0);
 
+    /// Takes part in hole punching and relays (REACH-07). It depends on the transport, so the host adds it to
+    /// [`OURS`](Self::OURS).
+    pub const REACH: Self = Self(1 << 8);
+
     /// True if all of `others` are among these.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
@@ -104,7 +114,7 @@ impl fmt::Debug for Abilities {
         for (name, _) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
             list.entry(&format_args!("{name}"));
         }
-        let unknown = self.without(Self::OURS);
+        let unknown = self.without(Self::OURS).without(Self::REACH);
         if unknown != Self::NONE {
             list.entry(&format_args!("{:#x}", unknown.0));
         }
@@ -150,6 +160,26 @@ impl Functions {
             let mut content = [0; CONTENT];
             content[..16].copy_from_slice(&abilities.0.to_le_bytes());
             self.notes.insert(note(ABILITIES, content));
+        }
+    }
+
+    /// The ways to the peer, as the notes hold them.
+    pub(super) fn access(&self) -> Access {
+        Access::read(
+            &self.of_kind(ACCESS).flat_map(|content| &content[1..]).copied().collect::<Vec<_>>(),
+        )
+    }
+
+    /// Replaces the notes that hold the ways to us. The default needs none.
+    pub(super) fn say_access(&mut self, access: &Access) {
+        self.notes.retain(|note| kind(note) != ACCESS);
+        if *access != Access::default() {
+            for (number, piece) in (0..=u8::MAX).zip(wire::encode(access).chunks(CONTENT - 1)) {
+                let mut content = [0; CONTENT];
+                content[0] = number;
+                content[1..=piece.len()].copy_from_slice(piece);
+                self.notes.insert(note(ACCESS, content));
+            }
         }
     }
 

@@ -35,8 +35,14 @@ impl Links {
             return self.refuse(env, link, code, out);
         }
         let order = (hello.entry.update_version().incarnation, hello.serial);
+        let succession = self.succession(&hello.entry);
+        if self.steering.answered(&peer, link)
+            && let Some(old) = self.chosen.get(&peer).copied()
+        {
+            self.close(env, old, succession, out);
+        }
         if side == Side::Listener {
-            if let Err(code) = self.resolve_duplicate(env, peer, order, out) {
+            if let Err(code) = self.resolve_duplicate(env, peer, order, succession, out) {
                 return self.refuse(env, link, code, out);
             }
             if self.chosen.len() >= self.limits.links {
@@ -119,18 +125,21 @@ impl Links {
         env: Env<'_>,
         peer: PeerId,
         order: (u64, u64),
+        succession: CloseCode,
         out: &mut Outbox<Action>,
     ) -> Result<(), CloseCode> {
-        if let Some(chosen) = self.chosen.get(&peer).copied() {
-            if self.links[&chosen].order >= order {
-                return Err(CloseCode::DUPLICATE);
-            }
-            self.close(env, chosen, CloseCode::REPLACED, out);
-        } else if let Some(ours) = self.dialing.connected(&peer) {
+        let chosen = self.chosen.get(&peer).copied();
+        if chosen.is_some_and(|chosen| self.links[&chosen].order >= order) {
+            return Err(CloseCode::DUPLICATE);
+        }
+        if let Some(ours) = self.unanswered(&peer) {
             if self.me < peer {
                 return Err(CloseCode::DUPLICATE);
             }
             self.close(env, ours, CloseCode::DUPLICATE, out);
+        }
+        if let Some(chosen) = chosen {
+            self.close(env, chosen, succession, out);
         }
         Ok(())
     }

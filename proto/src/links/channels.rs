@@ -14,6 +14,17 @@ use crate::{
     wire::{CloseCode, Protocol},
 };
 
+/// The first byte of a channel of reach, which counts as [`Protocol::Control`] from there on.
+const REACH: u8 = 4;
+
+/// The first byte of a channel that a sibling opens.
+pub(super) const fn first_byte(protocol: Protocol) -> u8 {
+    match protocol {
+        Protocol::Control => REACH,
+        other => other as u8,
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Channel {
     link: LinkId,
@@ -83,7 +94,7 @@ impl Channels {
     }
 
     /// Reads the first byte if it is still to come, and says which protocol the rest is for.
-    pub(super) fn name(&mut self, id: ChannelId, chunk: &mut Bytes) -> Named {
+    pub(super) fn name(&mut self, id: ChannelId, chunk: &mut Bytes, reach: bool) -> Named {
         let Some(channel) = self.by_id.get_mut(&id) else { return Named::Unknown };
         let link = channel.link;
         if let Some(protocol) = channel.protocol {
@@ -92,8 +103,10 @@ impl Channels {
         if chunk.is_empty() {
             return Named::Waiting;
         }
-        match Protocol::from_byte(chunk.get_u8()) {
-            Some(protocol) if (protocol == Protocol::Control) == channel.control => {
+        let byte = chunk.get_u8();
+        let further = (reach && byte == REACH).then_some(Protocol::Control);
+        match Protocol::from_byte(byte).or(further) {
+            Some(protocol) if (byte == Protocol::Control as u8) == channel.control => {
                 channel.protocol = Some(protocol);
                 self.counts.entry(link).and_modify(|count| count.unnamed -= 1);
                 Named::Owned { link, protocol, fresh: true }

@@ -6,7 +6,6 @@ use alloc::{
 };
 use core::net::SocketAddr;
 
-use super::Interest;
 use crate::{
     ids::{LinkId, PeerId},
     limits,
@@ -79,7 +78,7 @@ impl Dialing {
     pub(super) fn want(
         &mut self,
         peer: PeerId,
-        interest: Interest,
+        interest: u8,
         addrs: &[SocketAddr],
         linked: bool,
         now: Instant,
@@ -90,7 +89,7 @@ impl Dialing {
             attempt: if linked { Attempt::Linked } else { Attempt::Due(now) },
             failures: 0,
         });
-        target.interests |= interest as u8;
+        target.interests |= interest;
         let fresh: Vec<_> =
             addrs.iter().filter(|addr| !target.addrs.contains(addr)).copied().collect();
         if !fresh.is_empty() {
@@ -113,9 +112,9 @@ impl Dialing {
     }
 
     /// Ends one interest in a peer. True if it was the last.
-    pub(super) fn unwant(&mut self, peer: &PeerId, interest: Interest) -> bool {
+    pub(super) fn unwant(&mut self, peer: &PeerId, interest: u8) -> bool {
         let Some(target) = self.targets.get_mut(peer) else { return false };
-        target.interests &= !(interest as u8);
+        target.interests &= !interest;
         let last = target.interests == 0;
         match target.attempt {
             Attempt::Due(_) | Attempt::Waiting(_) | Attempt::Linked if last => self.forget(peer),
@@ -136,6 +135,19 @@ impl Dialing {
                 None
             }
         }
+    }
+
+    /// Ends all waits between dials, and returns the peers that are due because of it.
+    pub(super) fn hurry(&mut self, now: Instant) -> Vec<PeerId> {
+        let mut due = Vec::new();
+        for (peer, target) in &mut self.targets {
+            target.failures = 0;
+            if let Attempt::Due(at) = &mut target.attempt {
+                *at = now;
+                due.push(*peer);
+            }
+        }
+        due
     }
 
     /// Gives a dial that is due its place in the queue.

@@ -1,9 +1,9 @@
 //! The need for links: wants and dials, and when a link that nobody needs ends.
 
-use super::{Action, Env, Interest, Link, Links, Phase, Timer};
+use super::{Action, Env, Link, Links, Phase, Timer};
 use crate::{
     core::Outbox,
-    ids::{LinkId, PeerId, Side},
+    ids::{LinkId, PeerId},
     limits,
     wire::CloseCode,
 };
@@ -15,7 +15,7 @@ impl Links {
     pub(super) fn on_want(
         &mut self,
         env: Env<'_>,
-        interest: Interest,
+        interest: u8,
         peer: PeerId,
         addrs: &[core::net::SocketAddr],
     ) {
@@ -30,7 +30,7 @@ impl Links {
         }
     }
 
-    pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: Interest, peer: PeerId) {
+    pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: u8, peer: PeerId) {
         if self.dialing.unwant(&peer, interest) {
             self.timers.cancel(&Timer::Dial(peer));
             if let Some(link) = self.chosen.get(&peer).copied() {
@@ -66,7 +66,7 @@ impl Links {
     }
 
     pub(super) fn is_idle(&self, link: LinkId, state: &Link) -> bool {
-        state.side == Side::Dialer
+        state.ours
             && matches!(state.phase, Phase::Admitted)
             && !self.dialing.is_wanted(&state.peer)
             && self.channels.only_control(link)

@@ -16,10 +16,11 @@ use crate::{
 impl Links {
     /// Notes that one end refused the other.
     pub(super) fn refused(&mut self, peer: PeerId, by: By, code: CloseCode, now: Instant) {
-        // A link that was replaced means that another node has our key: this one never dials a peer
-        // that it has a link to.
+        // A link that was replaced means that another node has our key: unless it moves, this one never
+        // dials a peer that it has a link to.
         if by == By::Them
             && code == CloseCode::REPLACED
+            && self.unanswered(&peer).is_none()
             && !core::mem::replace(&mut self.twin, true)
         {
             tracing::warn!(%peer, "another node with this node's key took its link: they take turns at being \

@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | outside | one child | transport events to links, commands to their child, timeouts to all |
 //! | links | discovery, streams, groups | link admitted or ended |
+//! | links | reach | dials, links that come and go, its frames and channels |
+//! | reach | links | the outcome of a dial, links that replace others |
 //! | links | owner by protocol | channel up, data, drained, down |
 //! | discovery | links, streams, groups | a peer's visible entry changed |
 //! | discovery, streams, groups | links | want a peer, open a channel, write, close |
@@ -11,7 +13,7 @@
 
 use alloc::{collections::VecDeque, vec::Vec};
 
-use super::{Action, Event};
+use super::{Action, Event, vocabulary::Vocabulary};
 use crate::{
     channels::News,
     core::Outbox,
@@ -19,14 +21,18 @@ use crate::{
     functions, groups,
     ids::{ChannelId, PeerId},
     links::{self, Interest},
-    streams,
-    wire::Protocol,
+    reach, streams,
+    wire::{Frame, Protocol},
 };
 
 /// An event for one child.
 #[derive(Debug)]
 pub(super) enum Internal {
     Links(links::Event),
+    Steer(links::Steer),
+    Reach(reach::Event),
+    /// Discovery is to try again the peers that it gave up.
+    Retry,
     Discovery(discovery::Event),
     Streams(streams::Event),
     Functions(functions::Event),
@@ -42,12 +48,18 @@ pub(super) enum Internal {
 
 type Work = VecDeque<Internal>;
 
-/// Routes an event from outside to the child concerned.
-pub(super) fn enter(event: Event, farewell: &mut Option<Tombstone>, work: &mut Work) {
-    use self::Internal::{Discovery, Functions, Groups, Links, Streams};
+/// Routes an event from outside to the child concerned. `steered`: dials go through reach.
+pub(super) fn enter(
+    event: Event,
+    steered: bool,
+    farewell: &mut Option<Tombstone>,
+    work: &mut Work,
+) {
+    use self::Internal::{Discovery, Functions, Groups, Links, Reach, Streams};
     let internal = match event {
         Event::Timeout => {
             work.push_back(Links(links::Event::Timeout));
+            work.push_back(Reach(reach::Event::Timeout));
             work.push_back(Discovery(discovery::Event::Timeout));
             work.push_back(Streams(streams::Event::Timeout));
             work.push_back(Functions(functions::Event::Timeout));
@@ -56,8 +68,15 @@ pub(super) fn enter(event: Event, farewell: &mut Option<Tombstone>, work: &mut W
         Event::LinkUp { link, peer, side, rtt, binding } => {
             Links(links::Event::LinkUp { link, peer, side, rtt, binding })
         }
-        Event::LinkDown { link, reason } => Links(links::Event::LinkDown { link, reason }),
+        Event::LinkDown { link, reason } => {
+            work.push_back(Reach(reach::Event::Closed(link)));
+            Links(links::Event::LinkDown { link, reason })
+        }
+        Event::Reach(request) => Reach(reach::Event::Request(request)),
         Event::LinkRtt { link, rtt } => Links(links::Event::LinkRtt { link, rtt }),
+        Event::DialFailed { peer, reason } if steered => {
+            Reach(reach::Event::DialFailed { peer, reason })
+        }
         Event::DialFailed { peer, reason } => Links(links::Event::DialFailed { peer, reason }),
         Event::ChannelUp { link, channel } => Links(links::Event::ChannelUp { link, channel }),
         Event::Data { channel, chunk } => Links(links::Event::Data { channel, chunk }),
@@ -101,6 +120,7 @@ pub(super) fn enter(event: Event, farewell: &mut Option<Tombstone>, work: &mut W
         // goodbye for the node.
         Event::Shutdown(tombstone) => {
             *farewell = Some(tombstone);
+            work.push_back(Reach(reach::Event::Shutdown));
             work.push_back(Functions(functions::Event::Shutdown));
             work.push_back(Streams(streams::Event::Shutdown));
             Groups(groups::Event::Shutdown)
@@ -112,12 +132,14 @@ pub(super) fn enter(event: Event, farewell: &mut Option<Tombstone>, work: &mut W
 /// Routes an action of links to the host or to the owner.
 pub(super) fn from_links<O: From<Action>>(
     action: links::Action,
+    steered: bool,
     work: &mut Work,
     out: &mut Outbox<O>,
 ) {
-    use self::Internal::{Discovery, Functions, Groups, Streams};
+    use self::Internal::{Discovery, Functions, Groups, Reach, Streams};
     use links::Action as A;
     let internal = match action {
+        A::Dial { peer, addrs } if steered => Reach(reach::Event::Dial { peer, addrs }),
         A::Dial { peer, addrs } => return out.push(Action::Dial { peer, addrs }.into()),
         A::OpenChannel { link, channel, protocol } => {
             return out.push(Action::OpenChannel { link, channel, protocol }.into());
@@ -128,22 +150,32 @@ pub(super) fn from_links<O: From<Action>>(
         A::CloseChannel { channel, code } => {
             return out.push(Action::CloseChannel { channel, code }.into());
         }
-        A::CloseLink { link, code } => return out.push(Action::CloseLink { link, code }.into()),
+        A::CloseLink { link, code } => {
+            out.push(Action::CloseLink { link, code }.into());
+            Reach(reach::Event::Closed(link))
+        }
         A::Path { peer, rtt } => return out.push(Action::Path { peer, rtt }.into()),
         A::Count(counter) => return out.push(Action::CountLinks(counter).into()),
         A::Connected { peer, link, side, entry, binding } => {
+            work.push_back(Reach(reach::Event::Connected { link, entry: entry.entry().clone() }));
             work.push_back(Discovery(discovery::Event::Connected { peer, link, side, entry }));
             work.push_back(Streams(streams::Event::Connected { peer, link }));
             work.push_back(Functions(functions::Event::Connected(peer)));
             Groups(groups::Event::Connected { peer, link, binding })
         }
         A::Disconnected { peer, link, reason } => {
+            work.push_back(Reach(reach::Event::Disconnected { peer, link, reason }));
             work.push_back(Streams(streams::Event::Disconnected { peer, link }));
             work.push_back(Groups(groups::Event::Disconnected { peer }));
             Discovery(discovery::Event::Disconnected { peer, link, reason })
         }
         A::Unreachable { peer, foreign } => {
             Discovery(discovery::Event::Unreachable { peer, foreign })
+        }
+        A::Control { peer, link, kind, payload }
+            if reach::frames::control_limit(kind).is_some() =>
+        {
+            Reach(reach::Event::Control { peer, link, frame: Frame { kind, payload } })
         }
         A::Control { peer, link, kind, payload } => {
             Discovery(discovery::Event::Frame { peer, link, kind, payload })
@@ -161,14 +193,42 @@ pub(super) fn from_links<O: From<Action>>(
 
 /// Routes news of a channel to the core that has the channels of its protocol.
 fn owner(protocol: Protocol, channel: ChannelId, news: News) -> Internal {
-    if functions::is_line(channel) {
-        return Internal::Functions(functions::Event::Channel(channel, news));
-    }
     match protocol {
-        Protocol::Control => unreachable!("links keep control channels to themselves"),
+        Protocol::Control => Internal::Reach(reach::Event::Channel(channel, news)),
+        _ if functions::is_line(channel) => {
+            Internal::Functions(functions::Event::Channel(channel, news))
+        }
         Protocol::Stream => Internal::Streams(streams::Event::of_channel(channel, news)),
         Protocol::Group => Internal::Groups(groups::Event::of_channel(channel, news)),
     }
+}
+
+/// Routes an action of reach to the host or to its siblings.
+pub(super) fn from_reach<O: Vocabulary>(
+    action: reach::Action,
+    work: &mut Work,
+    out: &mut Outbox<O>,
+) {
+    use self::Internal::{Links, Retry, Steer};
+    use reach::Action as A;
+    let internal = match action {
+        A::Report(report) => return out.extend(O::reach(report)),
+        A::Dial { peer, addrs } => return out.push(Action::Dial { peer, addrs }.into()),
+        A::DialFailed { peer, reason } => Links(links::Event::DialFailed { peer, reason }),
+        A::Steer(steer) => Steer(steer),
+        A::Retry => {
+            work.push_back(Retry);
+            Steer(links::Steer::Retry)
+        }
+        A::Send { link, kind, payload } => Links(links::Event::SendControl { link, kind, payload }),
+        A::Open { link, channel } => {
+            Links(links::Event::Open { link, channel, protocol: Protocol::Control })
+        }
+        A::Write { channel, head, body } => Links(links::Event::Write { channel, head, body }),
+        A::Close { channel, code } => Links(links::Event::CloseChannel { channel, code }),
+        A::CloseLink { link, code } => Links(links::Event::CloseLink { link, code }),
+    };
+    work.push_back(internal);
 }
 
 /// Routes an action of discovery to the host or to its siblings.
@@ -188,6 +248,7 @@ pub(super) fn from_discovery<O: From<Action>>(
         A::Retire(link) => Links(links::Event::RetireLink { link }),
         A::Changed(peer) => {
             work.push_back(Links(links::Event::EntryChanged(peer)));
+            work.push_back(Internal::Reach(reach::Event::PeerChanged(peer)));
             work.push_back(Streams(streams::Event::PeerChanged(peer)));
             work.push_back(Functions(functions::Event::PeerChanged(peer)));
             Groups(groups::Event::PeerChanged(peer))

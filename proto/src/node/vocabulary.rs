@@ -12,6 +12,7 @@ use crate::{
         ChannelId, ConsumerId, GroupId, LinkId, PeerId, ProducerId, RequestId, Side, SubscriptionId,
     },
     links::{self, DialError, DownReason},
+    reach,
     streams::{self, ConsumerConfig, Delivery, ProducerConfig},
     wire::{CloseCode, Head, Protocol},
 };
@@ -99,6 +100,8 @@ pub enum Event {
     Limits(links::LinkLimits),
     /// An address book names peers of our network.
     Found(Vec<EndpointAddr>),
+    /// A fact about addresses, paths or tunnels.
+    Reach(reach::Request),
     /// The zones that this node takes part in, in place of those before.
     Zones(Vec<discovery::Presence>),
 
@@ -304,6 +307,8 @@ pub enum Output {
     Streams(streams::Report),
     /// A report of functions.
     Functions(functions::Report),
+    /// A request of reach, to a host that has started it.
+    Reach(reach::Report),
 }
 
 impl From<Action> for Output {
@@ -318,6 +323,8 @@ pub(super) trait Vocabulary: From<Action> {
     fn report(report: streams::Report) -> Option<Self>;
     /// Converts a report of functions. `None` if this type has no place for it.
     fn call(report: functions::Report) -> Option<Self>;
+    /// Converts a report of reach. `None` if this type has no place for it.
+    fn reach(report: reach::Report) -> Option<Self>;
 }
 
 impl Vocabulary for Output {
@@ -328,9 +335,17 @@ impl Vocabulary for Output {
     fn call(report: functions::Report) -> Option<Self> {
         Some(Self::Functions(report))
     }
+
+    fn reach(report: reach::Report) -> Option<Self> {
+        Some(Self::Reach(report))
+    }
 }
 
 impl Vocabulary for Action {
+    fn reach(_: reach::Report) -> Option<Self> {
+        None
+    }
+
     fn report(_: streams::Report) -> Option<Self> {
         None
     }

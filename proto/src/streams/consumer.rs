@@ -1,5 +1,6 @@
 //! A local consumer: the producers that it follows, and the items for the application.
 
+mod moves;
 mod work;
 
 use alloc::{
@@ -225,6 +226,9 @@ impl Consumer {
 
     /// Notes that a producer closed the channel.
     pub(super) fn on_channel_down(&mut self, peer: &PeerId, reason: DownReason, cx: &mut Cx<'_>) {
+        if reason.is_move() && self.begin_move(peer, cx) {
+            return;
+        }
         if let DownReason::Closed(code) = reason {
             cx.refused((Way::In, self.config.stream, *peer), By::Them, code);
         }
@@ -289,6 +293,9 @@ impl Consumer {
         let phase = core::mem::replace(&mut incoming.phase, Phase::Unlinked);
         if let Phase::Subscribing(channel, reader) = phase {
             incoming.phase = Phase::Active(channel, reader);
+        }
+        if core::mem::take(&mut incoming.moving) {
+            cx.set_timer(Timer::ProducerMoved(self.id, *peer), None);
         }
         cx.set_timer(Timer::Attempt(self.id, *peer), None);
         cx.shared.refusals.forget(&(Way::In, self.config.stream, *peer));
@@ -484,7 +491,7 @@ impl Consumer {
     /// Shows a subscription to the application as it is now.
     fn list(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let owner = self.owner();
-        let Some(incoming) = self.producers.get_mut(peer) else { return };
+        let Some(incoming) = self.producers.get_mut(peer).filter(|it| !it.moving) else { return };
         let subscription = incoming.subscription;
         let active = incoming.is_active();
         let state = if active { State::Connected } else { State::Connecting };
@@ -504,6 +511,7 @@ impl Consumer {
         let owner = self.owner();
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         let subscription = incoming.subscription;
+        incoming.moving = false;
         if core::mem::replace(&mut incoming.listed, false) {
             cx.publish(Change::ChannelGone { owner, subscription, reason });
         }
@@ -521,7 +529,7 @@ impl Consumer {
     }
 
     fn update_online(&mut self, cx: &mut Cx<'_>) {
-        let connected = self.producers.values().filter(|incoming| incoming.is_active());
+        let connected = self.producers.values().filter(|it| it.is_active() || it.moving);
         let online = self.config.online_when.is_met(connected.map(|incoming| &incoming.entry));
         if online != self.online {
             self.online = online;

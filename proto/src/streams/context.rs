@@ -34,6 +34,10 @@ pub(super) enum Timer {
     Lag(ProducerId, SubscriptionId),
     /// A consumer of ours whose link was lost did not come back.
     Absent(ProducerId, SubscriptionId),
+    /// A consumer of ours whose link was replaced did not subscribe on the new one.
+    ConsumerMoved(ProducerId, SubscriptionId),
+    /// A producer whose link was replaced did not accept us on the new one.
+    ProducerMoved(ConsumerId, PeerId),
     /// Items of a producer's workers are due again, or a crew was away for long.
     Crews(ProducerId),
     /// Tickets of a consumer of ours are to be looked at.

@@ -52,6 +52,8 @@ pub(super) struct Incoming {
     pub(super) phase: Phase,
     /// True while the subscription is shown to the application; a refused one is not.
     pub(super) listed: bool,
+    /// True while the subscription is shown as connected although its link is being replaced (REACH-16).
+    pub(super) moving: bool,
     /// True if the link was lost while items flowed: what was under way is asked for, also of a
     /// producer that has closed meanwhile (STR-28).
     pub(super) owed: bool,
@@ -91,6 +93,7 @@ impl Incoming {
             stream,
             phase: Phase::Unlinked,
             listed: false,
+            moving: false,
             owed: false,
             failures: 0,
             terms: None,

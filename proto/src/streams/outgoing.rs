@@ -41,6 +41,10 @@ pub(super) struct Outgoing {
     /// True while the consumer is on its way through the tail that it asked for (STR-19).
     pub(super) replaying: bool,
     pub(super) sent: Credit,
+    /// Items and bytes that the subscription got on earlier links (REACH-16).
+    pub(super) earlier: Credit,
+    /// True while the channel is gone and the consumer is expected on another link.
+    pub(super) moving: bool,
     /// Bytes written and not drained.
     debt: u64,
     /// Since when something could be sent but for the consumer's credit or the channel's debt.
@@ -89,6 +93,8 @@ impl Outgoing {
             ready: false,
             replaying: false,
             sent: Credit::default(),
+            earlier: Credit::default(),
+            moving: false,
             debt: 0,
             stalled_since: None,
             reads_asks: false,

@@ -3,6 +3,7 @@
 mod closing;
 mod crews;
 mod inspect;
+mod moves;
 
 use alloc::{collections::BTreeMap, sync::Arc};
 
@@ -106,7 +107,8 @@ impl Producer {
         wish: &Wish,
         cx: &mut Cx<'_>,
     ) -> Result<(), CloseCode> {
-        if self.closing && !self.expects(&entry.id(), wish) {
+        let moves = matches!(wish, Wish::All(all) if self.moved(&entry.id(), all).is_some());
+        if self.closing && !moves && !self.expects(&entry.id(), wish) {
             return Err(CloseCode::STREAM_NOT_FOUND);
         }
         if !self.config.require.accepts(&cx.info(entry)) {
@@ -115,7 +117,7 @@ impl Producer {
         if let Err(refusal) = cx.tickets(&self.config.validators, entry) {
             return Err(refusal.code_for(entry, CloseCode::STREAM_NOT_ALLOWED));
         }
-        if self.consumers.len() >= self.config.max_consumers {
+        if self.consumers.len() >= self.config.max_consumers && !moves {
             return Err(CloseCode::STREAM_NO_CAPACITY);
         }
         Ok(())
@@ -143,12 +145,15 @@ impl Producer {
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         consumer.replaying = resume.is_none() && cursor.seq < self.log.next();
-        if let Some(lost) = resume.and_then(|at| self.absent.take_back(&peer, at.next)) {
+        let moved = self.moved(&peer, subscribe);
+        if let Some(moved) = moved {
+            self.take_over(moved, &mut consumer, cx);
+        } else if let Some(lost) = resume.and_then(|at| self.absent.take_back(&peer, at.next)) {
             cx.shared.subscribers.remove(&peer, &(self.id, lost));
             cx.set_timer(Timer::Absent(self.id, lost), None);
         }
         consumer.reads_asks = frames::reads_words(&consumer.entry);
-        let subscription = self.enlist(consumer, cursor.seq, cx);
+        let subscription = self.enlist(moved, consumer, cursor.seq, cx);
         if let Some(at) = resume {
             self.missed(subscription, at.next, cursor.seq, cx);
         }
@@ -158,8 +163,14 @@ impl Producer {
     }
 
     /// Counts a consumer, and then tells it where it begins.
-    fn enlist(&mut self, mut consumer: Outgoing, next: u64, cx: &mut Cx<'_>) -> SubscriptionId {
-        let subscription = cx.next_subscription();
+    fn enlist(
+        &mut self,
+        known: Option<SubscriptionId>,
+        mut consumer: Outgoing,
+        next: u64,
+        cx: &mut Cx<'_>,
+    ) -> SubscriptionId {
+        let subscription = known.unwrap_or_else(|| cx.next_subscription());
         let start = Position { incarnation: self.incarnation, next };
         let accept = Accept { start, kind: self.config.kind };
         let (head, body) = frames::message(frames::ACCEPT, &accept);
@@ -302,6 +313,7 @@ impl Producer {
         let Some(consumer) = self.consumers.remove(&subscription) else { return };
         cx.shared.subscribers.remove(&consumer.peer, &(self.id, subscription));
         cx.shared.timers.cancel(&Timer::Lag(self.id, subscription));
+        cx.shared.timers.cancel(&Timer::ConsumerMoved(self.id, subscription));
         cx.shared.timers.cancel(&Timer::ConsumerTickets(self.id, subscription));
         if let End::Close(code) = how {
             cx.refused((Way::Out, self.config.stream, consumer.peer), By::Us, code);
@@ -453,7 +465,7 @@ impl Producer {
     fn pump(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
         let impatient = self.is_impatient();
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
-        if consumer.crew.is_some() {
+        if consumer.crew.is_some() || consumer.moving {
             return;
         }
         let (stream, channel) = (self.config.stream, consumer.channel);
@@ -488,7 +500,8 @@ impl Producer {
             }
         }
         if progress {
-            let Credit { items, bytes } = consumer.sent;
+            let (sent, earlier) = (consumer.sent, consumer.earlier);
+            let (items, bytes) = (sent.items + earlier.items, sent.bytes + earlier.bytes);
             let Cursor { seq: next, payload: before, .. } = consumer.cursor;
             cx.publish(Change::Progress { owner, subscription, items, bytes, next, before });
         }

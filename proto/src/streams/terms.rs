@@ -122,6 +122,7 @@ impl From<CloseCode> for EndReason {
             CloseCode::UNEXPECTED
             | CloseCode::DUPLICATE
             | CloseCode::REPLACED
+            | CloseCode::MOVED
             | CloseCode::IDLE => Self::LinkLost,
             other if tickets::Refusal::of(other).is_some() => Self::NotAllowed,
             other => Self::Other(other),

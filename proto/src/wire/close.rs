@@ -47,6 +47,8 @@ codes! {
     IDLE = 107;
     /// The other end did not finish in time.
     TIMEOUT = 108;
+    /// The link gives way to another one between the same two processes, on another path.
+    MOVED = 109;
     /// The protocol ended as it should.
     SUCCESS = 200;
     /// The node or the stream ends in good order.

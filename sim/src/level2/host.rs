@@ -143,10 +143,10 @@ impl Host {
             state.packets.is_some().then_some(seed)
         });
         let network = if let Some(seed) = seed {
-            let socket = Arc::new(SimSocket::open(transport));
+            let [socket, spare] = SimSocket::open(transport).map(Arc::new);
             start(
                 runtime,
-                PolledTransport::over(socket, config.key(), seed).map_err(Error::Bind)?,
+                PolledTransport::over(socket, spare, config.key(), seed).map_err(Error::Bind)?,
                 config,
             )?
         } else {

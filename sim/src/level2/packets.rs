@@ -1,6 +1,7 @@
 //! A network of packets, for worlds whose nodes speak QUIC.
 //!
-//! Paths lose packets, hold some up, repeat them, and swallow those that are too large. In front of every host is a NAT: who is
+//! Paths lose packets, hold some up, repeat them, and swallow those that are too large. In front of a host that was not
+//! [placed](super::World::place) is a NAT: who is
 //! dialled by the host sees a port that may change with any packet, and the port at which the host listens is passed on.
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::rng::Rng;
 
+use super::nat::NatBox;
 use crate::net::{HostId, Process};
 
 /// What happens to packets, besides what [`net::Options`](crate::net::Options) says of latency, jitter and loss.
@@ -53,7 +55,10 @@ pub(super) struct Mailbox {
 pub(super) struct Packets {
     pub(super) paths: Paths,
     pub(super) rng: Rng,
-    pub(super) mailboxes: BTreeMap<HostId, Mailbox>,
+    /// The sockets of hosts; `true` marks the spare one.
+    pub(super) mailboxes: BTreeMap<(HostId, bool), Mailbox>,
+    /// Hosts that were given a place of their own: behind this gateway, or behind none.
+    pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
     /// The port that somebody sees of a host that spoke first.
     ports: BTreeMap<(HostId, SocketAddr), u16>,
     /// Those who spoke first to a host, and see the port at which it listens.
@@ -67,6 +72,7 @@ impl Packets {
             paths,
             rng,
             mailboxes: BTreeMap::new(),
+            placed: BTreeMap::new(),
             ports: BTreeMap::new(),
             guests: BTreeSet::new(),
             last_port: 10_000,
@@ -75,7 +81,7 @@ impl Packets {
 
     /// The process of a host is gone, and its packets with it.
     pub(super) fn unplug(&mut self, host: HostId) {
-        self.mailboxes.remove(&host);
+        self.mailboxes.retain(|(of, _), _| *of != host);
     }
 
     /// The address that `to` sees of a host.

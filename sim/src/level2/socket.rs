@@ -17,25 +17,41 @@ use quinn::{
 };
 
 use super::{
-    kernel::{Due, State},
+    kernel::{Due, Kernel, State},
     packets::{Datagram, Mailbox, Paths},
     transport::SimTransport,
 };
-use crate::net::HostId;
+use crate::net::{HostId, Process};
 
-/// The socket of a process. It holds the place of the process in the network until it is dropped.
-pub(super) struct SimSocket(SimTransport);
+/// The port of the socket from which a node checks others.
+const SPARE: u16 = 4_434;
+
+/// A socket of a process.
+pub(super) struct SimSocket {
+    kernel: Kernel,
+    process: Process,
+    /// The place of the process in the network, which its main socket holds until it is dropped.
+    place: Option<SimTransport>,
+}
 
 impl SimSocket {
-    pub(super) fn open(place: SimTransport) -> Self {
-        let process = place.process;
-        place.kernel.with(|state| {
-            if let Some(packets) = &mut state.packets {
-                let mailbox = Mailbox { process, arrived: VecDeque::new(), reader: None };
-                packets.mailboxes.insert(process.host, mailbox);
-            }
-        });
-        Self(place)
+    /// Opens the main socket and the spare one.
+    pub(super) fn open(place: SimTransport) -> [Self; 2] {
+        let (kernel, process) = (place.kernel.clone(), place.process);
+        [Some(place), None].map(|place| {
+            kernel.with(|state| {
+                if let Some(packets) = &mut state.packets {
+                    let mailbox = Mailbox { process, arrived: VecDeque::new(), reader: None };
+                    packets.mailboxes.insert((process.host, place.is_none()), mailbox);
+                }
+            });
+            Self { kernel: kernel.clone(), process, place }
+        })
+    }
+
+    fn addr(&self, state: &State) -> SocketAddr {
+        let home = state.hosts[self.process.host.0].addr;
+        if self.place.is_some() { home } else { SocketAddr::new(home.ip(), SPARE) }
     }
 }
 
@@ -45,10 +61,10 @@ impl AsyncUdpSocket for SimSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let SimTransport { kernel, process } = &self.0;
+        let Self { kernel, process, .. } = self;
         kernel.with(|state| {
             if state.port(*process).is_some() {
-                state.send_packets(process.host, transmit);
+                state.send_packets(process.host, self.addr(state), transmit);
             }
         });
         Ok(())
@@ -60,10 +76,12 @@ impl AsyncUdpSocket for SimSocket {
         bufs: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let SimTransport { kernel, process } = &self.0;
+        let Self { kernel, process, place } = self;
         kernel.with(|state| {
+            let here = self.addr(state).ip();
             let mailboxes = state.packets.as_mut().map(|packets| &mut packets.mailboxes);
-            let mailbox = mailboxes.and_then(|mailboxes| mailboxes.get_mut(&process.host));
+            let mailbox =
+                mailboxes.and_then(|mailboxes| mailboxes.get_mut(&(process.host, place.is_none())));
             let Some(mailbox) = mailbox.filter(|mailbox| mailbox.process == *process) else {
                 return Poll::Pending;
             };
@@ -73,6 +91,7 @@ impl AsyncUdpSocket for SimSocket {
                 buf[..data.len()].copy_from_slice(&data);
                 *meta = RecvMeta::default();
                 (meta.addr, meta.len, meta.stride) = (from, data.len(), data.len());
+                meta.dst_ip = Some(here);
             }
             if count == 0 {
                 mailbox.reader = Some(cx.waker().clone());
@@ -83,8 +102,7 @@ impl AsyncUdpSocket for SimSocket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        let SimTransport { kernel, process } = &self.0;
-        Ok(kernel.with(|state| state.hosts[process.host.0].addr))
+        Ok(self.kernel.with(|state| self.addr(state)))
     }
 
     fn max_transmit_segments(&self) -> usize {
@@ -98,25 +116,35 @@ impl AsyncUdpSocket for SimSocket {
 
 impl fmt::Debug for SimSocket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SimSocket").field(&self.0.process).finish()
+        f.debug_tuple("SimSocket").field(&self.process).finish()
     }
 }
 
 impl State {
     fn host_at(&self, addr: SocketAddr) -> Option<HostId> {
-        self.hosts.iter().position(|host| host.addr.ip() == addr.ip()).map(HostId)
+        let placed = &self.packets.as_ref()?.placed;
+        (0..self.hosts.len()).map(HostId).find(|host| match placed.get(host) {
+            Some(Some(nat)) => nat.public == addr.ip(),
+            _ => self.hosts[host.0].addr.ip() == addr.ip(),
+        })
     }
 
-    fn send_packets(&mut self, from: HostId, transmit: &Transmit<'_>) {
+    fn send_packets(&mut self, from: HostId, home: SocketAddr, transmit: &Transmit<'_>) {
         let to = transmit.destination;
-        let (home, Some(target)) = (self.hosts[from.0].addr, self.host_at(to)) else { return };
+        // A system sends nothing from an address that it has lost.
+        let ours = transmit.src_ip.is_none_or(|ip| ip == home.ip());
+        let Some(target) = self.host_at(to).filter(|_| ours) else { return };
         let Some(packets) = &mut self.packets else { return };
         let size = transmit.segment_size.unwrap_or(transmit.contents.len());
         for data in transmit.contents.chunks(size) {
             self.trace.bytes(
                 &[from.0 as u64, target.0 as u64, data.len() as u64].map(u64::to_le_bytes).concat(),
             );
-            let source = packets.seen(from, home, to);
+            let source = match packets.placed.get_mut(&from) {
+                Some(Some(nat)) => nat.out(home.port(), to, self.now),
+                None if home.port() != SPARE => packets.seen(from, home, to),
+                _ => home,
+            };
             let Paths { twice_ppm, late_ppm, mtu, .. } = packets.paths;
             let lost = packets.rng.chance(self.net.options.loss_ppm);
             if lost || data.len() > mtu || self.net.is_cut(from, target) {
@@ -139,10 +167,14 @@ impl State {
     pub(super) fn deliver(&mut self, packet: Datagram) {
         let Some(host) = self.host_at(packet.to) else { return };
         let Some(packets) = &mut self.packets else { return };
-        if !packets.lets_in(host, self.hosts[host.0].addr, &packet) {
-            return;
-        }
-        if let Some(mailbox) = packets.mailboxes.get_mut(&host) {
+        let (home, port) = (self.hosts[host.0].addr, packet.to.port());
+        let port = match packets.placed.get_mut(&host) {
+            Some(Some(nat)) => nat.inward(port, packet.from, self.now),
+            None if port != SPARE => packets.lets_in(host, home, &packet).then_some(home.port()),
+            _ => Some(port),
+        };
+        let Some(port) = port.filter(|port| [home.port(), SPARE].contains(port)) else { return };
+        if let Some(mailbox) = packets.mailboxes.get_mut(&(host, port == SPARE)) {
             mailbox.arrived.push_back((packet.from, packet.data));
             self.wakes.extend(mailbox.reader.take());
         }

@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     future::Future,
+    net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
     task::Context,
     time::Duration,
@@ -16,11 +17,13 @@ use super::{
     Options,
     host::Host,
     kernel::{Due, Kernel, Owner, SWEEP, Task},
+    nat::NatBox,
     packets::{Packets, Paths},
     ready::{Ready, TaskId, Wakeup},
 };
 use crate::{
     checkers::order::Counts,
+    nat::Gateway,
     net::{HostId, Packet, Process},
     traps::Traps,
     verdict::Failure,
@@ -86,6 +89,7 @@ impl World {
 
     /// From now on nodes that start speak QUIC, over paths like these. Those that speak it already have the new paths.
     pub fn speak_quic(&mut self, paths: Paths) {
+        self.kernel.with(|state| state.trace.lengths_only = true);
         self.kernel.with(|state| match &mut state.packets {
             Some(packets) => packets.paths = paths,
             None => state.packets = Some(Packets::new(paths, state.rng.fork("packets"))),
@@ -104,6 +108,21 @@ impl World {
         self.programs.insert(host, Box::new(move |host| Box::pin(program(host))));
         self.start(host);
         host
+    }
+
+    /// Puts a host at a public address, behind a gateway or without one. A host that had a place moves, and its gateway
+    /// forgets all flows.
+    ///
+    /// # Panics
+    /// Before [`speak_quic`](Self::speak_quic): only packets pass gateways.
+    pub fn place(&mut self, host: HostId, public: IpAddr, gateway: Option<Gateway>) {
+        self.kernel.with(|state| {
+            let packets = state.packets.as_mut().expect("the world speaks QUIC");
+            packets.placed.insert(host, gateway.map(|gateway| NatBox::new(gateway, public)));
+            if gateway.is_none() {
+                state.hosts[host.0].addr.set_ip(public);
+            }
+        });
     }
 
     /// A host, as its program sees it.

@@ -13,6 +13,7 @@ mod groups;
 mod level2;
 mod mutants;
 mod quic;
+mod reach;
 mod single;
 mod slow;
 mod soak;

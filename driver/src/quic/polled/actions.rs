@@ -6,6 +6,7 @@ use mosaik_proto::{
     limits,
     links::DownReason,
     node::Event,
+    reach::{Request, Route},
     wire::{CloseCode, Head},
 };
 use quinn::Dir;
@@ -13,7 +14,9 @@ use quinn::Dir;
 use super::{
     Polled,
     channel::{Channel, Phase},
+    flow::Flow,
     link::{Link, Proof},
+    reach::route,
 };
 use crate::{
     links::graceful,
@@ -39,7 +42,11 @@ impl Polled {
         let Some(conn) = self.engine.conn(id) else { return };
         let (Proof { peer, binding }, rtt) = (*proof, conn.rtt());
         self.shared.metrics.links.opened.increment(1);
-        self.links.insert(id, Link::new(permit, self.now));
+        let route = route(conn);
+        let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
+        let flow = (distant && side == Side::Dialer).then(Flow::default);
+        self.links.insert(id, Link::new(permit, flow, self.now));
+        self.events.push_back(Event::Reach(Request::Arriving { link: id, peer, side, route }));
         self.events.push_back(Event::LinkUp { link: id, peer, side, rtt, binding });
     }
 

@@ -9,6 +9,7 @@ use std::{
 use mosaik_proto::{
     PeerId,
     ids::LinkId,
+    limits,
     links::DialError,
     time::{Instant, TimerQueue},
 };
@@ -29,8 +30,24 @@ use crate::{
 pub(super) enum Goal {
     /// A link with this peer.
     Link(PeerId),
+    /// A link with this peer, which dials us at the same moment: all addresses are tried at once.
+    Round(PeerId),
+    /// A link with this peer through a relay.
+    Tunnel(PeerId),
+    /// The proof that this peer answers a stranger at this address.
+    Check(PeerId, SocketAddr),
     /// The name of whoever answers.
     Name(Arc<Watched<Option<Result<PeerId, DialError>>>>),
+}
+
+impl Goal {
+    /// The peer, if a link is to come of the dial.
+    pub(super) const fn link(&self) -> Option<PeerId> {
+        match self {
+            Self::Link(peer) | Self::Round(peer) | Self::Tunnel(peer) => Some(*peer),
+            Self::Check(..) | Self::Name(_) => None,
+        }
+    }
 }
 
 /// A dial that came to nothing.
@@ -76,7 +93,8 @@ impl Dials {
     ) -> Option<Failed> {
         let number = self.begun;
         self.begun += 1;
-        let (running, failure, by) = (BTreeSet::new(), DialError::Transport, now + DIAL_TIMEOUT);
+        let time = if matches!(goal, Goal::Round(_)) { limits::ROUND } else { DIAL_TIMEOUT };
+        let (running, failure, by) = (BTreeSet::new(), DialError::Transport, now + time);
         self.races.insert(number, Race { goal, waiting, running, failure, by });
         self.start_next(number, engine, now)
     }
@@ -86,6 +104,14 @@ impl Dials {
         let number = self.running.remove(&link)?;
         self.races.get_mut(&number)?.running.remove(&link);
         self.end(number, engine, now).map(|race| race.goal)
+    }
+
+    /// Gives up all dials for a link with this peer.
+    pub(super) fn abandon(&mut self, peer: PeerId, engine: &mut Engine, now: Instant) {
+        let theirs = self.races.iter().filter(|(_, race)| race.goal.link() == Some(peer));
+        for number in theirs.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end(number, engine, now);
+        }
     }
 
     /// Goes on with the next address after an attempt has failed.
@@ -129,14 +155,18 @@ impl Dials {
     fn start_next(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let race = self.races.get_mut(&number)?;
         let name = match &race.goal {
-            Goal::Link(peer) => tls::server_name(peer),
+            Goal::Link(peer) | Goal::Round(peer) | Goal::Tunnel(peer) | Goal::Check(peer, _) => {
+                tls::server_name(peer)
+            }
             Goal::Name(_) => tls::ANYBODY.into(),
         };
         while let Some(Way { port, addr, config }) = race.waiting.pop_front() {
             if let Ok(link) = engine.connect(port, now, config, addr, &name) {
                 race.running.insert(link);
                 self.running.insert(link, number);
-                break;
+                if !matches!(race.goal, Goal::Round(_)) {
+                    break;
+                }
             }
         }
         if race.running.is_empty() {

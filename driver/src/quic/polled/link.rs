@@ -9,6 +9,7 @@ use mosaik_proto::{PeerId, ids::ChannelId, time::Instant};
 use quinn::{Dir, StreamId, VarInt};
 use quinn_proto::Connection;
 
+use super::flow::Flow;
 use crate::quic::{
     allowance::Count, config::LINK_WINDOW, handshakes::HandshakePermit, link::EXPORTER, tls,
 };
@@ -45,16 +46,19 @@ pub(super) struct Link {
     /// The permit of a link that the other end made, until it is admitted or ends.
     permit: Option<HandshakePermit>,
     rtt_at: Instant,
+    /// The flow of data, if we dialled the link to another host.
+    pub(super) flow: Option<Flow>,
 }
 
 impl Link {
-    pub(super) fn new(permit: Option<HandshakePermit>, now: Instant) -> Self {
+    pub(super) fn new(permit: Option<HandshakePermit>, flow: Option<Flow>, now: Instant) -> Self {
         Self {
             channels: BTreeMap::new(),
             waiting: VecDeque::new(),
             allowance: Count::default(),
             permit,
             rtt_at: now,
+            flow,
         }
     }
 

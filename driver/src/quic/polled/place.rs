@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     fmt, io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, Mutex},
 };
 
@@ -21,6 +21,7 @@ use crate::{
         engine::Engine,
         handshakes::Handshakes,
         socket::{self, Tolerant},
+        tunnel,
     },
     sync::cell::{Watched, lock},
 };
@@ -29,8 +30,7 @@ use crate::{
 pub(crate) struct Place {
     /// The system that knows the ways to others. `None` in a simulator, where the only socket reaches everybody.
     system: Option<Arc<dyn Runtime>>,
-    /// All the chance that there is in a simulator, but for the keys of links.
-    seed: Option<[u8; 32]>,
+    simulated: Option<Simulated>,
     pub(super) orders: Arc<Orders>,
     pub(super) handshakes: Arc<Handshakes>,
     server: ByWay<Arc<ServerConfig>>,
@@ -39,6 +39,14 @@ pub(crate) struct Place {
     /// Where each socket was bound first, and where it is now.
     home: Vec<SocketAddr>,
     bound: Mutex<Vec<SocketAddr>>,
+}
+
+/// The parts of a simulated host that stand in for a system.
+struct Simulated {
+    /// All the chance that there is, but for the keys of links.
+    seed: [u8; 32],
+    /// The socket for checks. Its host is that of the node, wherever that moves.
+    spare: Arc<dyn quinn::AsyncUdpSocket>,
 }
 
 impl Place {
@@ -59,12 +67,13 @@ impl Place {
     #[cfg(feature = "conformance")]
     pub(super) fn simulated(
         socket: Arc<dyn quinn::AsyncUdpSocket>,
+        spare: Arc<dyn quinn::AsyncUdpSocket>,
         key: &SecretKey,
         seed: [u8; 32],
     ) -> io::Result<(Arc<Self>, Vec<Arc<Tolerant>>)> {
         let sockets = vec![Arc::new(Tolerant::new(socket))];
         let place = Self::at(&sockets, key)?;
-        Ok((Arc::new(Self { seed: Some(seed), ..place }), sockets))
+        Ok((Arc::new(Self { simulated: Some(Simulated { seed, spare }), ..place }), sockets))
     }
 
     fn at(sockets: &[Arc<Tolerant>], key: &SecretKey) -> io::Result<Self> {
@@ -72,7 +81,7 @@ impl Place {
             sockets.iter().map(|socket| socket.local_addr()).collect::<io::Result<Vec<_>>>()?;
         Ok(Self {
             system: None,
-            seed: None,
+            simulated: None,
             orders: Arc::new(Orders::open()),
             handshakes: Arc::default(),
             server: config::server(key)?,
@@ -86,17 +95,25 @@ impl Place {
     /// An engine over the sockets of this place.
     pub(super) fn engine(&self, sockets: Vec<Arc<Tolerant>>) -> Engine {
         let mut endpoint = config::endpoint();
-        endpoint.rng_seed(self.seed);
+        endpoint.rng_seed(self.simulated.as_ref().map(|simulated| simulated.seed));
         Engine::new(sockets, &Arc::new(endpoint), &self.server.other, &self.orders.owner)
     }
 
     /// The addresses under which others can reach the node.
     pub(super) fn local_addrs(&self) -> BTreeSet<SocketAddr> {
+        if let Some(Simulated { spare, .. }) = &self.simulated {
+            let here =
+                spare.local_addr().map(|spare| SocketAddr::new(spare.ip(), self.home[0].port()));
+            return here.into_iter().collect();
+        }
         self.host.reachable(&lock(&self.bound))
     }
 
     /// The configuration for a connection that somebody at this address begins.
     pub(super) fn server_for(&self, ip: IpAddr) -> Arc<ServerConfig> {
+        if tunnel::at(ip).is_some() {
+            return Arc::clone(&self.server.tunnel);
+        }
         let known = self.system.is_some();
         Arc::clone(if known { self.server.of(ip) } else { self.server.unknown() })
     }
@@ -125,6 +142,18 @@ impl Place {
         answer.until(Option::take).await
     }
 
+    /// The ways to those of these addresses that have one.
+    pub(super) fn ways(&self, addrs: Vec<SocketAddr>) -> VecDeque<Way> {
+        self.host.in_dial_order(addrs).into_iter().filter_map(|addr| self.way(addr)).collect()
+    }
+
+    /// The way to an address from a socket that was added to the engine.
+    pub(super) fn way_from(&self, port: usize, addr: SocketAddr) -> Way {
+        let config =
+            if tunnel::at(addr.ip()).is_some() { &self.client.tunnel } else { &self.client.other };
+        Way { port, addr, config: config.clone() }
+    }
+
     fn way(&self, addr: SocketAddr) -> Option<Way> {
         if self.system.is_none() {
             return Some(Way { port: 0, addr, config: self.client.unknown().clone() });
@@ -134,6 +163,35 @@ impl Place {
     }
 
     // --- sockets ---------------------------------------------------------------------------
+
+    /// True for the sockets that the node began with.
+    pub(super) fn listens_at(&self, port: usize) -> bool {
+        port < self.home.len()
+    }
+
+    /// Binds a socket for checks of peers in the family of this address.
+    pub(super) fn bind_spare(&self, remote: SocketAddr) -> Option<Arc<Tolerant>> {
+        let any: IpAddr = if remote.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = match &self.system {
+            Some(system) => system.wrap_udp_socket(socket::bind((any, 0).into()).ok()?).ok()?,
+            None => Arc::clone(&self.simulated.as_ref()?.spare),
+        };
+        Some(Arc::new(Tolerant::new(socket)))
+    }
+
+    /// Gives an engine one more socket, at which others may begin connections if it `listens`.
+    pub(super) fn add_port(
+        &self,
+        engine: &mut Engine,
+        socket: Arc<Tolerant>,
+        listens: bool,
+    ) -> usize {
+        engine.add_port(socket, &self.server.other, listens, &self.orders.owner)
+    }
 
     /// Where a socket was bound first.
     pub(super) fn home(&self, port: usize) -> SocketAddr {

@@ -17,7 +17,7 @@ pub(super) struct Ports(TimerQueue<usize>);
 impl Ports {
     /// Replaces sockets that died, and has others return.
     pub(super) fn mend(&mut self, engine: &mut Engine, place: &Place, now: Instant) {
-        if let Some(port) = engine.dead_port()
+        if let Some(port) = engine.dead_port().filter(|port| place.listens_at(*port))
             && self.0.at(&port).is_none_or(|at| at <= now)
         {
             // The dead socket holds the port until the links have another one.

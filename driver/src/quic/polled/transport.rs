@@ -66,16 +66,18 @@ impl PolledTransport {
     }
 
     /// Listens at a socket that no system knows, for simulators: what happens depends on packets, moments and the seed.
+    /// Peers are checked from the `spare` one.
     ///
     /// # Errors
     /// If the key cannot be used.
     #[cfg(feature = "conformance")]
     pub fn over(
         socket: Arc<dyn quinn::AsyncUdpSocket>,
+        spare: Arc<dyn quinn::AsyncUdpSocket>,
         key: &SecretKey,
         seed: [u8; 32],
     ) -> io::Result<Self> {
-        Ok(Self::at(Place::simulated(socket, key, seed)?))
+        Ok(Self::at(Place::simulated(socket, spare, key, seed)?))
     }
 
     fn at((place, sockets): (Arc<Place>, Vec<Arc<Tolerant>>)) -> Self {

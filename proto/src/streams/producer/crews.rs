@@ -46,7 +46,7 @@ impl Producer {
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         worker.crew = Some(Arc::clone(&name));
         // Items of a worker have no order, so there is no first one.
-        let subscription = self.enlist(worker, 0, cx);
+        let subscription = self.enlist(None, worker, 0, cx);
         if let Some(crew) = self.crews.get_mut(&name) {
             crew.join(subscription, window);
         }

@@ -1,0 +1,299 @@
+//! Reach among neighbours that lie, flood or break the rules. Honest ones meet in `sim/tests/worlds/reach.rs`.
+
+use alloc::{vec, vec::Vec};
+use core::{net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+
+use super::{frames::Party, *};
+use crate::{
+    crypto::SecretKey,
+    discovery::{Abilities, Access, Catalog, LocalEntry},
+    ids::{NetworkId, Side},
+    limits,
+    links::{Path, Paths, Policy, Steer},
+    time::Now,
+};
+
+/// One core, with the neighbours 1 and 2.
+struct Rig {
+    reach: Reach,
+    catalog: Catalog,
+    paths: Paths,
+    now: Now,
+    accepted: u64,
+}
+
+fn entry(n: u8) -> LocalEntry {
+    let wall = Now::default().wall;
+    let mut entry = LocalEntry::new(NetworkId::from("reach"), SecretKey::from([n; 32]), wall);
+    entry.edit(wall, |entry| entry.set_abilities(Abilities::REACH)).expect("small");
+    entry
+}
+
+fn peer(n: u8) -> PeerId {
+    SecretKey::from([n; 32]).public()
+}
+
+fn addr(n: u8) -> SocketAddr {
+    ([198, n, 0, 1], 4_400).into()
+}
+
+/// A party that claims to be at the address of a bystander.
+fn party(n: u8) -> Bytes {
+    wire::encode(&Party {
+        peer: peer(n),
+        seen: Some(addr(99)),
+        relayed: true,
+        varies: false,
+        hidden: false,
+    })
+}
+
+fn closed(actions: &[Action]) -> Vec<CloseCode> {
+    let code =
+        |action: &Action| if let Action::Close { code, .. } = action { Some(*code) } else { None };
+    actions.iter().filter_map(code).collect()
+}
+
+fn written(actions: Vec<Action>) -> Option<(ChannelId, Bytes)> {
+    actions.into_iter().find_map(|action| match action {
+        Action::Write { channel, body, .. } => Some((channel, body)),
+        _ => None,
+    })
+}
+
+impl Rig {
+    fn new() -> Self {
+        let (reach, catalog) =
+            (Reach::new(Rng::new([0; 32])), Catalog::new("reach".into(), peer(0)));
+        let mut rig =
+            Self { reach, catalog, paths: Paths::default(), now: Now::default(), accepted: 0 };
+        rig.step(Event::Request(Request::Start {
+            config: Config::default(),
+            interfaces: [addr(0)].into(),
+        }));
+        for n in [1, 2] {
+            let (link, side) = (LinkId(n.into()), Side::Listener);
+            rig.arrive(n, side, Route::Direct { remote: addr(n), local: None });
+            rig.paths.set(peer(n), Some(Path { link, rtt: Duration::ZERO, side }));
+            rig.step(Event::Connected { link, entry: entry(n).signed().entry().clone() });
+        }
+        rig
+    }
+
+    fn step(&mut self, event: Event) -> Vec<Action> {
+        let (mut out, policy) = (Outbox::new(), &Policy::default());
+        let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths, policy };
+        self.reach.handle(env, event, &mut out);
+        out.drain().collect()
+    }
+
+    fn wait(&mut self, time: Duration) -> Vec<Action> {
+        self.now.mono = self.now.mono + time;
+        self.step(Event::Timeout)
+    }
+
+    fn arrive(&mut self, n: u8, side: Side, route: Route) -> Vec<Action> {
+        self.step(Event::Request(Request::Arriving {
+            link: LinkId(n.into()),
+            peer: peer(n),
+            side,
+            route,
+        }))
+    }
+
+    fn accept(&mut self, from: u8) -> (ChannelId, Vec<Action>) {
+        self.accepted += 1;
+        let channel = ChannelId::driver(self.accepted);
+        (channel, self.step(Event::Channel(channel, News::Accepted(peer(from)))))
+    }
+
+    fn frame(&mut self, channel: ChannelId, kind: u8, payload: &[u8]) -> Vec<Action> {
+        let bytes = [&wire::header(kind, payload.len() as u32), payload].concat();
+        self.step(Event::Channel(channel, News::Data(bytes.into())))
+    }
+
+    fn control(&mut self, n: u8, kind: u8, payload: Bytes) -> Vec<Action> {
+        self.step(Event::Control {
+            peer: peer(n),
+            link: LinkId(n.into()),
+            frame: Frame { kind, payload },
+        })
+    }
+
+    /// Has 1 call 2. Returns both legs, and what 2 is told.
+    fn pair(&mut self) -> (ChannelId, ChannelId, Party) {
+        let (first, _) = self.accept(1);
+        let (second, ring) = written(self.frame(first, frames::CALL, &party(2))).expect("it rings");
+        (first, second, wire::decode(&ring).expect("a party"))
+    }
+}
+
+#[test]
+fn reach_07_a_caller_cannot_aim_packets() {
+    let mut rig = Rig::new();
+    let (_, second, ring) = rig.pair();
+    assert_eq!((ring.peer, ring.seen), (peer(1), Some(addr(1))));
+    let (_, answer) = written(rig.frame(second, frames::ANSWER, &party(7))).expect("an answer");
+    let answer: Party = wire::decode(&answer).expect("a party");
+    assert_eq!((answer.peer, answer.seen), (peer(2), Some(addr(2))));
+    assert_eq!(
+        closed(&rig.frame(second, frames::ANSWER, &party(2))),
+        [CloseCode::PROTOCOL_VIOLATION; 2]
+    );
+}
+
+#[test]
+fn reach_03_checks_go_to_who_asks_and_are_few() {
+    let mut rig = Rig::new();
+    let checks: Vec<_> =
+        (0..100u16).flat_map(|port| rig.control(1, frames::CHECK, wire::encode(&port))).collect();
+    assert!((1..20).contains(&checks.len()));
+    assert!(checks.iter().all(
+        |it| matches!(it, Action::Report(Report::Check { addr: to, .. }) if to.ip() == addr(1).ip())
+    ));
+}
+
+#[test]
+fn reach_03_only_the_peer_that_was_asked_is_believed() {
+    let mut rig = Rig::new();
+    rig.control(1, frames::SEEN, wire::encode(&addr(9)));
+    rig.wait(Duration::from_secs(1));
+    for (from, closed) in [(2, true), (1, false)] {
+        rig.control(from, frames::CHECKED, wire::encode(&(addr(9), true)));
+        assert_eq!(rig.reach.is_closed(), closed);
+    }
+}
+
+#[test]
+fn reach_04_a_peer_that_changes_its_mind_does_not_flood_the_network() {
+    let mut rig = Rig::new();
+    let mut adverts = 0;
+    for n in 10..110 {
+        rig.control(1, frames::SEEN, wire::encode(&addr(n)));
+        let actions = rig.wait(Duration::from_millis(100));
+        adverts +=
+            actions.iter().filter(|it| matches!(it, Action::Report(Report::Advertise(_)))).count();
+    }
+    assert_eq!(adverts, limits::ADVERTS_AT_ONCE as usize);
+}
+
+#[test]
+fn reach_04_access_travels_in_notes() {
+    let (mut entry, wall) = (entry(1), Now::default().wall);
+    let plain = entry.signed().payload_len();
+    let full = Access {
+        nat: true,
+        closed: true,
+        no_relay: false,
+        public: vec![addr(1)],
+        via: vec![peer(2), peer(3)],
+    };
+    for access in [full, Access::default()] {
+        entry.edit(wall, |entry| entry.set_access(&access)).expect("small");
+        let read: crate::discovery::UnverifiedEntry =
+            wire::decode(&wire::encode(entry.signed())).expect("an entry");
+        assert_eq!(read.claimed().access(), access);
+    }
+    assert_eq!(entry.signed().payload_len(), plain);
+}
+
+#[test]
+fn reach_05_reach_10_a_mute_address_is_left_out_once() {
+    let mut rig = Rig::new();
+    rig.arrive(5, Side::Dialer, Route::Direct { remote: addr(5), local: None });
+    rig.wait(Duration::from_secs(5));
+    rig.step(Event::Closed(LinkId(5)));
+    for expected in [vec![addr(6)], vec![addr(5), addr(6)]] {
+        let actions = rig.step(Event::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
+        assert!(
+            matches!(&actions[..], [Action::Dial { addrs, .. }] if *addrs == expected),
+            "{actions:?}"
+        );
+    }
+}
+
+#[test]
+fn reach_11_a_tunnel_takes_one_link_of_its_caller() {
+    let mut rig = Rig::new();
+    let (channel, _) = rig.accept(1);
+    rig.frame(channel, frames::RING, &party(5));
+    for (from, refused) in [(6, true), (5, false), (5, true)] {
+        let actions = rig.arrive(from, Side::Listener, Route::Tunnel(channel));
+        assert_eq!(matches!(actions[..], [Action::Steer(Steer::Refuse(_))]), refused);
+    }
+}
+
+#[test]
+fn reach_12_a_relay_keeps_its_queue_and_its_rate() {
+    let packet = [0; limits::TUNNEL_PACKET as usize];
+    for (drained, limit) in [(0, limits::TUNNEL_DEBT), (u32::MAX, limits::RELAY_BURST)] {
+        let mut rig = Rig::new();
+        let (first, second, _) = rig.pair();
+        let mut passed = 0;
+        for _ in 0..1_000 {
+            passed += written(rig.frame(first, frames::PACKET, &packet))
+                .map_or(0, |(_, body)| body.len() as u64);
+            rig.step(Event::Channel(second, News::Drained(drained)));
+        }
+        assert!(passed.abs_diff(limit) <= packet.len() as u64, "{passed} of {limit}");
+    }
+}
+
+#[test]
+fn reach_12_a_flood_of_calls_is_refused_and_leaves_room_for_others() {
+    let mut rig = Rig::new();
+    let refused: Vec<_> = (0..300).flat_map(|_| closed(&rig.accept(1).1)).collect();
+    assert_eq!(refused, [CloseCode::BUSY; 300 - limits::RELAY_PAIRS_PER_PEER]);
+    assert_eq!(closed(&rig.accept(2).1), []);
+    assert_eq!(closed(&rig.wait(2 * limits::TUNNEL_DIAL)).len(), limits::RELAY_PAIRS_PER_PEER + 1);
+}
+
+/// Frames in any order, whole or damaged: each dial gets one answer, and no call outlives its channels.
+#[test]
+fn nonsense_leaves_nothing_behind() {
+    let payloads =
+        [party(0), party(1), party(2), party(5), wire::encode(&true), wire::encode(&addr(3))];
+    for seed in 0..20 {
+        let (mut rig, mut rng) = (Rig::new(), Rng::new([seed; 32]));
+        let (mut channels, mut owed) = (vec![rig.accept(1).0], false);
+        for turn in 0..500 {
+            let channel =
+                channels[channels.len() - 1 - rng.below(channels.len().min(3) as u64) as usize];
+            let mut payload = payloads[rng.below(6) as usize].clone();
+            payload.truncate(rng.below(200) as usize);
+            let actions = match if turn < 450 { rng.below(10) } else { 0 } {
+                0 => rig.wait(Duration::from_millis(rng.below(2_000))),
+                1 => {
+                    channels.push(rig.accept(1 + rng.below(2) as u8).0);
+                    continue;
+                }
+                2 if !core::mem::replace(&mut owed, true) => {
+                    rig.step(Event::Dial { peer: peer(5), addrs: Vec::new() });
+                    rig.step(Event::DialFailed {
+                        peer: peer(5),
+                        reason: crate::links::DialError::NoAddress,
+                    })
+                }
+                3 => rig.control(1, frames::SEEN + rng.below(3) as u8, payload),
+                _ => rig.frame(channel, frames::CALL + rng.below(6) as u8, &payload),
+            };
+            for action in actions {
+                match action {
+                    Action::Open { channel, .. } => channels.push(channel),
+                    Action::DialFailed { .. } => assert!(core::mem::take(&mut owed), "seed {seed}"),
+                    _ => {}
+                }
+            }
+        }
+        for channel in channels {
+            rig.step(Event::Channel(channel, News::Down(DownReason::Lost)));
+            assert!(!rig.reach.calls.has(channel) && rig.reach.legs.peer(channel).is_none());
+        }
+        assert!(
+            !owed && rig.reach.attempts.is_empty() && rig.reach.relay.pairs() == 0,
+            "seed {seed}"
+        );
+    }
+}

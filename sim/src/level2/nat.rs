@@ -1,0 +1,74 @@
+//! NATs in front of hosts: how each maps ports, and whom it lets in (RFC 4787).
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use mosaik_proto::time::Instant;
+
+use crate::nat::{Gateway, Nat};
+
+/// How long a gateway remembers a flow after its last packet, as Linux does for one without an answer.
+const LIFE: Duration = Duration::from_secs(30);
+
+/// A gateway with its table of flows.
+#[derive(Debug)]
+pub(super) struct NatBox {
+    gateway: Gateway,
+    pub(super) public: IpAddr,
+    /// The outer port and the last packet of each flow, by its inner port and its remote address.
+    flows: BTreeMap<(u16, SocketAddr), (u16, Instant)>,
+    /// Flows that ended at the gateway itself, by outer port and remote address.
+    strays: BTreeMap<(u16, SocketAddr), Instant>,
+    last_port: u16,
+}
+
+impl NatBox {
+    pub(super) const fn new(gateway: Gateway, public: IpAddr) -> Self {
+        Self { gateway, public, flows: BTreeMap::new(), strays: BTreeMap::new(), last_port: 20_000 }
+    }
+
+    /// The source that a packet from this inner port has outside.
+    pub(super) fn out(&mut self, port: u16, to: SocketAddr, now: Instant) -> SocketAddr {
+        self.expire(now);
+        let other = self.gateway.nat == Nat::Symmetric || self.strays.contains_key(&(port, to));
+        let flow = self.flows.entry((port, to)).or_insert_with(|| {
+            self.last_port += 1;
+            (if other { self.last_port } else { port }, now)
+        });
+        flow.1 = now;
+        SocketAddr::new(self.public, flow.0)
+    }
+
+    /// The inner port for a packet to this outer one, if it is let in.
+    pub(super) fn inward(&mut self, port: u16, from: SocketAddr, now: Instant) -> Option<u16> {
+        self.expire(now);
+        let mut flows = self.flows.iter_mut();
+        if let Some(((inner, _), flow)) =
+            flows.find(|((_, to), flow)| *to == from && flow.0 == port)
+        {
+            flow.1 = now;
+            return Some(*inner);
+        }
+        let welcome = match self.gateway.nat {
+            Nat::Full => true,
+            Nat::Address => self.flows.keys().any(|(_, to)| to.ip() == from.ip()),
+            Nat::Port | Nat::Symmetric => false,
+        };
+        if welcome && !self.strays.contains_key(&(port, from)) {
+            self.flows.entry((port, from)).or_insert((port, now));
+            return Some(port);
+        }
+        if self.gateway.accepts {
+            self.strays.insert((port, from), now);
+        }
+        None
+    }
+
+    fn expire(&mut self, now: Instant) {
+        self.flows.retain(|_, (_, last)| now.since(*last) < LIFE);
+        self.strays.retain(|_, last| now.since(*last) < LIFE);
+    }
+}

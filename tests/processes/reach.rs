@@ -1,0 +1,150 @@
+//! Nodes behind the NATs of Linux, with real sockets in network namespaces. In each test some run on tokio and some on smol.
+//!
+//! Times are printed, not asserted; the simulator holds them (`sim/tests/worlds/reach.rs`).
+
+mod names;
+mod node;
+
+use std::{
+    env,
+    time::{Duration, Instant},
+};
+
+use mosaik_sim::{
+    nat::{
+        Gateway,
+        Nat::{self, Address, Full, Port, Symmetric},
+    },
+    netns::Internet,
+};
+
+use self::node::{Node, PORT};
+
+/// An internet whose nodes all begin with the one on its first host.
+struct Lab(Internet);
+
+impl Lab {
+    fn new(hosts: &[Option<Gateway>]) -> Option<Self> {
+        Self::with_delay(hosts, Duration::ZERO)
+    }
+
+    fn with_delay(hosts: &[Option<Gateway>], delay: Duration) -> Option<Self> {
+        let made = Internet::new().and_then(|mut internet| {
+            hosts.iter().try_for_each(|gateway| internet.add_distant(*gateway, delay).map(drop))?;
+            Ok(Self(internet))
+        });
+        made.inspect_err(|reason| {
+            println!("skipped, it needs root, iproute2, nftables and vde: {reason}")
+        })
+        .ok()
+    }
+
+    fn start(&self, host: u8, part: &str) -> Node {
+        let command = self.0.command(host, env::current_exe().expect("the test is a file"));
+        Node::start(command, host, part, &format!("{}:{PORT}", self.0.addr(0)))
+    }
+}
+
+/// REACH-07, REACH-09: a stream runs between each pair, directly where that is said.
+fn matrix(accepts: bool, delay: Duration, pairs: &[(Nat, Nat, bool)]) {
+    for &(one, other, direct) in pairs {
+        let gateway = |nat| Some(Gateway { nat, accepts });
+        let Some(lab) = Lab::with_delay(&[None, gateway(one), gateway(other)], delay) else {
+            return;
+        };
+        let began = Instant::now();
+        let nodes = [lab.start(0, "idle"), lab.start(1, "counts"), lab.start(2, "checks")];
+        let linked = nodes[2].until(&format!("a link of {one:?} and {other:?}"), |state| {
+            state.items > 0 && state.links.get(&1).is_some_and(|relay| !direct || relay.is_none())
+        });
+        println!("{one:?} and {other:?} after {:?}: {}", began.elapsed(), linked.reachability);
+    }
+}
+
+const EASY: [(Nat, Nat, bool); 3] =
+    [(Full, Port, true), (Address, Address, true), (Symmetric, Full, true)];
+const HOPELESS: [(Nat, Nat, bool); 2] = [(Symmetric, Port, false), (Symmetric, Symmetric, false)];
+
+#[test]
+fn gateways_that_drop_strays() {
+    matrix(
+        false,
+        Duration::ZERO,
+        &[&EASY[..], &[(Port, Port, true), (Symmetric, Address, true)], &HOPELESS].concat(),
+    );
+}
+
+#[test]
+fn gateways_that_accept_strays() {
+    matrix(true, Duration::ZERO, &[&EASY[..], &[(Symmetric, Address, false)], &HOPELESS].concat());
+}
+
+/// Both packets have to leave before either arrives, so the way must be longer than a busy machine is late.
+#[test]
+fn two_gateways_that_accept_strays_are_punched_at_one_moment() {
+    matrix(true, Duration::from_millis(70), &[(Port, Port, true)]);
+}
+
+/// REACH-12: two varying NATs talk through a relay, and through another when that is killed.
+#[test]
+fn the_relay_is_killed_and_another_takes_over() {
+    let Some(lab) = Lab::new(&[None, None, Some(Symmetric.into()), Some(Symmetric.into())]) else {
+        return;
+    };
+    let nodes = [
+        lab.start(0, "idle"),
+        lab.start(1, "idle"),
+        lab.start(2, "counts"),
+        lab.start(3, "checks"),
+    ];
+    for node in &nodes {
+        node.until("all others", |state| state.links.len() == 3);
+    }
+    let first = nodes[3].flows().links[&2].expect("a relay");
+    nodes[usize::from(first)].process.signal("KILL");
+    nodes[3].until("the other relay", |state| state.links.get(&2) == Some(&Some(1 - first)));
+    println!("items paused for {:?}", nodes[3].flows().pause);
+}
+
+/// REACH-14: first the dialler gets another address, then the listener.
+#[test]
+fn both_ends_of_a_stream_move() {
+    for (parts, consumer) in [(["counts", "checks"], 1), (["checks", "counts"], 0)] {
+        let Some(mut lab) = Lab::new(&[None, None]) else { return };
+        let nodes = [lab.start(0, parts[0]), lab.start(1, parts[1])];
+        nodes[consumer].flows();
+        for (host, side) in [(1, "dialler"), (0, "listener")] {
+            lab.0.renumber(host).expect("another address");
+            println!("the {side} moved: items paused for {:?}", nodes[consumer].flows().pause);
+        }
+    }
+}
+
+/// REACH-14: the gateways on both sides of a punched link get other addresses.
+#[test]
+fn gateways_move() {
+    let Some(mut lab) = Lab::new(&[None, Some(Port.into()), Some(Port.into())]) else { return };
+    let nodes = [lab.start(0, "idle"), lab.start(1, "counts"), lab.start(2, "checks")];
+    nodes[2].flows();
+    for host in [1, 2] {
+        lab.0.renumber(host).expect("another address");
+        println!("a gateway moved: items paused for {:?}", nodes[2].flows().pause);
+        let public = lab.0.addr(host).to_string();
+        nodes[usize::from(host)]
+            .until("its new address", |state| state.reachability.contains(&public));
+    }
+}
+
+#[test]
+fn a_node_starts_before_its_network() {
+    let Some(mut lab) = Lab::new(&[None, None]) else { return };
+    lab.0.unplug(1).expect("no address");
+    let nodes = [lab.start(0, "idle"), lab.start(1, "idle")];
+    // Eight seconds of states: the waits between attempts have grown long.
+    let end = Instant::now() + Duration::from_secs(100);
+    nodes[1].process.find("many states", end, |lines| (lines.len() > 80).then_some(()));
+    lab.0.renumber(1).expect("an address");
+    let began = Instant::now();
+    nodes[1].until("a peer's check", |state| state.reachability.starts_with("open"));
+    println!("reached after {:?}", began.elapsed());
+}
