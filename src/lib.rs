@@ -65,7 +65,10 @@ pub use mosaik_driver::groups::{
     Consistency::{self, Strong, Weak},
     Group, GroupKey,
 };
-pub use mosaik_driver::{Cbor, Datum};
+pub use mosaik_driver::{
+    Cbor, Datum,
+    inspect::{self, Inspection},
+};
 #[cfg(feature = "tokio")]
 pub use mosaik_driver_tokio::{Network, NetworkBuilder};
 pub use mosaik_proto::{

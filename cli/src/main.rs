@@ -1,19 +1,30 @@
 //! `mosaik`: what operators do by hand.
 //!
-//! Every command prints for people, or one JSON object with `--json`. It ends with 0 if what it was asked about is
-//! good, with 1 if not, and with 2 if it could not be asked.
+//! `watch` joins networks as a guest and collects the reports of their nodes, `picture` puts these together and finds
+//! the troubles, `top` and `why` show the result. The other commands stand alone. Every command prints for people, or
+//! JSON with `--json`; `process` has the exit codes.
 
+mod bench;
 mod input;
+mod manual;
+mod node;
+mod picture;
+mod process;
+mod sim;
 mod tdx;
 mod ticket;
+mod top;
+mod watch;
+mod why;
+mod words;
 
-use std::process::ExitCode;
+use std::{io, process::ExitCode};
 
-use clap::{Parser, Subcommand};
+use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, builder};
 
-/// Tickets and attestation of mosaik's nodes.
+/// Watches, explains and measures networks of mosaik nodes
 #[derive(Parser)]
-#[command(name = "mosaik", version)]
+#[command(name = "mosaik", version, after_help = process::EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -21,21 +32,71 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Shows a network live: nodes, streams, groups, collections, calls, and what is wrong
+    Top(top::Arguments),
+    /// Says why a stream, function, group or collection works, or does not
+    Why(why::Arguments),
+    /// Measures round trips and rates between two hosts, beside those of plain TCP
+    Bench(bench::Arguments),
+    /// Runs a meeting point: a node with a lasting identity that others begin with
+    Node(node::Arguments),
+    /// Runs one seed of the simulator and draws its timeline as an HTML file
+    Sim(sim::Arguments),
     /// JWT tickets: keys for them, issuing, reading and judging
     #[command(subcommand)]
     Ticket(ticket::Command),
     /// Intel TDX: quotes of this machine, reading and judging those of others
     #[command(subcommand)]
     Tdx(tdx::Command),
+    /// Prints the completion script for a shell
+    Completions(manual::Completions),
+    /// Prints the man page: mosaik man | man -l -
+    Man,
 }
 
 fn main() -> ExitCode {
-    let done = match Arguments::parse().command {
+    let definition = with_environment(Arguments::command(), "MOSAIK");
+    let arguments = Arguments::from_arg_matches(&definition.clone().get_matches());
+    let done = match arguments.unwrap_or_else(|error| error.exit()).command {
+        Command::Top(arguments) => top::run(&arguments),
+        Command::Why(arguments) => why::run(&arguments),
+        Command::Bench(arguments) => bench::run(&arguments),
+        Command::Node(arguments) => node::run(&arguments),
+        Command::Sim(arguments) => sim::run(&arguments),
         Command::Ticket(command) => ticket::run(command),
         Command::Tdx(command) => tdx::run(command),
+        Command::Completions(arguments) => manual::completions(&arguments, definition),
+        Command::Man => manual::man(definition),
     };
-    done.unwrap_or_else(|error| {
-        eprintln!("mosaik: {error}");
-        ExitCode::from(2)
+    done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
+        // The reader has what it wanted, as with `| head`.
+        Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        _ => {
+            eprintln!("mosaik: {error}");
+            ExitCode::from(process::FAILED)
+        }
+    })
+}
+
+/// Gives every option a variable: the one that it names itself, or else `MOSAIK_<COMMAND>_<OPTION>`.
+fn with_environment(command: clap::Command, prefix: &str) -> clap::Command {
+    let variable = |name: &str| format!("{prefix}_{name}").to_uppercase().replace('-', "_");
+    let command = command.mut_args(|option| {
+        let Some(long) = option.get_long() else { return option };
+        let name = option.get_env().map_or_else(|| variable(long).into(), ToOwned::to_owned);
+        // Templates of services and containers leave variables empty that are not meant.
+        if std::env::var_os(&name).is_some_and(|value| value.is_empty()) {
+            return option.env(None);
+        }
+        // Values may be secrets, which help must not show.
+        let option = option.env(name).hide_env_values(true);
+        match option.get_action() {
+            ArgAction::SetTrue => option.value_parser(builder::BoolishValueParser::new()),
+            _ => option,
+        }
+    });
+    command.mut_subcommands(|inner| {
+        let prefix = variable(inner.get_name());
+        with_environment(inner, &prefix)
     })
 }

@@ -5,7 +5,7 @@ mod issue;
 mod keygen;
 mod verify;
 
-use std::{error::Error, path::Path, process::ExitCode};
+use std::{error::Error, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
@@ -43,14 +43,7 @@ struct Token {
 
 impl Token {
     fn read(&self) -> Result<String, Box<dyn Error>> {
-        let file = Path::new(&self.ticket);
-        // A ticket has two dots and no slash, and nobody has a file of that name.
-        let text = if self.ticket == "-" || file.exists() || self.ticket.split('.').count() != 3 {
-            String::from_utf8(input::read(file)?).map_err(|_| "the ticket is no text")?
-        } else {
-            self.ticket.clone()
-        };
-        let ticket = mosaik_tickets::Jwt::ticket(&text);
+        let ticket = input::ticket(&self.ticket)?;
         Ok(String::from_utf8_lossy(ticket.data()).into_owned())
     }
 }

@@ -35,6 +35,9 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Names the kind and its types.
     fn signature() -> UniqueId;
 
+    /// The type as users write it, for reports.
+    fn type_name() -> String;
+
     /// A collection with nothing in it, on a member with this session.
     fn empty(session: SessionNumber) -> Self;
 

@@ -120,6 +120,10 @@ impl<C: Content> StateMachine for Replica<C> {
         Some(self.anew())
     }
 
+    fn collection_type() -> Option<String> {
+        Some(C::type_name())
+    }
+
     fn leadership_preference(&self) -> LeadershipPreference {
         if self.writes { LeadershipPreference::Normal } else { LeadershipPreference::Observer }
     }

@@ -251,6 +251,10 @@ impl StateMachine for Shelves {
         Some(Self { parts: RwLock::new(parts), ..*self })
     }
 
+    fn collection_type() -> Option<String> {
+        Some("Store".into())
+    }
+
     fn leadership_preference(&self) -> LeadershipPreference {
         if self.writes { LeadershipPreference::Normal } else { LeadershipPreference::Observer }
     }

@@ -149,7 +149,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         while let Some(event) = self.host.next().or_else(|| self.reach.next()) {
             self.step(event);
         }
-        self.host.answer(|question| self.node.why(self.clock.now, question));
+        self.host.answer(&self.node, self.clock.now);
         if let Some((farewell, by)) = end {
             self.begin_end(farewell, by);
         }

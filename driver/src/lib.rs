@@ -28,6 +28,7 @@ pub mod functions;
 pub mod groups;
 mod guard;
 mod home;
+pub mod inspect;
 mod links;
 mod metrics;
 mod network;

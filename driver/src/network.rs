@@ -23,6 +23,10 @@ use crate::{
     discovery::handle::Discovery,
     functions::{self, Functions},
     groups::{self, Groups},
+    inspect::{
+        Inspection, Report, Request,
+        reporter::{Reporter, Served},
+    },
     reach::cell::ReachCell,
     shared::{Life, Shared},
     streams::{self, Streams},
@@ -48,25 +52,36 @@ pub struct Network {
     groups: Groups,
     admission: Admission,
     reach: Arc<ReachCell>,
+    reporter: Arc<Reporter>,
 }
 
 impl Network {
     pub(crate) fn new(
         shared: Arc<Shared>,
         reach: Arc<ReachCell>,
+        inspection: Option<Inspection>,
         streams: Arc<streams::registry::Registry>,
         functions: Arc<functions::registry::Registry>,
         groups: Arc<groups::registry::Registry>,
     ) -> Self {
-        Self {
-            local: LocalNode { shared: Arc::clone(&shared) },
-            discovery: Discovery { shared: Arc::clone(&shared) },
+        let reporter = Arc::new(Reporter {
+            inspection: inspection.unwrap_or_else(Inspection::from_env),
+            shared: Arc::clone(&shared),
+            reach: Arc::clone(&reach),
             streams: Streams { registry: streams },
             functions: Functions { registry: functions },
             groups: Groups { registry: groups },
+        });
+        Self {
+            local: LocalNode { shared: Arc::clone(&shared) },
+            discovery: Discovery { shared: Arc::clone(&shared) },
+            streams: reporter.streams.clone(),
+            functions: reporter.functions.clone(),
+            groups: reporter.groups.clone(),
             admission: Admission { shared: Arc::clone(&shared) },
             reach,
-            _owned: Arc::new(Owned(Arc::clone(&shared))),
+            _owned: Arc::new(Owned { shared: Arc::clone(&shared), _reports: reporter.serve() }),
+            reporter,
             shared,
         }
     }
@@ -125,6 +140,12 @@ impl Network {
         self.shared.begun().await;
     }
 
+    /// The report that `mosaik top` would get of this node, whoever may inspect it. `None` once the node has ended.
+    /// Cancel safe.
+    pub async fn inspect(&self) -> Option<Report> {
+        self.reporter.report(Request::FULL).await
+    }
+
     /// Ends the node. Resolves when accepted items were delivered, peers have been told and nothing
     /// of the node runs any more: a program may end right behind it. Later calls wait for the same
     /// end. Cancel safe: the end goes on.
@@ -154,11 +175,14 @@ impl Network {
 }
 
 /// The life of a node, which all clones of a [`Network`] own together.
-struct Owned(Arc<Shared>);
+struct Owned {
+    shared: Arc<Shared>,
+    _reports: Option<Served>,
+}
 
 impl Drop for Owned {
     fn drop(&mut self) {
-        self.0.shut_down(limits::DELIVERY);
+        self.shared.shut_down(limits::DELIVERY);
     }
 }
 

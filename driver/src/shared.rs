@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    fmt,
     pin::pin,
     sync::{Arc, Mutex, Weak},
     time::Duration,
@@ -17,10 +18,9 @@ use mosaik_proto::{
     groups::Fact,
     ids::{RequestId, StreamId, TypeMark},
     links::{LinkLimits, Policy},
-    node,
+    node::{self, Node},
     tickets::Zone,
-    time::Instant,
-    why::{Question, Why},
+    time::{Instant, Now},
 };
 
 use crate::{
@@ -50,18 +50,20 @@ pub(crate) enum Life {
     Stopped,
 }
 
-/// A question and the place for its answer.
-#[derive(Debug)]
-pub(crate) struct Asked {
-    question: Question,
-    answer: Arc<Watched<Option<Why>>>,
-}
+/// A question about the state of the cores, which delivers its own answer.
+pub(crate) struct Asked(Box<Question>);
+
+type Question = dyn FnOnce(&Node, Now) + Send;
 
 impl Asked {
-    /// Answers the question with `why`, from the state of the node.
-    pub(crate) fn answer(self, why: impl FnOnce(&Question) -> Why) {
-        let answer = why(&self.question);
-        self.answer.change(|place| *place = Some(answer));
+    pub(crate) fn answer(self, node: &Node, now: Now) {
+        (self.0)(node, now);
+    }
+}
+
+impl fmt::Debug for Asked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Asked")
     }
 }
 
@@ -323,14 +325,21 @@ impl Shared {
     }
 
     /// Asks the loop about the state of the cores. `None` once the node has ended.
-    pub(crate) async fn ask(&self, question: Question) -> Option<Why> {
+    pub(crate) async fn ask<T: Send + 'static>(
+        &self,
+        question: impl FnOnce(&Node, Now) -> T + Send + 'static,
+    ) -> Option<T> {
         let answer = Arc::new(Watched::new(None));
-        let asked = Asked { question, answer: Arc::clone(&answer) };
+        let place = Arc::clone(&answer);
+        let asked = Asked(Box::new(move |node, now| {
+            let answer = question(node, now);
+            place.change(|place| *place = Some(answer));
+        }));
         self.post(|host| host.questions.push(asked));
         let told = pin!(answer.until(Option::take));
         let over = pin!(self.life.until(|life| (*life == Life::Stopped).then_some(())));
         match select(told, over).await {
-            Either::Left((why, _)) => Some(why),
+            Either::Left((answer, _)) => Some(answer),
             Either::Right(_) => None,
         }
     }

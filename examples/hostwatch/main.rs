@@ -11,6 +11,8 @@
 //! With `--data-dir data/alpha` it is the same peer again after each start.
 //!
 //! With `--runtime smol` it runs on smol instead of tokio; the others do not notice.
+//!
+//! `mosaik top` shows all of them from outside.
 
 mod board;
 mod host;
@@ -76,8 +78,10 @@ async fn run<L: Launch>(
     seconds: impl Stream<Item = ()>,
     stop: impl Future<Output = io::Result<()>>,
 ) -> Result<(), Box<dyn Error>> {
+    let inspection = Inspection::anybody().named(&args.name);
     let mut network = NetworkOn::<L>::builder(&args.network)
         .with_discovery(Config::builder().with_local_discovery(true))
+        .with_inspection(inspection.with_labels([&args.network, "hostwatch"]))
         .with_bootstrap(args.bootstrap.clone());
     if let Some(dir) = &args.data_dir {
         network = network.with_data_dir(dir);

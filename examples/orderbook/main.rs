@@ -4,6 +4,7 @@
 //! ```text
 //! cargo run --example orderbook                          # the orders of orders.txt
 //! cargo run --example orderbook -- --kill                # the same, and the leading matcher dies halfway
+//! cargo run --example orderbook -- --live                # trading goes on until Ctrl-C, for `mosaik top`
 //! echo 'carol buy 5 @ 1.00' | cargo run --example orderbook -- -
 //! ```
 //!
@@ -21,12 +22,13 @@ use std::{
     error::Error,
     fs,
     io::{self, BufRead},
+    time::Duration,
 };
 
 use mosaik::{discovery::Config, *};
 use tokio::task::JoinHandle;
 
-use self::book::{Answer, Book, Fill, Order, Question};
+use self::book::{Answer, Book, Fill, Order, Question, Side};
 
 const MATCHERS: usize = 3;
 
@@ -40,8 +42,8 @@ struct Matcher {
 }
 
 impl Matcher {
-    async fn start(key: GroupKey) -> Result<Self, Failure> {
-        let network = node().await?;
+    async fn start(key: GroupKey, number: usize) -> Result<Self, Failure> {
+        let network = node(&format!("matcher-{number}")).await?;
         let group = network.groups().with_key(key).with_state_machine(Book::default()).join();
         let group = std::sync::Arc::new(group);
         let mut orders = network.streams().consume::<Order>();
@@ -96,14 +98,19 @@ impl Matcher {
 }
 
 /// A node of this market that looks for the others at once.
-async fn node() -> Result<Network, Failure> {
+async fn node(name: &str) -> Result<Network, Failure> {
     let at_once = Config::builder().with_local_discovery(true);
-    Ok(Network::builder(NetworkId::from("orderbook")).with_discovery(at_once).build().await?)
+    let inspection = Inspection::anybody().named(name).with_labels(["orderbook"]);
+    Ok(Network::builder("orderbook")
+        .with_discovery(at_once)
+        .with_inspection(inspection)
+        .build()
+        .await?)
 }
 
 /// Prints each trade once, in order, whichever matcher reports it first.
-async fn print_fills(mut fills: streams::Consumer<Fill>, until: u64) {
-    let (mut next, mut early) = (1, BTreeMap::new());
+async fn print_fills(fills: &mut streams::Consumer<Fill>, first: u64, until: u64) {
+    let (mut next, mut early) = (first, BTreeMap::new());
     while next <= until
         && let Some(fill) = fills.next().await
     {
@@ -136,12 +143,12 @@ async fn main() -> Result<(), Failure> {
 
     let key = GroupKey::from_secret("the market of the example");
     let mut matchers = Vec::new();
-    for _ in 0..MATCHERS {
-        matchers.push(Matcher::start(key).await?);
+    for number in 1..=MATCHERS {
+        matchers.push(Matcher::start(key, number).await?);
     }
-    let traders = [node().await?, node().await?];
+    let traders = [node("trader-1").await?, node("trader-2").await?];
     let books = traders.each_ref().map(|trader| trader.streams().produce::<Order>());
-    let fills = traders[0].streams().consume::<Fill>();
+    let mut fills = traders[0].streams().consume::<Fill>();
     for book in &books {
         book.when().subscribed().minimum_of(MATCHERS).await;
     }
@@ -165,12 +172,39 @@ async fn main() -> Result<(), Failure> {
         seen.push(matcher.depth().await?);
     }
     let Answer::Depth { bids, asks, orders, fills: trades } = &seen[0] else { unreachable!() };
-    print_fills(fills, *trades).await;
+    print_fills(&mut fills, 1, *trades).await;
     let level = |(price, quantity): &(u64, u64)| format!("{quantity} @ {}", orders::price(*price));
     println!("bids: {}", bids.iter().map(level).collect::<Vec<_>>().join(", "));
     println!("asks: {}", asks.iter().map(level).collect::<Vec<_>>().join(", "));
     assert!(seen.iter().all(|book| *book == seen[0]), "the books differ");
     println!("{orders} orders, {trades} trades, the same on {} matchers", matchers.len());
+
+    if args.iter().any(|arg| arg == "--live") {
+        tokio::select! {
+            result = keep_trading(&books) => result?,
+            () = print_fills(&mut fills, trades + 1, u64::MAX) => {}
+            result = tokio::signal::ctrl_c() => result?,
+        }
+    } else {
+        eprintln!("With --live trading goes on, and `mosaik top` shows it.");
+    }
+    let nodes = traders.iter().chain(matchers.iter().map(|matcher| &matcher.network));
+    futures::future::join_all(nodes.map(|node| node.shutdown_within(Duration::ZERO))).await;
+    Ok(())
+}
+
+/// Sends ten orders a second, of which each second one takes the one before.
+async fn keep_trading(books: &[streams::Producer<Order>; 2]) -> Result<(), Failure> {
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    for number in 1.. {
+        let (quantity, price) = (1 + number * 7 % 50, 1_000 + number * 3 % 10);
+        for (book, (trader, side)) in
+            books.iter().zip([("bid-bot", Side::Buy), ("ask-bot", Side::Sell)])
+        {
+            pace.tick().await;
+            book.send(Order { trader: trader.into(), number, side, quantity, price }).await?;
+        }
+    }
     Ok(())
 }
 

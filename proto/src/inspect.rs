@@ -78,4 +78,6 @@ pub struct Link {
     pub rtt_us: u64,
     /// How far the peer's wall clock is ahead of this node's, if the peer told it.
     pub clock_ms: Option<i64>,
+    /// The member that carries the packets, if the link is not direct.
+    pub relay: Option<PeerId>,
 }

@@ -32,6 +32,7 @@
 //! | [`linearize`] | did clients see one copy of the data, used by one of them at a time? |
 //! | [`soak`] | no simulation: real processes that are killed and cut off, real clients, and a judge |
 //! | [`Trace`] | one line per event and action, hashed |
+//! | [`Timeline`] | a run as a picture, in one HTML file |
 //! | [`scenario`] | ready-made runs |
 //!
 //! **Two phases.** Under faults everything that must *never* happen is checked at every step
@@ -86,6 +87,7 @@ mod queue;
 pub mod scenario;
 pub mod soak;
 mod swarm;
+mod timeline;
 mod trace;
 mod traps;
 mod verdict;
@@ -97,6 +99,7 @@ pub use self::{
     hostile::HostileSpec,
     net::HostId,
     swarm::Swarm,
+    timeline::Timeline,
     trace::Trace,
     verdict::{Failure, catch},
     world::{Answer, DiskFault, Fault, Options, World},

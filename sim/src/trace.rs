@@ -11,7 +11,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use crate::net::HostId;
+use crate::{net::HostId, timeline::Timeline};
 
 /// The record of a run, kept as a hash; also printed to stderr if asked for.
 pub struct Trace {
@@ -62,6 +62,7 @@ impl Trace {
         {
             self.hasher.update(data);
         }
+        Timeline::with(|timeline| timeline.event(at, host, event));
         self.put(at, format_args!("{host} > {}", EventLine(event)));
     }
 
@@ -75,6 +76,7 @@ impl Trace {
         if let Action::Group { output: Output::Apply(Applying { data, .. }), .. } = action {
             self.hasher.update(data);
         }
+        Timeline::with(|timeline| timeline.action(at, host, action));
         self.put(at, format_args!("{host} < {}", ActionLine(action)));
     }
 
@@ -85,6 +87,7 @@ impl Trace {
 
     /// Records what the world itself did: a fault, a start, a stop.
     pub(crate) fn note(&mut self, at: Instant, what: fmt::Arguments<'_>) {
+        Timeline::with(|timeline| timeline.note(at, &what.to_string()));
         self.put(at, format_args!("world {what}"));
     }
 
@@ -94,6 +97,7 @@ impl Trace {
         let _ = writeln!(self.line, "{at:?} {what}");
         self.hasher.update(self.line.as_bytes());
         self.lines += 1;
+        Timeline::with(|timeline| timeline.line(at, &self.line));
         if self.print {
             eprint!("{}", self.line);
         }

@@ -33,7 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mosaik-tee",
         ],
     ),
-    ("mosaik-cli", &["mosaik", "mosaik-proto", "mosaik-tickets", "mosaik-tee"]),
+    ("mosaik-cli", &["mosaik", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"]),
     ("xtask", &[]),
 ];
 

@@ -4,7 +4,7 @@ use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use mosaik_proto::{ids::PeerId, tickets::Refusal, time::UnixMillis};
-use mosaik_tickets::{Claims, Jwt, KeyError, SigningKey, VerifyingKey, now};
+use mosaik_tickets::{Claims, Jwt, now};
 use serde_json::{Value, json};
 
 use super::inspect;
@@ -78,10 +78,8 @@ fn judge(
     arguments: &Arguments,
     token: &str,
 ) -> Result<Result<Claims, (Refusal, String)>, Box<dyn Error>> {
-    let mut keys = arguments.key.iter().map(|file| {
-        let key = read_key(&input::read(file)?, arguments.alg.as_deref());
-        key.map_err(|error| Box::<dyn Error>::from(format!("{}: {error}", file.display())))
-    });
+    let mut keys =
+        arguments.key.iter().map(|file| input::verifying_key(file, arguments.alg.as_deref()));
     let mut validator = Jwt::with_key(keys.next().ok_or("a key is needed")??);
     for key in keys {
         validator = validator.add_key(key?);
@@ -111,15 +109,4 @@ fn judge(
         UnixMillis(u64::try_from(at.0.timestamp_millis()).unwrap_or_default())
     });
     Ok(validator.verify(token, &peer, at).map_err(|refusal| (refusal, refusal.to_string())))
-}
-
-/// The key in a file. Issuers check their own tickets with the secret half.
-fn read_key(file: &[u8], algorithm: Option<&str>) -> Result<VerifyingKey, KeyError> {
-    match VerifyingKey::read(file, algorithm) {
-        Err(KeyError::Private) => {
-            let key = SigningKey::read(file, algorithm)?;
-            key.verifying_key().cloned().ok_or(KeyError::Private)
-        }
-        key => key,
-    }
 }

@@ -1,6 +1,7 @@
 //! The content of maps and sets on one member: all in order, and by key.
 
 use std::{
+    any::type_name,
     collections::BTreeSet,
     marker::PhantomData,
     ops::{Bound, RangeBounds},
@@ -60,6 +61,13 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     fn signature() -> UniqueId {
         signature("mosaik.collections.map", &[type_id::<K>(), type_id::<V>()])
+    }
+
+    fn type_name() -> String {
+        match (type_name::<K>(), type_name::<V>()) {
+            (key, "()") => format!("Set<{key}>"),
+            (key, value) => format!("Map<{key}, {value}>"),
+        }
     }
 
     fn empty(session: SessionNumber) -> Self {

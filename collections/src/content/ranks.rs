@@ -1,6 +1,6 @@
 //! The content of a priority queue on one member: keys by their priorities.
 
-use std::marker::PhantomData;
+use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
@@ -39,6 +39,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for Ranks<P, K, V,
         let capacity = UniqueId::from_u64(CAP);
         let types = [type_id::<P>(), type_id::<K>(), type_id::<V>(), capacity];
         signature("mosaik.collections.priority-queue", &types)
+    }
+
+    fn type_name() -> String {
+        format!("PriorityQueue<{}, {}, {}>", type_name::<P>(), type_name::<K>(), type_name::<V>())
     }
 
     fn empty(_: SessionNumber) -> Self {

@@ -1,6 +1,6 @@
 //! The content of a vector on one member: values in a row.
 
-use std::{collections::VecDeque, marker::PhantomData};
+use std::{any::type_name, collections::VecDeque, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
@@ -36,6 +36,10 @@ impl<T: Value> Content for Row<T> {
 
     fn signature() -> UniqueId {
         signature("mosaik.collections.vec", &[type_id::<T>()])
+    }
+
+    fn type_name() -> String {
+        format!("Vec<{}>", type_name::<T>())
     }
 
     fn empty(_: SessionNumber) -> Self {

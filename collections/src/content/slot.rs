@@ -1,6 +1,6 @@
 //! The content of cells on one member: one value, or none.
 
-use std::marker::PhantomData;
+use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
@@ -39,6 +39,10 @@ impl<T: Value, const ONCE: bool> Content for Slot<T, ONCE> {
     fn signature() -> UniqueId {
         let kind = if ONCE { "mosaik.collections.once" } else { "mosaik.collections.cell" };
         signature(kind, &[type_id::<T>()])
+    }
+
+    fn type_name() -> String {
+        format!("{}<{}>", if ONCE { "Once" } else { "Cell" }, type_name::<T>())
     }
 
     fn empty(_: SessionNumber) -> Self {

@@ -28,6 +28,10 @@ impl Content for Sum {
         signature("mosaik.collections.counter", &[])
     }
 
+    fn type_name() -> String {
+        "Counter".into()
+    }
+
     fn empty(_: SessionNumber) -> Self {
         Self(0)
     }

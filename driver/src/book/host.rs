@@ -171,6 +171,18 @@ impl HostBook {
         worker::wait(self.wake());
     }
 
+    /// All nodes that run on this host, each with its network, whether they look for company or not. Blocks while it
+    /// reads the directory.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<(NetworkId, EndpointAddr)> {
+        let mut nodes = Vec::new();
+        self.0.read("", &BTreeSet::new(), |Text { record, network, .. }, near| {
+            let node = EndpointAddr::new(record.peer, record.addrs);
+            nodes.extend(network.filter(|_| near).map(|network| (network, node)));
+        });
+        nodes
+    }
+
     fn wake(&self) -> u64 {
         worker::wake(self.0.clone())
     }

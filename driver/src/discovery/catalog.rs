@@ -86,6 +86,12 @@ impl Catalog {
         self.unsigned.values()
     }
 
+    /// Peers that only watch, such as `mosaik top`. [`get`](Self::get) finds them; other lists, counts and events leave
+    /// them out, so that no program counts on one.
+    pub fn guests(&self) -> impl DoubleEndedIterator<Item = &SignedPeerEntry> {
+        self.signed.values().map(|known| &known.entry).filter(|entry| entry.is_guest())
+    }
+
     /// All entries, our own included.
     pub fn iter(&self) -> impl Iterator<Item = &PeerEntry> {
         self.iter_signed().map(SignedPeerEntry::entry).chain(self.unsigned_peers())
@@ -136,7 +142,7 @@ impl Catalog {
     }
 
     fn known(&self) -> impl DoubleEndedIterator<Item = &Known> {
-        self.signed.values().filter(|known| self.is_fresh(known))
+        self.signed.values().filter(|known| self.is_fresh(known) && !known.entry.is_guest())
     }
 
     fn is_fresh(&self, known: &Known) -> bool {
@@ -280,8 +286,16 @@ impl CatalogMirror {
     /// Shows a change that the core published, and counts and announces it.
     pub(crate) fn show(&self, change: &Change, metrics: &NodeMetrics) {
         let metrics = &metrics.discovery;
+        let of_guest = match change {
+            Change::Entry { entry, .. } => entry.is_guest(),
+            Change::Gone { peer, .. } => {
+                lock(&self.state).catalog.signed.get(peer).is_some_and(|it| it.entry.is_guest())
+            }
+            Change::Unsigned(_) | Change::UnsignedGone(_) => false,
+        };
         metrics.size.set(self.apply(change) as f64);
         self.events.send(match change {
+            _ if of_guest => return,
             Change::Entry { entry, news: Some(News::Discovered), .. } => {
                 metrics.discovered.increment(1);
                 Event::PeerDiscovered(entry.entry().clone())

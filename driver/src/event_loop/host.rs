@@ -4,9 +4,8 @@ use std::{collections::VecDeque, sync::Arc};
 
 use mosaik_proto::{
     discovery::Tombstone,
-    node::Event,
-    time::Instant,
-    why::{Question, Why},
+    node::{Event, Node},
+    time::{Instant, Now},
 };
 
 use crate::shared::{Asked, Shared};
@@ -38,9 +37,9 @@ impl Host {
 
     /// Answers questions one round of the inbox after they came, when everything opened before them
     /// is known.
-    pub(super) fn answer(&mut self, why: impl Fn(&Question) -> Why) {
+    pub(super) fn answer(&mut self, node: &Node, now: Now) {
         let asked = std::mem::replace(&mut self.questions, self.shared.questions());
-        asked.into_iter().for_each(|asked| asked.answer(&why));
+        asked.into_iter().for_each(|asked| asked.answer(node, now));
         if !self.questions.is_empty() {
             self.shared.look_again();
         }

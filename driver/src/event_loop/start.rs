@@ -110,6 +110,7 @@ pub fn start<R: Runtime, T: Transport>(
     let network = Network::new(
         Arc::clone(&shared),
         Arc::clone(reach.cell()),
+        config.identity.inspection,
         Arc::clone(&streams),
         Arc::clone(&functions),
         Arc::clone(&groups),

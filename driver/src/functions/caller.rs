@@ -332,6 +332,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 id,
                 online_when,
                 CallerMetrics::new(&registry.shared.metrics, &function),
+                zone.is_none().then(|| (function, std::any::type_name::<fn(Req) -> Res>())),
             )
         });
         let when = When::new(Arc::clone(&cell.status));

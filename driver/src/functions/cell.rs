@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use mosaik_proto::{discovery::PeerEntry, ids::CallerId, streams::Condition};
+use mosaik_proto::{
+    discovery::PeerEntry,
+    ids::{CallerId, FunctionId},
+    streams::Condition,
+};
 
 use super::{metrics::CallerMetrics, when::Status};
 use crate::sync::cell::Watched;
@@ -14,11 +18,19 @@ pub(crate) struct CallerCell {
     online_when: Condition,
     pub(super) status: Arc<Watched<Status>>,
     pub(super) metrics: Arc<CallerMetrics>,
+    /// The function and its type in reports; `None` in a zone.
+    pub(super) reported: Option<(FunctionId, &'static str)>,
 }
 
 impl CallerCell {
-    pub(super) fn new(id: CallerId, online_when: Condition, metrics: CallerMetrics) -> Self {
-        let cell = Self { id, online_when, status: Arc::default(), metrics: Arc::new(metrics) };
+    pub(super) fn new(
+        id: CallerId,
+        online_when: Condition,
+        metrics: CallerMetrics,
+        reported: Option<(FunctionId, &'static str)>,
+    ) -> Self {
+        let cell =
+            Self { id, online_when, status: Arc::default(), metrics: Arc::new(metrics), reported };
         // A condition may be met without any handler.
         cell.show(Vec::new());
         cell

@@ -177,7 +177,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             self.demands.validators.extend_from_slice(zone.validators());
         }
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function);
-        let stats = Arc::new(Stats::new(metrics));
+        let reported = self.zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
+        let stats = Arc::new(Stats::new(metrics, reported));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
         let terms = (self.demands, self.max_concurrent);

@@ -1,5 +1,7 @@
 //! The functions that a node serves and calls, as handles and the loop share them.
 
+mod inspect;
+
 use std::{
     collections::BTreeMap,
     fmt,

@@ -22,12 +22,14 @@ pub struct Stats {
     /// True while the function keeps its thread for long.
     slow: AtomicBool,
     metrics: HandlerMetrics,
+    /// The function's type in reports; `None` in a zone.
+    pub(super) reported: Option<&'static str>,
 }
 
 impl Stats {
-    pub(super) fn new(metrics: HandlerMetrics) -> Self {
+    pub(super) fn new(metrics: HandlerMetrics, reported: Option<&'static str>) -> Self {
         let [served, failed, inflight] = [0; 3].map(AtomicU64::new);
-        Self { served, failed, inflight, slow: AtomicBool::new(false), metrics }
+        Self { served, failed, inflight, slow: AtomicBool::new(false), metrics, reported }
     }
 
     /// True if the function kept its thread for long when it began last: it begins in a task of its own then.

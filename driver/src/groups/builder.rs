@@ -307,6 +307,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             founders: self.founders,
             durable: store.is_some(),
             clock: self.groups.registry.shared.clock.clone(),
+            reported: self.zone.is_none().then_some(Registry::topic::<M>),
         };
         let hosted = Arc::new(Hosted::new(self.machine));
         let runner = Box::new(Runner::new(Arc::clone(&hosted), sync, fresh));

@@ -123,6 +123,15 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
     }
+
+    /// The type that users know this machine by, if it is that of a collection. For reports.
+    #[doc(hidden)]
+    fn collection_type() -> Option<String>
+    where
+        Self: Sized,
+    {
+        None
+    }
 }
 
 /// A machine that says what comes of its commands: who made one with [`Group::call`](super::Group::call) gets

@@ -1,5 +1,7 @@
 //! The groups that a node is in.
 
+mod inspect;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{

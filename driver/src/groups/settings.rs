@@ -6,6 +6,7 @@ use mosaik_proto::{
     discovery::SignedPeerEntry,
     groups::{ConsensusConfig, GroupKey},
     ids::GroupId,
+    inspect::Topic,
     raft::Founders,
     tickets::{Expiration, InvalidTicket, TicketValidator, validate_all},
 };
@@ -25,6 +26,8 @@ pub struct GroupConfig {
     pub(crate) founders: Founders,
     pub(crate) durable: bool,
     pub(crate) clock: Clock,
+    /// Makes the group's empty topic for a report; `None` in a zone.
+    pub(crate) reported: Option<fn(GroupId) -> Topic>,
 }
 
 impl GroupConfig {

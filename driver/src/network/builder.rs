@@ -20,6 +20,7 @@ use crate::{
     book::{Books, seed::Seeds},
     discovery::ConfigBuilder,
     guard::guard,
+    inspect::Inspection,
     one_or_many::{OneOrMany, Variant},
 };
 
@@ -155,6 +156,13 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`Admission::require_ticket`](super::admission::Admission::require_ticket).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.config.policy.require_ticket(validator);
+        self
+    }
+
+    /// Who may see inside the node with `mosaik top` and `mosaik why`. Default: whom `MOSAIK_INSPECTION` in the
+    /// environment names (`anybody`, or peer ids), else nobody. It costs nothing while nobody looks.
+    pub fn with_inspection(mut self, inspection: Inspection) -> Self {
+        self.config.identity.inspection = Some(inspection);
         self
     }
 

@@ -18,6 +18,7 @@ use crate::{
     },
     discovery::ConfigBuilder,
     home::Home,
+    inspect::Inspection,
     quic::given_back,
 };
 
@@ -45,7 +46,7 @@ pub struct Config {
     pub(crate) stores: Option<Arc<dyn crate::conformance::Stores>>,
 }
 
-/// The key of a node, and the directory that holds it.
+/// The key of a node, the directory that holds it, and what the node tells of itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) key: SecretKey,
@@ -54,6 +55,8 @@ pub(crate) struct Identity {
     pub(super) data_dir: Option<PathBuf>,
     /// The data directory, once the node has it or waits for it.
     pub(crate) home: Option<Arc<Home>>,
+    /// Who may inspect the node, if the program says.
+    pub(crate) inspection: Option<Inspection>,
 }
 
 /// Settings of discovery that were made outside of its own configuration.
@@ -74,6 +77,7 @@ impl Config {
                 given: false,
                 data_dir: None,
                 home: None,
+                inspection: None,
             },
             addrs: BTreeSet::new(),
             reach: reach::Config::default(),

@@ -21,7 +21,7 @@ impl Network {
         let shared = &self.shared;
         let groups = self.groups.registry.of_key(&key);
         let question = Question { name: name.to_owned(), groups, key: key.trace() };
-        shared.ask(question).await.unwrap_or_else(|| {
+        shared.ask(move |node, now| node.why(now, &question)).await.unwrap_or_else(|| {
             let mut nothing = Why::default();
             name.clone_into(&mut nothing.name);
             nothing

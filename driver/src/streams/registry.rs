@@ -1,7 +1,9 @@
 //! The producers and consumers of a node.
 
+mod inspect;
+
 use std::{
-    any::TypeId,
+    any::{TypeId, type_name},
     collections::BTreeMap,
     sync::{
         Arc, Mutex, Weak,
@@ -35,6 +37,8 @@ pub(crate) struct Registry {
     consumers: Mutex<BTreeMap<ConsumerId, Weak<ConsumerCell>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
+    /// The datum types of producers and consumers outside of zones, by the numbers of their ids, for reports.
+    types: Mutex<BTreeMap<u64, &'static str>>,
     last: AtomicU64,
 }
 
@@ -51,6 +55,7 @@ impl Registry {
             producers: Mutex::default(),
             consumers: Mutex::default(),
             opened: Mutex::default(),
+            types: Mutex::default(),
             last: AtomicU64::new(0),
         }
     }
@@ -91,6 +96,7 @@ impl Registry {
         let metrics = shared.metrics.stream(&stream, true);
         let channels = Channels::new(stream, shared.me, true, shared.clock.clone(), metrics);
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
+        lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
         let cell = ProducerCell::new(id, datum, config, buffer, channels, undelivered, inbox);
         let cell = Arc::new(cell);
@@ -134,6 +140,9 @@ impl Registry {
     pub(crate) fn forget_producer(&self, cell: &Arc<ProducerCell>) {
         let mut producers = lock(&self.producers);
         let stream = cell.channels.stream;
+        if cell.has_ended() {
+            lock(&self.types).remove(&cell.id.0);
+        }
         let ours = producers.get(&stream).is_some_and(|known| Arc::ptr_eq(known, cell));
         if ours && cell.has_ended() {
             producers.remove(&stream);
@@ -144,7 +153,7 @@ impl Registry {
         }
     }
 
-    pub(super) fn consumer(
+    pub(super) fn consumer<D: Datum>(
         &self,
         config: ConsumerConfig,
         of: Option<StreamType>,
@@ -158,6 +167,7 @@ impl Registry {
         let clock = shared.clock.clone();
         let channels = Channels::new(config.stream, shared.me, false, clock, metrics);
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
+        lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
         let cell = Arc::new(ConsumerCell::new(id, config, of, own, channels, inbox).sharing(crew));
         let this: Weak<ConsumerCell> = Arc::downgrade(&cell);
@@ -182,6 +192,7 @@ impl Registry {
     /// Forgets a consumer whose handle is gone.
     pub(crate) fn forget_consumer(&self, cell: &ConsumerCell) {
         lock(&self.consumers).remove(&cell.id);
+        lock(&self.types).remove(&cell.id.0);
         self.shared.leave_zone(&Part::Consumer(cell.id));
         cell.channels.metrics.consumers_active.decrement(1.0);
     }

@@ -337,7 +337,7 @@ pub(crate) struct Channels {
     missed: AtomicU64,
     restarts: AtomicU64,
     /// Peers for which the log has said that items do not decode.
-    foreign: Mutex<BTreeSet<PeerId>>,
+    pub(super) foreign: Mutex<BTreeSet<PeerId>>,
     lagging: OnceLock<Weak<dyn Lagging>>,
 }
 

@@ -21,6 +21,8 @@ pub struct Topic {
     pub role: Role,
     /// The id of the stream, function or group.
     pub id: Digest,
+    /// A number that tells several consumers of one stream on this node apart.
+    pub instance: u64,
     /// The type of its items, calls or state machine, without modules.
     pub type_name: String,
     /// True if the type names the stream, so that other programs have it under another id (STR-22).
@@ -107,6 +109,7 @@ impl Topic {
         Self {
             role,
             id,
+            instance: 0,
             type_name: TypeMark::name_of(path),
             typed: matches!(role, Role::Producer | Role::Consumer) && id == Digest::from(path),
             count: 0,

@@ -23,6 +23,7 @@ impl Node {
             peer: *peer,
             rtt_us: path.rtt.as_micros() as u64,
             clock_ms: self.discovery.clock_of(path.link),
+            relay: None,
         });
         let mut entries = Findings::default();
         self.discovery.why_all(&mut entries);

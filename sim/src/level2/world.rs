@@ -174,6 +174,7 @@ impl World {
             // Tasks that are left of the process can neither spawn nor send.
             host.boots += 1;
             state.unplug(id);
+            crate::Timeline::with(|timeline| timeline.ended(state.now, id));
             state.checkers.ended(process);
         });
         let ended = |task: &mut Running| task.owner.host() == Some(id);

@@ -143,6 +143,7 @@ impl World {
             this.disks.values_mut().filter(|disk| disk.is_open()).for_each(Disk::crash);
             this.dies_at_write = None;
             self.net.die(self.now, host);
+            crate::Timeline::with(|timeline| timeline.ended(self.now, host));
             self.checkers.ended(process);
         }
     }

@@ -157,7 +157,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             // Streams outside that are named by the same type are none of ours.
             of = None;
         }
-        let cell = self.registry.consumer(self.config, of, self.own, crew, self.zone.as_ref());
+        let cell = self.registry.consumer::<D>(self.config, of, self.own, crew, self.zone.as_ref());
         Consumer::of(cell, Arc::clone(self.registry))
     }
 }

@@ -207,6 +207,13 @@ impl ConsumerCell {
         self.lane.deliver(delivery, |lane, delivery| lane.delivered += u64::from(delivery.items));
     }
 
+    /// The items and bytes that the application took, and the items that wait for it.
+    pub(crate) fn counts(&self) -> (u64, u64, u64) {
+        let delivered = self.lane.lock().side.delivered;
+        let taken = self.taken.datums();
+        (taken, self.taken.bytes(), delivered.saturating_sub(taken))
+    }
+
     /// True while the application has not taken everything that was delivered.
     pub(crate) fn has_backlog(&self) -> bool {
         let lane = &self.lane.lock().side;

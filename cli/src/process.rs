@@ -1,0 +1,45 @@
+//! The process: its exit codes, its runtime, and the signals that end it.
+
+use std::{error::Error, io, process::ExitCode};
+
+use tokio::runtime::{Builder, Runtime};
+
+/// The result of a command. An error is printed, and ends the process with [`FAILED`].
+pub(crate) type Outcome = Result<ExitCode, Box<dyn Error>>;
+
+/// Exit code: the command could not do its work.
+pub(crate) const FAILED: u8 = 2;
+/// Exit code: no node answered.
+pub(crate) const NO_ANSWER: u8 = 3;
+
+/// The exit codes, as help and the man page list them.
+pub(crate) const EXIT_CODES: &str = "Exit codes:
+  0  all is well
+  1  something is wrong: a trouble in the network, a refused ticket, a failed seed
+  2  the command could not run: a wrong option, a missing file, a port in use
+  3  no node was found, or none that tells what was asked";
+
+/// A runtime with this many worker threads.
+pub(crate) fn runtime(workers: usize) -> io::Result<Runtime> {
+    Builder::new_multi_thread().worker_threads(workers).enable_all().build()
+}
+
+/// Listens from now on for the signals that ask a process to end. Must be called inside a runtime.
+#[cfg(unix)]
+pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+/// Listens for Ctrl-C.
+#[cfg(not(unix))]
+pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    Ok(async { drop(tokio::signal::ctrl_c().await) })
+}

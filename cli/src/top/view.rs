@@ -1,0 +1,247 @@
+//! The view: which part of the picture is on the screen, and the keys that change it.
+
+use std::ops::ControlFlow;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+
+use super::section::{self, Row, Section, Tone};
+use crate::{picture::Picture, words};
+
+/// A line of the screen.
+pub(super) type Line = (String, Tone);
+
+/// What the user has chosen to see.
+#[derive(Default)]
+pub(super) struct View {
+    /// The text for a picture without nodes.
+    nobody: String,
+    /// 0 for the overview, else the number of a section.
+    tab: usize,
+    /// The selected row of a section.
+    cursor: usize,
+    /// The key of the row whose details are shown, and how far they are scrolled.
+    opened: Option<(String, usize)>,
+    filter: String,
+    /// True while keys go into the filter.
+    typing: bool,
+    /// The rows that a page had last.
+    page: usize,
+}
+
+impl View {
+    pub(super) fn new(nobody: String) -> Self {
+        Self { nobody, ..Self::default() }
+    }
+
+    /// Takes a key. Breaks if the user wants to leave.
+    pub(super) fn press(&mut self, key: KeyEvent, picture: &Picture) -> ControlFlow<()> {
+        let tabs = Section::ALL.len() + 1;
+        match key.code {
+            _ if key.kind == KeyEventKind::Release => {}
+            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => {
+                return ControlFlow::Break(());
+            }
+            KeyCode::Char(c) if self.typing => self.filter.extend(c.to_lowercase()),
+            KeyCode::Backspace if self.typing => drop(self.filter.pop()),
+            KeyCode::Enter if self.typing => self.typing = false,
+            KeyCode::Char('q' | 'Q') => return ControlFlow::Break(()),
+            KeyCode::Char('/') => (self.typing, self.opened) = (true, None),
+            KeyCode::Esc | KeyCode::Enter if self.opened.is_some() => self.opened = None,
+            KeyCode::Esc if self.typing || !self.filter.is_empty() => {
+                (self.filter, self.typing) = Default::default()
+            }
+            KeyCode::Esc => self.turn_to(0),
+            KeyCode::Char(digit @ '0'..='6') => self.turn_to(digit as usize - '0' as usize),
+            KeyCode::Tab | KeyCode::Right => self.turn_to((self.tab + 1) % tabs),
+            KeyCode::BackTab | KeyCode::Left => self.turn_to((self.tab + tabs - 1) % tabs),
+            KeyCode::Enter | KeyCode::Down if self.tab == 0 => {
+                self.turn_to(1 + usize::from(picture.troubles.is_empty()))
+            }
+            KeyCode::Enter => {
+                let rows = self.rows(Section::ALL[self.tab - 1], picture);
+                self.opened = rows.get(self.cursor).map(|row| (row.key(), 0));
+            }
+            KeyCode::Down | KeyCode::Char('j') => self.step(1),
+            KeyCode::Up | KeyCode::Char('k') => self.step(-1),
+            KeyCode::PageDown => self.step(self.page.cast_signed()),
+            KeyCode::PageUp => self.step(-self.page.cast_signed()),
+            KeyCode::End => self.step(isize::MAX),
+            KeyCode::Home => self.step(isize::MIN),
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// The lines of a screen of this size.
+    pub(super) fn lines(&mut self, picture: &Picture, columns: usize, rows: usize) -> Vec<Line> {
+        let note = section::note(picture, &self.nobody).filter(|_| self.tab == 0);
+        let note = note.map(|note| words::wrap(&note, columns)).unwrap_or_default();
+        let room = rows.saturating_sub(2 + note.len());
+        let mut lines = vec![(headline(picture), Tone::Marked)];
+        lines.extend(match self.tab.checked_sub(1) {
+            None => self.overview(picture, columns, room),
+            Some(at) if self.opened.is_some() => {
+                self.details(Section::ALL[at], picture, columns, room)
+            }
+            Some(at) => self.list(Section::ALL[at], picture, columns, room),
+        });
+        lines.truncate(1 + room);
+        lines.extend(note.into_iter().map(|line| (line, Tone::Doubtful)));
+        lines.resize(rows.saturating_sub(1), (String::new(), Tone::Plain));
+        lines.push((self.keys(), Tone::Faint));
+        lines
+    }
+
+    fn turn_to(&mut self, tab: usize) {
+        (self.tab, self.cursor, self.opened) = (tab, 0, None);
+    }
+
+    fn step(&mut self, by: isize) {
+        let place = self.opened.as_mut().map_or(&mut self.cursor, |(_, scrolled)| scrolled);
+        *place = place.saturating_add_signed(by);
+    }
+
+    fn rows<'a>(&self, section: Section, picture: &'a Picture) -> Vec<Row<'a>> {
+        section.rows(picture).into_iter().filter(|row| row.matches(&self.filter)).collect()
+    }
+
+    /// All sections that have rows. Troubles come last, so that tables keep their place when one appears.
+    fn overview(&self, picture: &Picture, columns: usize, room: usize) -> Vec<Line> {
+        let troubles = self.rows(Section::Troubles, picture);
+        let mut below = Vec::new();
+        for row in troubles.iter().take(room) {
+            let Row::Trouble(trouble) = row else { continue };
+            below.extend(words::wrap(&format!("! {}", trouble.headline()), columns));
+        }
+        let tables =
+            Section::ALL[1..].iter().map(|section| (*section, self.rows(*section, picture)));
+        let mut tables: Vec<_> = tables.filter(|(_, rows)| !rows.is_empty()).collect();
+        let wanted: usize = tables.iter().map(|(_, rows)| rows.len() + 1).sum();
+        let most = room.saturating_sub(wanted).max(room.div_ceil(3));
+        if below.len() > most {
+            below = section::table(
+                String::new(),
+                &troubles[..most.min(troubles.len())],
+                false,
+                columns.saturating_sub(2),
+            );
+            below = below[1..].iter().map(|line| format!("! {line}")).collect();
+        }
+        let room = room.saturating_sub(below.len());
+        tables.truncate(room / 2);
+        let gap = usize::from(room >= (wanted + tables.len()).min(6 * tables.len()));
+        let lengths: Vec<_> = tables.iter().map(|(_, rows)| rows.len()).collect();
+        let shares = share(&lengths, room - tables.len() * (1 + gap));
+        let mut lines = Vec::new();
+        for ((section, rows), shown) in tables.iter().zip(shares) {
+            let mut title = section.title().to_uppercase();
+            if shown < rows.len() {
+                title = format!("{title} {shown}/{}", rows.len());
+            }
+            lines.extend(table(title, &rows[..shown], picture, columns));
+            lines.extend(vec![(String::new(), Tone::Plain); gap]);
+        }
+        lines.extend(below.into_iter().map(|line| (line, Tone::Bad)));
+        lines
+    }
+
+    /// The page of a section that has the cursor.
+    fn list(
+        &mut self,
+        section: Section,
+        picture: &Picture,
+        columns: usize,
+        room: usize,
+    ) -> Vec<Line> {
+        let rows = self.rows(section, picture);
+        if rows.is_empty() {
+            return vec![(format!("No {}.", section.title()), Tone::Plain)];
+        }
+        self.page = room.saturating_sub(1).max(1);
+        self.cursor = self.cursor.min(rows.len() - 1);
+        let first = self.cursor / self.page * self.page;
+        let title =
+            format!("{} {}/{}", section.title().to_uppercase(), self.cursor + 1, rows.len());
+        let mut lines =
+            table(title, &rows[first..rows.len().min(first + self.page)], picture, columns);
+        lines[1 + self.cursor - first].1 = Tone::Marked;
+        lines
+    }
+
+    fn details(
+        &mut self,
+        section: Section,
+        picture: &Picture,
+        columns: usize,
+        room: usize,
+    ) -> Vec<Line> {
+        let Some((key, scrolled)) = &mut self.opened else { return Vec::new() };
+        let Some(row) = section.rows(picture).into_iter().find(|row| row.key() == *key) else {
+            return vec![("This is not there any more.".into(), Tone::Plain)];
+        };
+        let mut lines = Vec::new();
+        for text in row.details(picture) {
+            let tone = if text.starts_with(' ') { Tone::Plain } else { Tone::Head };
+            lines.extend(words::wrap(&text, columns).into_iter().map(|line| (line, tone)));
+        }
+        *scrolled = lines.len().saturating_sub(room).min(*scrolled);
+        lines.split_off(*scrolled)
+    }
+
+    /// The last line: the keys that work now.
+    fn keys(&self) -> String {
+        if self.typing || !self.filter.is_empty() && self.opened.is_none() {
+            return format!(
+                "/{}{}  Esc show all",
+                self.filter,
+                if self.typing { "_  Enter keep" } else { "" }
+            );
+        }
+        match (self.tab, &self.opened) {
+            (0, _) => {
+                let tabs =
+                    Section::ALL.iter().zip(1..).map(|(it, key)| format!("{key} {}  ", it.title()));
+                tabs.collect::<String>() + "/ find  q quit"
+            }
+            (_, None) => {
+                "↑↓ select  Enter details  Tab next list  Esc overview  / find  q quit".into()
+            }
+            (_, Some(_)) => "↑↓ scroll  Esc back  q quit".into(),
+        }
+    }
+}
+
+fn headline(picture: &Picture) -> String {
+    if picture.networks.is_empty() {
+        return "mosaik top   looking for nodes".into();
+    }
+    let there = picture.nodes.iter().filter(|node| node.state.is_present()).count();
+    let troubles = match picture.troubles.len() {
+        0 => "no trouble".into(),
+        count => words::count(count, "trouble").to_uppercase(),
+    };
+    format!(
+        "mosaik top   {}   {troubles}   {}",
+        words::count(there, "node"),
+        words::list(&picture.networks)
+    )
+}
+
+fn table(title: String, rows: &[Row<'_>], picture: &Picture, columns: usize) -> Vec<Line> {
+    let tones = [Tone::Head].into_iter().chain(rows.iter().map(|row| row.tone()));
+    section::table(title, rows, picture.networks.len() > 1, columns)
+        .into_iter()
+        .zip(tones)
+        .collect()
+}
+
+/// Deals out `room` lines in turn to lists of these lengths.
+fn share(lengths: &[usize], room: usize) -> Vec<usize> {
+    let mut shares = vec![0; lengths.len()];
+    for _ in 0..room {
+        let wanting = shares.iter_mut().zip(lengths).filter(|(share, length)| **share < **length);
+        let Some((share, _)) = wanting.min_by_key(|(share, _)| **share) else { break };
+        *share += 1;
+    }
+    shares
+}

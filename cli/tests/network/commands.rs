@@ -1,0 +1,94 @@
+//! `node`, `bench`, `sim`, and the manuals.
+
+use std::fs;
+
+use mosaik::Network;
+
+use crate::{
+    support::{Host, soon},
+    troubles::Order,
+};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_meeting_point_introduces_nodes_and_keeps_its_id() {
+    let host = Host::new();
+    let words = "node MOSAIK_NETWORK=shop MOSAIK_LISTEN=127.0.0.1:0 MOSAIK_DATA_DIR=home MOSAIK_BOOTSTRAP= \
+                 MOSAIK_INSPECTION=Anybody MOSAIK_NODE_JSON=1 MOSAIK_LOG=error";
+    let mut point = host.start(words);
+    let started = point.until(|line| line["event"] == "started");
+    let (_, addr) = started["bootstrap"][0].as_str().unwrap().split_once('@').unwrap();
+    let till: Network = host.builder("till").with_bootstrap(addr).build().await.unwrap();
+    let stock: Network = host.builder("stock").with_bootstrap(addr).build().await.unwrap();
+    let (producer, mut consumer) = (till.streams().produce(), stock.streams().consume::<Order>());
+    soon(producer.send(Order(7))).await.unwrap();
+    assert_eq!(soon(consumer.next()).await.unwrap().0, 7);
+    host.says(words, 2, &["runs already"]).await;
+
+    let mut top = host.start(&format!("top --json -n shop -b {addr}"));
+    top.until(|line| {
+        line["nodes"][0]["name"] == "meeting-point" && line["nodes"][0]["state"] == "up"
+    });
+    drop(point);
+    top.until(|line| {
+        line["troubles"][0]["cause"] == "silent" && line["troubles"][0]["nodes"][0] == started["id"]
+    });
+    assert_eq!(host.start(words).until(|_| true)["id"], started["id"]);
+}
+
+#[tokio::test]
+async fn bench_measures_between_two_processes() {
+    let host = Host::new();
+    let mut server = host.start("bench --serve 127.0.0.1:0");
+    let line = server.line();
+    let addr = line.rsplit(' ').next().unwrap();
+    let figures = host.run(&format!("bench {addr} --for 1s --size 1000 --json")).await.json();
+    for figure in [
+        "/round_trips/median_ms",
+        "/calls_per_second",
+        "/streams/0/items_per_second",
+        "/tcp_round_trips/median_ms",
+        "/tcp_bytes_per_second",
+    ] {
+        assert!(figures.pointer(figure).unwrap().as_f64() > Some(0.0), "{figure} of {figures}");
+    }
+}
+
+#[tokio::test]
+async fn sim_draws_the_same_page_for_the_same_seed() {
+    let host = Host::new();
+    host.says("sim --seed 3 --for 8s", 0, &["went well", "mosaik-groups-3.html"]).await;
+    host.says("sim MOSAIK_SIM_SEED=3 --for 8s -o again.html", 0, &[]).await;
+    let [page, again] = ["mosaik-groups-3.html", "again.html"]
+        .map(|it| fs::read_to_string(host.0.join(it)).unwrap());
+    assert!(page == again);
+    for part in [r#"<rect class="Leading""#, r#"<rect class="Work""#, r#"<circle class="Fault""#] {
+        assert!(page.contains(part), "{part}");
+    }
+    host.says("sim -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
+}
+
+#[test]
+fn the_timeline_of_a_failure_shows_it_as_text() {
+    let (result, timeline) = mosaik_sim::Timeline::record(|| {
+        let mut world = mosaik_sim::level2::World::new(1);
+        world.spawn_node("a", |host| async move { host.fail("<b>lost</b>") });
+        world.run_for(std::time::Duration::from_secs(1)).map(|()| "well")
+    });
+    let page = timeline.to_html("<b>", &result);
+    assert!(
+        page.contains("Failed at 0.000 s")
+            && page.contains("h0: &lt;b&gt;lost")
+            && !page.contains("<b>")
+    );
+}
+
+#[tokio::test]
+async fn manuals_know_all_commands_and_show_no_secret() {
+    let host = Host::new();
+    host.says("man", 0, &[".SS \"mosaik ticket issue\"", "MOSAIK_NETWORK", "EXIT STATUS"]).await;
+    for shell in ["bash", "zsh", "fish"] {
+        host.says(&format!("completions {shell}"), 0, &["bootstrap", "keygen"]).await;
+    }
+    let help = host.says("top --help MOSAIK_GUEST_TICKET=hush", 0, &["MOSAIK_GUEST_TICKET"]).await;
+    assert!(!help.out.contains("hush"));
+}

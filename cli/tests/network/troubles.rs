@@ -1,0 +1,258 @@
+//! Ten prepared troubles, each of which `mosaik why` or `mosaik top` has to name.
+
+use std::{io, time::Duration};
+
+use mosaik::{
+    Group, GroupKey, Network, Tag,
+    driver::{
+        self, Config, Launch,
+        quic::QuicTransport,
+        runtime::Runtime,
+        storage::disk::{Disk, DiskFile},
+    },
+    groups::{ConsensusConfig, GroupBuilder, NoOp, Wal},
+    proto::time::{Now, UnixMillis},
+    tickets::{Hs256, Jwt},
+};
+use mosaik_driver_tokio::{TokioRuntime, TokioTimer};
+use serde::{Deserialize, Serialize};
+
+use crate::support::{Host, soon};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Order(pub(crate) u64);
+
+/// A host with the nodes `till` and `stock`, which know each other.
+pub(crate) async fn shop() -> (Host, Network, Network) {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let stock = host.node("stock", &[&till]).await;
+    (host, till, stock)
+}
+
+fn ledger(node: &Network) -> GroupBuilder<'_> {
+    let timing =
+        ConsensusConfig { bootstrap_delay: Duration::from_millis(200), ..Default::default() };
+    node.groups().with_key(GroupKey::from_secret("ledger")).with_consensus_config(timing)
+}
+
+async fn write(group: &Group<NoOp>) {
+    soon(group.when().online()).await;
+    soon(group.execute(())).await.expect("in force");
+}
+
+#[tokio::test]
+async fn another_type() {
+    #[derive(Serialize, Deserialize)]
+    struct Order {
+        article: String,
+    }
+    let (host, till, stock) = shop().await;
+    let _ends = (till.streams().produce::<self::Order>(), stock.streams().consume::<Order>());
+    let named =
+        "another type: stream Order: stock does not fit till: the type there has other fields";
+    host.says("why Order", 1, &[named]).await;
+}
+
+#[tokio::test]
+async fn another_type_under_one_id() {
+    let (host, till, stock) = shop().await;
+    let producer = till.streams().producer().with_stream_id("orders").build().unwrap();
+    let mut consumer = stock.streams().consumer::<String>().with_stream_id("orders").build();
+    tokio::spawn(async move { consumer.next().await });
+    soon(producer.send(Order(77))).await.unwrap();
+    host.says("why orders", 1, &["another type", "do not decode as `String`"]).await;
+}
+
+#[tokio::test]
+async fn another_rule() {
+    let (host, till, stock) = shop().await;
+    let producer =
+        till.streams().producer::<Order>().require(|it| it.tags().contains(&Tag::from("eu")));
+    let _ends = (producer.build(), stock.streams().consume::<Order>());
+    host.says("why Order --from stock", 1, &["another rule: stream Order: till refuses stock"])
+        .await;
+
+    stock.discovery().add_tags(Tag::from("eu")).unwrap();
+    host.says("why order", 0, &["works", "stock takes 0 items/s from till"]).await;
+}
+
+#[tokio::test]
+async fn a_missing_ticket() {
+    let (host, till, stock) = shop().await;
+    let producer =
+        till.streams().producer::<Order>().require_ticket(Jwt::with_key(Hs256::new([7; 32])));
+    let _ends = (producer.build(), stock.streams().consume::<Order>());
+    host.says("why Order", 1, &["ticket: stream Order: till refuses stock", "no ticket"]).await;
+}
+
+#[tokio::test]
+async fn a_denied_key() {
+    let (host, till, stock) = shop().await;
+    till.admission().deny(stock.local().id());
+    let _ends = (till.streams().produce::<Order>(), stock.streams().consume::<Order>());
+    host.says("why Order", 1, &["denied key: till refuses stock"]).await;
+}
+
+#[tokio::test]
+async fn a_wrong_network() {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let stock: Network = host.builder("stock").with_network_id("Shop").build().await.unwrap();
+    let _ends = (till.streams().produce::<Order>(), stock.streams().consume::<Order>());
+    host.says("why Order", 1, &["wrong network", "stock is alone", "till of the network shop"])
+        .await;
+
+    // From another host only the refusal shows, and the same happens to a guest with the wrong name.
+    stock.discovery().dial(till.local().addr()).await;
+    let seed = *till.local().addr().addrs.first().unwrap();
+    let [right, wrong] = ["shop", "shpo"].map(|name| format!("top --once -n {name} -b {seed}"));
+    tokio::join!(
+        host.says(&right, 1, &["wrong network: till refuses"]),
+        host.says(&wrong, 3, &["wrong network: this guest is refused"]),
+    );
+}
+
+#[tokio::test]
+async fn a_clock_an_hour_off() {
+    let (host, till, _stock) = shop().await;
+    let early = host.builder::<HourAhead>("early").with_bootstrap(till.local().addr());
+    let _early = early.build().await.unwrap();
+    let ran = host.says("top --once", 1, &["clock: early is 1h ahead of the others", "+1h"]).await;
+    assert_eq!(ran.out.matches("clock:").count(), 1, "the others are right");
+}
+
+#[tokio::test]
+async fn a_full_disk() {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let _group = ledger(&till).with_log_storage(Wal::on(Box::new(FullDisk))).join();
+    host.says("why ledger", 1, &["disk fault: group ledger", "at till", "no storage space"]).await;
+}
+
+#[tokio::test]
+async fn no_quorum() {
+    let (host, till, stock) = shop().await;
+    let join = |node, dir| ledger(node).with_founders(2).with_data_dir(host.0.join(dir)).join();
+    let (group, _other) = (join(&till, "till"), join(&stock, "stock"));
+    write(&group).await;
+    soon(stock.shutdown()).await;
+    host.says("why ledger", 1, &["no quorum", "1 of 2 voters there, 2 needed"]).await;
+}
+
+#[tokio::test]
+async fn a_stuck_consumer() {
+    let (host, till, stock) = shop().await;
+    let producer = till.streams().producer().with_tail(16, 1 << 20).disconnect_lagging(false);
+    let producer = producer.build().unwrap();
+    let _never_read = stock.streams().consumer::<Order>().with_window(16, 1 << 20).build();
+    tokio::spawn(async move { while producer.send(Order(1)).await.is_ok() {} });
+    let named = ["stuck consumer: stream Order: stock has taken nothing", "stock holds till"];
+    host.says("top --once", 1, &named).await;
+}
+
+#[tokio::test]
+async fn a_stuck_consumer_beside_a_sound_one_and_a_stuck_worker() {
+    let (host, till, stock) = shop().await;
+    let (orders, jobs) =
+        (till.streams().produce(), till.streams().producer().with_tail(16, 1 << 20));
+    let (jobs, _worker) =
+        (jobs.build().unwrap(), stock.streams().consumer::<u8>().shared("w").build());
+    let (mut read, _never_read) =
+        (stock.streams().consume::<Order>(), stock.streams().consume::<Order>());
+    tokio::spawn(async move { while jobs.send(1_u8).await.is_ok() {} });
+    tokio::spawn(async move {
+        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        soon(orders.when().subscribed().minimum_of(2)).await;
+        while orders.send(Order(1)).await.is_ok() && read.next().await.is_some() {
+            pace.tick().await;
+        }
+    });
+    host.says(
+        "top",
+        1,
+        &["stuck consumer: stream Order: stock", "stuck consumer: stream u8: stock"],
+    )
+    .await;
+}
+
+/// INS-04: the guest knows both nodes, and does not bring them together.
+#[tokio::test]
+async fn two_histories() {
+    let host = Host::new();
+    let (till, stock) = (host.node("till", &[]).await, host.node("stock", &[]).await);
+    let join = |node, dir| ledger(node).with_data_dir(host.0.join(dir)).join();
+    let (one, other) = (join(&till, "till"), join(&stock, "stock"));
+    tokio::join!(write(&one), write(&other));
+    let named = ["two histories", "1 command at till", "1 command at stock"];
+    host.says("why ledger", 1, &named).await;
+    assert_eq!(till.discovery().catalog().peers_count(), 0);
+
+    stock.discovery().dial(till.local().addr()).await;
+    host.says("why ledger", 1, &["two histories", "blocked: another history"]).await;
+}
+
+/// tokio with a wall clock that is an hour ahead.
+#[derive(Default)]
+struct HourAhead;
+
+struct Ahead(TokioRuntime);
+
+impl Launch for HourAhead {
+    fn launch(self, config: Config) -> Result<driver::Network, driver::Error> {
+        let tokio = TokioRuntime::current();
+        let transport = QuicTransport::bind(tokio.quinn(), config.key(), config.addrs());
+        driver::start(Ahead(tokio), transport.map_err(driver::Error::Bind)?, config)
+    }
+}
+
+impl Runtime for Ahead {
+    type Timer = TokioTimer;
+
+    fn now(&self) -> Now {
+        let now = self.0.now();
+        Now { wall: UnixMillis(now.wall.0 + 3_600_000), ..now }
+    }
+
+    fn timer(&self) -> TokioTimer {
+        self.0.timer()
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.spawn(task);
+    }
+}
+
+/// An empty directory on a disk without room.
+#[derive(Debug)]
+struct FullDisk;
+
+impl Disk for FullDisk {
+    fn lock(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    fn open(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn create(&self, _: &str) -> io::Result<Box<dyn DiskFile>> {
+        Err(io::ErrorKind::StorageFull.into())
+    }
+
+    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! Who may watch, what a watcher learns, and what the watched notice.
+
+use std::fs;
+
+use mosaik::{
+    Network, SecretKey,
+    collections::{self, CollectionConfig, Counter, Map, Set},
+    futures::FutureExt,
+    inspect::{GUEST, Inspection},
+    tickets::{Hs256, Jwt, JwtTicketBuilder, Zone},
+};
+
+use crate::{
+    support::{Host, soon},
+    troubles::Order,
+};
+
+#[tokio::test]
+async fn ins_01_nodes_tell_only_whom_their_operator_allows() {
+    let (host, issuer) = (Host::new(), || Hs256::new([7; 32]));
+    let guest = SecretKey::load_or_create(host.0.join("guest.key")).unwrap().public();
+    let ticket = JwtTicketBuilder::new(issuer()).expires_in(std::time::Duration::from_secs(600));
+    fs::write(host.0.join("ticket"), [&ticket.build(&guest).data()[..], b"\r\n"].concat()).unwrap();
+    let mut nodes: Vec<Network> = Vec::new();
+    for inspection in [
+        Inspection::with_ticket(Jwt::with_key(issuer())).named("ticketed"),
+        Inspection::only(guest).named("listed"),
+        Inspection::nobody().named("hidden"),
+    ] {
+        nodes.push(host.builder("").with_inspection(inspection).build().await.unwrap());
+    }
+    let _orders = nodes[2].streams().produce::<Order>();
+    let (stranger, allowed, _) = tokio::join!(
+        host.says("top --once", 1, &["no ticket", "not among those", "--ticket", "private"]),
+        host.says(
+            "top --once --key guest.key MOSAIK_GUEST_TICKET=ticket",
+            0,
+            &["ticketed", "listed", "private"]
+        ),
+        host.says("why Order", 3, &["is offered by", "with_inspection"]),
+    );
+    assert!(!stranger.out.contains("ticketed") && !stranger.out.contains("listed"));
+    assert!(!allowed.out.contains("hidden"));
+}
+
+#[tokio::test]
+async fn ins_02_a_report_lists_what_is_open_and_nothing_of_zones() {
+    let host = Host::new();
+    let node = host.node("till", &[]).await;
+    let zone = Zone::new("secret", Jwt::with_key(Hs256::new([7; 32])));
+    let (streams, functions) = (node.streams(), node.functions());
+    let _hidden = (
+        streams.producer::<u8>().in_zone(&zone).build(),
+        streams.consumer::<u8>().in_zone(&zone).build(),
+        functions.handler().in_zone(&zone).serve(|n: u8, _| async move { Ok::<_, ()>(n) }),
+        functions.caller::<u8, u8, ()>().in_zone(&zone).build(),
+        Set::<u8>::new_with_config(&node, "s", CollectionConfig::default().in_zone(&zone)),
+    );
+    let _open = (
+        streams.consume::<Order>(),
+        functions.caller::<u32, String, ()>().build(),
+        (
+            Map::<String, u64>::new(&node, "m"),
+            Set::<u32>::new(&node, "s"),
+            Counter::new(&node, "c"),
+        ),
+        (collections::Vec::<u8>::new(&node, "v"), collections::Once::<u8>::new(&node, "o")),
+    );
+    let topics = node.inspect().await.unwrap().topics;
+    let mut types: Vec<_> = topics.iter().map(|topic| topic.type_name.as_str()).collect();
+    types.sort_unstable();
+    assert_eq!(
+        types,
+        [
+            "Counter",
+            "Map<String,u64>",
+            "Once<u8>",
+            "Order",
+            "Set<u32>",
+            "Vec<u8>",
+            "fn(u32)->String"
+        ]
+    );
+    soon(node.shutdown()).await;
+    assert_eq!(node.inspect().await, None);
+}
+
+#[tokio::test]
+async fn ins_03_the_text_of_a_node_stays_text() {
+    let host = Host::new();
+    let _node = host.node("a\x1b[2J\nb\u{202e}", &[]).await;
+    let ran = host.says("top --once", 0, &["a\u{fffd}[2J\u{fffd}b\u{fffd}"]).await;
+    assert!(!ran.out.contains('\x1b'));
+}
+
+#[tokio::test]
+async fn ins_04_programs_do_not_count_a_guest() {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let mut events = till.discovery().events();
+    let guest: Network = host.builder("guest").with_tags(GUEST).build().await.unwrap();
+    soon(guest.discovery().sync_with(till.local().addr())).await.unwrap();
+    let catalog = till.discovery().catalog();
+    assert_eq!((catalog.peers_count(), catalog.guests().count()), (0, 1));
+    let left = till.discovery().catalog_changed();
+    soon(guest.shutdown()).await;
+    soon(left).await;
+    assert!(events.recv().now_or_never().is_none());
+}
+
+#[tokio::test]
+async fn nobody_there_is_said_in_words() {
+    let (empty, (host, _till, stock)) = (Host::new(), crate::troubles::shop().await);
+    let _orders = stock.streams().consume::<Order>();
+    tokio::join!(
+        empty.says("top MOSAIK_TIMEOUT=1s", 3, &["No node of this user"]),
+        host.says("why Order", 1, &["nobody produces it"]),
+        host.says("why Odrer", 1, &["Nobody has `Odrer` among 2 nodes of shop", "Order"]),
+        host.says("why Order --from tlil", 2, &["no node is called tlil"]),
+    );
+}

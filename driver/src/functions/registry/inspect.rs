@@ -1,0 +1,29 @@
+//! The functions of a node, as a report lists them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use mosaik_proto::inspect::{FUNCTION, Role, Topic};
+
+use super::Registry;
+use crate::sync::cell::lock;
+
+impl Registry {
+    /// A topic for each handler, and one for all callers of a function; none for inspection itself.
+    pub(crate) fn topics(&self) -> Vec<Topic> {
+        let served: Vec<_> =
+            lock(&self.served).iter().map(|(id, run)| (*id, Arc::clone(run.stats()))).collect();
+        let served =
+            served.into_iter().filter(|(id, _)| *id != FUNCTION).filter_map(|(id, stats)| {
+                let mut topic = Topic::new(Role::Handler, id, stats.reported?);
+                (topic.count, topic.backlog, topic.failed) =
+                    (stats.served(), stats.inflight(), stats.failed());
+                Some(topic)
+            });
+        let mut called: BTreeMap<_, _> =
+            lock(&self.callers).values().filter_map(|cell| cell.reported).collect();
+        called.remove(&FUNCTION);
+        served
+            .chain(called.into_iter().map(|(id, path)| Topic::new(Role::Caller, id, path)))
+            .collect()
+    }
+}
