@@ -9,4 +9,5 @@ mod departure;
 mod feed;
 mod links;
 mod meeting;
+mod relay;
 mod zones;

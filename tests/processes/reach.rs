@@ -15,7 +15,7 @@ use mosaik_sim::{
         Gateway,
         Nat::{self, Address, Full, Port, Symmetric},
     },
-    netns::Internet,
+    netns::{Hosts, Internet},
 };
 
 use self::node::{Node, PORT};
@@ -140,11 +140,33 @@ fn a_node_starts_before_its_network() {
     let Some(mut lab) = Lab::new(&[None, None]) else { return };
     lab.0.unplug(1).expect("no address");
     let nodes = [lab.start(0, "idle"), lab.start(1, "idle")];
-    // Eight seconds of states: the waits between attempts have grown long.
-    let end = Instant::now() + Duration::from_secs(100);
-    nodes[1].process.find("many states", end, |lines| (lines.len() > 80).then_some(()));
+    nodes[1].has_waited_long();
     lab.0.renumber(1).expect("an address");
     let began = Instant::now();
     nodes[1].until("a peer's check", |state| state.reachability.starts_with("open"));
     println!("reached after {:?}", began.elapsed());
+}
+
+/// Without a seed: multicast DNS has to notice the new interface.
+#[test]
+fn a_node_starts_before_its_local_network() {
+    let hosts = match Hosts::new(2) {
+        Ok(hosts) => hosts,
+        Err(reason) => return println!("skipped, no network namespaces here: {reason}"),
+    };
+    let set = |state| {
+        let status = hosts.command(1, "ip").args(["link", "set", "eth0", state]).status();
+        assert!(status.expect("it is there").success());
+    };
+    set("down");
+    let nodes = [0, 1].map(|host| {
+        let mut command = hosts.command(host, env::current_exe().expect("the test is a file"));
+        command.env("MOSAIK_MDNS", "on");
+        Node::start(command, host, "idle", "")
+    });
+    nodes[1].has_waited_long();
+    set("up");
+    let began = Instant::now();
+    nodes[0].until("the other", |state| !state.links.is_empty());
+    println!("found after {:?}", began.elapsed());
 }

@@ -31,6 +31,12 @@ use crate::{
 fn check(config: &mut Config) -> Result<(), Error> {
     config.discovery.check()?;
     config.limits.check()?;
+    let nowhere = |addr: &&SocketAddr| {
+        addr.port() == 0 || addr.ip().is_unspecified() || addr.ip().is_multicast()
+    };
+    if let Some(addr) = config.reach.stated.iter().find(nowhere) {
+        return Err(Error::ExternalAddr(*addr));
+    }
     let undialable = |peer: &&EndpointAddr| peer.undialable().is_some();
     let peer = config.discovery.core.bootstrap.iter().find(undialable);
     peer.map_or(Ok(()), |peer| Err(Error::Bootstrap(peer.clone())))

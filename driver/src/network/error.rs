@@ -28,6 +28,11 @@ pub enum Error {
     /// one, which its `local().addr()` tells.
     #[error("a bootstrap peer cannot be dialled at port 0: {0}")]
     Bootstrap(EndpointAddr),
+    /// An external address names no single host, or has port 0.
+    #[error(
+        "nobody can dial the external address {0}: name the address and the port that are forwarded to this node"
+    )]
+    ExternalAddr(std::net::SocketAddr),
     /// A peer to begin with cannot be read.
     #[error(transparent)]
     Seed(#[from] ParseSeedError),

@@ -284,6 +284,16 @@ impl Engine {
         }
     }
 
+    /// Sends a packet on a path that may be another one now. Packets larger than QUIC's least have to be proved on it anew.
+    pub(super) fn probe_path(&mut self, id: LinkId, now: Instant) {
+        let now = self.std(now);
+        let Some(conn) = self.conn(id) else { return };
+        if conn.current_mtu() > 1_200 && !conn.remote_address().ip().is_loopback() {
+            conn.path_changed(now);
+        }
+        conn.ping();
+    }
+
     /// Closes all connections.
     pub(super) fn close_all(&mut self, now: Instant, code: CloseCode) {
         for id in self.conns.keys().copied().collect::<Vec<_>>() {

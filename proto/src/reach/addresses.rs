@@ -34,12 +34,19 @@ impl Addresses {
         self.seen.public.iter().copied().filter(|addr| !self.interfaces.contains(addr))
     }
 
+    /// True for a neighbour beyond our local network.
+    pub(super) fn is_outside(&self, neighbour: &Neighbour) -> bool {
+        neighbour
+            .sees
+            .is_some_and(|addr| !is_private(addr.ip()) || !self.interfaces.contains(&addr))
+    }
+
     /// The vote of a neighbour. One on our own network knows nothing of the outside.
     pub(super) fn vote(&self, neighbour: &Neighbour) -> Option<Vote> {
         let (voter, addr) = (neighbour.elsewhere()?.ip(), neighbour.sees?);
-        let inside = is_private(addr.ip()) && self.interfaces.contains(&addr);
-        // A round may have left from a port that the gateway gave to it alone.
-        (!inside && neighbour.way == Way::Direct).then_some(Vote { voter, addr })
+        // A round between two NATs may have left from a port that the gateway gave to it alone.
+        let plain = neighbour.way == Way::Direct || !neighbour.access.nat;
+        (plain && self.is_outside(neighbour)).then_some(Vote { voter, addr })
     }
 
     /// REACH-02: counts the votes. Without any the last result stands.

@@ -108,7 +108,9 @@ impl Reach {
 
     /// The neighbours that can introduce: relays first, of those the ones without a NAT, then by distance.
     fn ranked(&self, cx: &Cx<'_>) -> Vec<PeerId> {
-        let able = self.neighbours.iter().filter(|(_, it)| it.able && it.remote().is_some());
+        let able = self.neighbours.iter().filter(|(peer, it)| {
+            it.able && it.remote().is_some() && !cx.env.catalog.is_guest(peer)
+        });
         let mut ranked: Vec<_> = able
             .map(|(peer, it)| (!it.access.relays(), it.access.nat, cx.env.paths.rtt(peer), *peer))
             .collect();
@@ -123,7 +125,7 @@ impl Reach {
         let hidden = self.mode == RelayMode::Only;
         let fits = |peer: &PeerId| {
             // A neighbour behind the same NAT is as hard to reach as we are.
-            let outside = |it| hidden || self.addresses.vote(it).is_some();
+            let outside = |it| hidden || self.addresses.is_outside(it);
             needed && self.neighbours.get(peer).is_some_and(|it| it.access.relays() && outside(it))
         };
         let before = core::mem::take(&mut self.publisher.via);

@@ -172,6 +172,13 @@ impl Reach {
         if self.mode == RelayMode::Only {
             return;
         }
+        self.rounds.begin(peer, seen, cx.now);
+        // An open host has no hole to punch, and a link that the other end dials survives the moves of that end.
+        let open = self.checks.passed().any(|addr| addr.is_ipv4() == seen.is_ipv4())
+            && !self.addresses.is_translated();
+        if open && cx.env.catalog.get(&peer).is_some_and(|entry| entry.access().closed) {
+            return;
+        }
         let mut addrs = Vec::from([seen]);
         if let Some(entry) = cx.env.catalog.get(&peer) {
             let signed =
@@ -179,7 +186,6 @@ impl Reach {
             let further = |addr: &SocketAddr| *addr != seen && !addr.ip().is_loopback();
             addrs.extend(signed.filter(further).take(limits::ROUND_ADDRS - 1));
         }
-        self.rounds.begin(peer, seen, cx.now);
         cx.report(Report::Punch { peer, addrs });
     }
 

@@ -210,6 +210,23 @@ fn modes() -> Result<(), Failure> {
     Ok(())
 }
 
+/// REACH-04, REACH-07: beyond a full mesh, nodes find the few relays, and are called through them.
+#[test]
+fn a_large_network_with_three_open_members() -> Result<(), Failure> {
+    let mut stage = Stage::new(1);
+    let count = if cfg!(debug_assertions) && seeds().count() == 1 { 8 } else { 48 };
+    let nat = |n: usize| (n >= 3).then(|| [Port, Port, Symmetric][n % 3].into());
+    let mut hosts: Vec<_> = (0..count).map(|n| stage.add(Idle, nat(n))).collect();
+    stage.wait(3)?;
+    hosts.extend([Counts, Checks].map(|part| stage.add(part, behind(Symmetric))));
+    stage.flows_within(3_500)?;
+    stage
+        .within(20_000, |stage| hosts[3..].iter().all(|host| stage.status(*host).via.len() == 2))?;
+    stage.world.inject(Fault::Crash(SEED));
+    stage.wait(10)?;
+    stage.flows_within(1_000)
+}
+
 /// Whatever befalls gateways, paths and relays, the count has no gap, and all are linked again afterwards.
 #[test]
 fn nats_under_faults() -> Result<(), Failure> {

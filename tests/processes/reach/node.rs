@@ -56,6 +56,13 @@ impl Node {
         })
     }
 
+    /// Waits for twelve seconds of states: the pauses between a lonely node's attempts have grown by then.
+    pub(super) fn has_waited_long(&self) {
+        self.process.find("many states", Instant::now() + PATIENCE, |lines| {
+            (lines.len() > 120).then_some(())
+        });
+    }
+
     /// Waits until items have gone on for a second.
     pub(super) fn flows(&self) -> State {
         let before = self.until("its state", |_| true).items;
@@ -86,7 +93,7 @@ async fn run<L: Launch>(builder: NetworkBuilder<L>, number: u8, part: &str, seed
     let numbers: BTreeMap<_, _> = (0..8).map(|number| (key(number).public(), number)).collect();
     let builder =
         builder.with_secret_key(key(number)).with_addresses([SocketAddr::from(([0; 4], PORT))]);
-    let network = builder.with_bootstrap(seed).build().await.expect("a node");
+    let network = builder.with_bootstrap(seed.split_whitespace()).build().await.expect("a node");
     let state = Mutex::new(State::default());
     let change = |change: &dyn Fn(&mut State)| change(&mut state.lock().expect("no panic"));
     let work = async {

@@ -58,7 +58,7 @@ impl Polled {
             Report::Abandon(peer) => self.dials.abandon(peer, &mut self.engine, self.now),
             Report::Moved => {
                 for id in self.links.keys() {
-                    self.engine.conn(*id).into_iter().for_each(Connection::ping);
+                    self.engine.probe_path(*id, self.now);
                 }
             }
             _ => {}
