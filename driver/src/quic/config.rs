@@ -174,7 +174,8 @@ fn tunnel() -> Arc<TransportConfig> {
     Arc::get_mut(&mut config)
         .expect("just made")
         .initial_mtu(limits::TUNNEL_PACKET as u16)
-        .min_mtu(limits::TUNNEL_PACKET as u16)
+        // A late packet waits in a channel and is not lost: repeating it early would only lengthen that queue.
+        .initial_rtt(4 * INITIAL_RTT)
         .keep_alive_interval(Some(2 * IDLE_MAX))
         .max_idle_timeout(Some(VarInt::from_u32(4 * IDLE_MAX.as_millis() as u32).into()));
     config

@@ -57,14 +57,7 @@ pub(super) fn enter(
 ) {
     use self::Internal::{Discovery, Functions, Groups, Links, Reach, Streams};
     let internal = match event {
-        Event::Timeout => {
-            work.push_back(Links(links::Event::Timeout));
-            work.push_back(Reach(reach::Event::Timeout));
-            work.push_back(Discovery(discovery::Event::Timeout));
-            work.push_back(Streams(streams::Event::Timeout));
-            work.push_back(Functions(functions::Event::Timeout));
-            Groups(groups::Event::Timeout)
-        }
+        Event::Timeout => return timeouts(work),
         Event::LinkUp { link, peer, side, rtt, binding } => {
             Links(links::Event::LinkUp { link, peer, side, rtt, binding })
         }
@@ -116,17 +109,27 @@ pub(super) fn enter(
         Event::Streams(request) => Internal::Request(request),
         Event::Functions(request) => Functions(functions::Event::Request(request)),
         Event::Groups(fact) => Internal::Fact(fact),
-        // Streams say goodbye on their channels and groups hand over, before discovery says
-        // goodbye for the node.
-        Event::Shutdown(tombstone) => {
-            *farewell = Some(tombstone);
-            work.push_back(Reach(reach::Event::Shutdown));
-            work.push_back(Functions(functions::Event::Shutdown));
-            work.push_back(Streams(streams::Event::Shutdown));
-            Groups(groups::Event::Shutdown)
-        }
+        Event::Shutdown(tombstone) => return shut_down(tombstone, farewell, work),
     };
     work.push_back(internal);
+}
+
+fn timeouts(work: &mut Work) {
+    work.push_back(Internal::Links(links::Event::Timeout));
+    work.push_back(Internal::Reach(reach::Event::Timeout));
+    work.push_back(Internal::Discovery(discovery::Event::Timeout));
+    work.push_back(Internal::Streams(streams::Event::Timeout));
+    work.push_back(Internal::Functions(functions::Event::Timeout));
+    work.push_back(Internal::Groups(groups::Event::Timeout));
+}
+
+/// Streams say goodbye on their channels and groups hand over, before discovery says goodbye for the node.
+fn shut_down(tombstone: Tombstone, farewell: &mut Option<Tombstone>, work: &mut Work) {
+    *farewell = Some(tombstone);
+    work.push_back(Internal::Reach(reach::Event::Shutdown));
+    work.push_back(Internal::Functions(functions::Event::Shutdown));
+    work.push_back(Internal::Streams(streams::Event::Shutdown));
+    work.push_back(Internal::Groups(groups::Event::Shutdown));
 }
 
 /// Routes an action of links to the host or to the owner.

@@ -214,9 +214,8 @@ fn modes() -> Result<(), Failure> {
 #[test]
 fn a_large_network_with_three_open_members() -> Result<(), Failure> {
     let mut stage = Stage::new(1);
-    let count = if cfg!(debug_assertions) && seeds().count() == 1 { 8 } else { 48 };
     let nat = |n: usize| (n >= 3).then(|| [Port, Port, Symmetric][n % 3].into());
-    let mut hosts: Vec<_> = (0..count).map(|n| stage.add(Idle, nat(n))).collect();
+    let mut hosts: Vec<_> = (0..48).map(|n| stage.add(Idle, nat(n))).collect();
     stage.wait(3)?;
     hosts.extend([Counts, Checks].map(|part| stage.add(part, behind(Symmetric))));
     stage.flows_within(3_500)?;

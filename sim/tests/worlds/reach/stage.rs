@@ -59,7 +59,14 @@ impl Stage {
     pub(super) fn new(seed: u64) -> Self {
         let way = Duration::from_millis(20);
         let net = net::Options { latency: way..=way, ..net::Options::default() };
-        let mut world = World::with_options(seed, Options { net, ..Options::default() });
+        let mut world = World::with_options(
+            seed,
+            Options {
+                net,
+                trace: std::env::var_os("MOSAIK_TRACE").is_some(),
+                ..Options::default()
+            },
+        );
         world.speak_quic(Paths::default());
         Self { world, board: Board::default(), places: 0 }
     }
