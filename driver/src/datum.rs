@@ -55,11 +55,20 @@ pub trait Datum: Sized + Send + 'static {
     /// If the bytes are not such a value.
     fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError>;
 
+    /// Decodes as [`decode`](Self::decode) does, for callers that do not want the reason of a failure. A result that may
+    /// hold a small error is copied in unaligned pieces, which takes longer than decoding a small value.
+    #[doc(hidden)]
+    #[must_use]
+    fn decode_or_none(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).ok()
+    }
+
     /// Appends the encoding to `into`; what is there stays. On an error `into` may have grown.
     ///
     /// # Errors
     /// As [`encode`](Self::encode).
     #[doc(hidden)]
+    #[inline]
     fn encode_into(&self, into: &mut BytesMut) -> Result<(), Self::EncodeError> {
         into.extend_from_slice(&self.encode()?);
         Ok(())
@@ -123,6 +132,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         Ok(bytes.freeze())
     }
 
+    #[inline]
     fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
         match postcard::take_from_bytes(bytes)? {
             (value, []) => Ok(value),
@@ -130,6 +140,14 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         }
     }
 
+    #[inline]
+    fn decode_or_none(bytes: &[u8]) -> Option<Self> {
+        let mut deserializer = postcard::Deserializer::from_bytes(bytes);
+        let value = Self::deserialize(&mut deserializer).ok()?;
+        matches!(deserializer.finalize(), Ok([])).then_some(value)
+    }
+
+    #[inline]
     fn encode_into(&self, into: &mut BytesMut) -> Result<(), postcard::Error> {
         let mut serializer = postcard::Serializer { output: Tail(into) };
         self.serialize(Strict(&mut serializer))
@@ -157,11 +175,13 @@ struct Tail<'a>(&'a mut BytesMut);
 impl postcard::ser_flavors::Flavor for Tail<'_> {
     type Output = ();
 
+    #[inline]
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
         self.0.extend_from_slice(&[byte]);
         Ok(())
     }
 
+    #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         self.0.extend_from_slice(bytes);
         Ok(())

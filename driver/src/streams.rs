@@ -33,6 +33,7 @@ pub mod producer;
 pub(crate) mod registry;
 pub(crate) mod side;
 pub(crate) mod subscriptions;
+mod tray;
 pub(crate) mod undelivered;
 mod waiting;
 pub(crate) mod when;

@@ -8,7 +8,7 @@ use std::{
     marker::PhantomData,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -40,6 +40,28 @@ struct Open {
     /// Items of this batch that were taken and are not counted yet.
     items: u64,
     bytes: u64,
+}
+
+impl Open {
+    /// Takes and counts the next item.
+    #[inline]
+    fn next(&mut self, stats: &Stats) -> Option<&[u8]> {
+        if self.is_done() {
+            return None;
+        }
+        let (start, length) =
+            item::locate(&self.data, self.at).expect("the core delivers whole items");
+        self.at = start + length;
+        self.items += 1;
+        self.bytes += length as u64;
+        stats.add(1, length as u64);
+        Some(&self.data[start..self.at])
+    }
+
+    #[inline]
+    const fn is_done(&self) -> bool {
+        self.at == self.data.len()
+    }
 }
 
 /// The origin of an item.
@@ -79,6 +101,8 @@ pub struct Consumer<D: Datum> {
     /// The subscription of the last batch, and the number that its producer would have given to the first
     /// item that was ever taken here.
     origin: (SubscriptionId, u64),
+    /// A quarter of the window, in items and bytes.
+    quarter: (u64, u64),
     finished: bool,
     datum: PhantomData<fn() -> D>,
 }
@@ -88,7 +112,18 @@ impl<D: Datum> Consumer<D> {
         let when = When::new(Arc::clone(&cell.channels.status));
         let stats = cell.taken.clone();
         let (open, origin) = (None, (SubscriptionId(0), 0));
-        Self { cell, registry, when, stats, open, origin, finished: false, datum: PhantomData }
+        let quarter = (cell.config.window_items.div_ceil(4), cell.config.window_bytes.div_ceil(4));
+        Self {
+            cell,
+            registry,
+            when,
+            stats,
+            open,
+            origin,
+            quarter,
+            finished: false,
+            datum: PhantomData,
+        }
     }
 
     pub(in crate::streams) const fn cell(&self) -> &Arc<ConsumerCell> {
@@ -157,7 +192,7 @@ impl<D: Datum> Consumer<D> {
     /// The next item, as [`recv`](Self::recv) returns it. A method of its own, so that no extension
     /// trait is needed.
     pub async fn next(&mut self) -> Option<D> {
-        self.recv().await
+        std::future::poll_fn(|cx| self.poll_recv(Some(cx))).await
     }
 
     /// The next item, as [`recv`](Self::recv) returns it, with its sender.
@@ -184,35 +219,42 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
+    #[inline]
     fn poll_recv(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<D>> {
         loop {
-            if let Some(open) = &mut self.open {
-                match Self::take_item(open, &self.stats) {
-                    Some(Ok(item)) => {
-                        self.settle(false);
-                        return Poll::Ready(Some(item));
-                    }
-                    Some(Err(_)) => {
-                        if let Some(item) = self.skip() {
-                            return Poll::Ready(Some(item));
-                        }
-                    }
-                    None => self.settle(true),
-                }
-            }
-            match self.cell.next_batch(cx.as_deref_mut()) {
-                Poll::Ready(Some(batch)) => {
-                    let (subscription, data) = (batch.subscription, batch.data);
-                    self.origin = (subscription, batch.first.wrapping_sub(self.stats.datums()));
-                    self.open = Some(Open { subscription, data, at: 0, items: 0, bytes: 0 });
-                }
-                Poll::Ready(None) => {
-                    self.finished = true;
+            let Some(open) = &mut self.open else {
+                if !ready!(self.poll_batch(cx.as_deref_mut())) {
                     return Poll::Ready(None);
                 }
-                Poll::Pending => return Poll::Pending,
+                continue;
+            };
+            let Some(bytes) = open.next(&self.stats) else {
+                self.settle();
+                continue;
+            };
+            if let Some(item) = D::decode_or_none(bytes) {
+                if open.items >= self.quarter.0 || open.bytes >= self.quarter.1 || open.is_done() {
+                    self.settle();
+                }
+                return Poll::Ready(Some(item));
+            }
+            if let Some(item) = self.skip() {
+                return Poll::Ready(Some(item));
             }
         }
+    }
+
+    /// Opens the next batch; false if there will be none.
+    #[inline(never)]
+    fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
+        let Some(batch) = ready!(self.cell.next_batch(cx)) else {
+            self.finished = true;
+            return Poll::Ready(false);
+        };
+        let (subscription, data) = (batch.subscription, batch.data);
+        self.origin = (subscription, batch.first.wrapping_sub(self.stats.datums()));
+        self.open = Some(Open { subscription, data, at: 0, items: 0, bytes: 0 });
+        Poll::Ready(true)
     }
 
     /// Skips items that do not decode: returns the next one in this batch that does, and reports
@@ -222,7 +264,7 @@ impl<D: Datum> Consumer<D> {
         let mut skipped = 1;
         let open = self.open.as_mut()?;
         let next = loop {
-            match Self::take_item(open, &self.stats) {
+            match open.next(&self.stats).map(D::decode) {
                 Some(Err(_)) => skipped += 1,
                 Some(Ok(item)) => break Some(item),
                 None => break None,
@@ -231,38 +273,19 @@ impl<D: Datum> Consumer<D> {
         let last = self.number() - u64::from(next.is_some());
         self.cell.undecodable(self.origin.0, skipped, last, std::any::type_name::<D>());
         self.cell.announce();
-        self.settle(next.is_none());
+        self.settle();
         next
-    }
-
-    fn take_item(open: &mut Open, stats: &Stats) -> Option<Result<D, D::DecodeError>> {
-        if open.at == open.data.len() {
-            return None;
-        }
-        let (start, length) =
-            item::locate(&open.data, open.at).expect("the core delivers whole items");
-        open.at = start + length;
-        open.items += 1;
-        open.bytes += length as u64;
-        stats.add(1, length as u64);
-        Some(D::decode(&open.data[start..open.at]))
     }
 
     /// Counts the items that were taken: at the end of a batch, and within it after each quarter of
     /// the window. For slow applications the loop itself looks into the open batch.
-    fn settle(&mut self, finished: bool) {
+    #[inline(never)]
+    fn settle(&mut self) {
         let Some(open) = &mut self.open else { return };
-        let config = &self.cell.config;
-        let much = open.items >= config.window_items.div_ceil(4)
-            || open.bytes >= config.window_bytes.div_ceil(4);
-        let done = finished || open.at == open.data.len();
-        if !(much || done) {
-            return;
-        }
         let (subscription, items, bytes) = (open.subscription, open.items, open.bytes);
         open.items = 0;
         open.bytes = 0;
-        if done {
+        if open.is_done() {
             self.open = None;
         }
         if items > 0 {

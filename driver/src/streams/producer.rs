@@ -15,13 +15,16 @@ use event_listener::EventListener;
 use futures_util::Sink;
 use mosaik_proto::ids::StreamId;
 
-use self::cell::ProducerCell;
+use self::cell::{ProducerCell, Refusal, error};
 use super::{
     registry::Registry,
     subscriptions::{ChannelInfo, StreamEvent},
     when::When,
 };
-use crate::{datum::Datum, sync::broadcast::Events};
+use crate::{
+    datum::Datum,
+    sync::{broadcast::Events, lane::Refused},
+};
 
 pub use mosaik_proto::streams::ProducerConfig;
 
@@ -110,11 +113,18 @@ impl<D: Datum> Producer<D> {
     /// # Errors
     /// [`Error::Closed`], [`Error::Encoding`], [`Error::TooLarge`]; each gives the item back.
     pub async fn send(&self, item: D) -> Result<(), Error<D>> {
-        // The usual case costs one lock and no look at the state.
-        let mut item = match self.try_send(item) {
-            Err(Error::Full(back)) => back,
-            Err(Error::Offline(back)) => self.cell.check(back)?,
-            result => return result,
+        // The usual case costs one lock and no look at the state. It moves neither the item nor an error that could hold it:
+        // such copies take longer than encoding a small item.
+        let Err(refusal) = self.offer(&item, false) else { return Ok(()) };
+        out_of_line(|| self.send_later(item, refusal)).await
+    }
+
+    /// Sends an item that was refused, if waiting helps.
+    async fn send_later(&self, item: D, refusal: Refusal<D>) -> Result<(), Error<D>> {
+        let mut item = match error(item, refusal) {
+            Error::Full(back) => back,
+            Error::Offline(back) => self.cell.check(back)?,
+            error => return Err(error),
         };
         let _waits = self.cell.waits.begin(|| self.cell.announce());
         let (mut room, mut online) = (None, None);
@@ -161,16 +171,22 @@ impl<D: Datum> Producer<D> {
     ///
     /// # Errors
     /// [`Error`] names the reason, and gives the item back.
+    #[inline]
     pub fn try_send(&self, item: D) -> Result<(), Error<D>> {
         self.push(item, false)
     }
 
+    #[inline]
     fn push(&self, item: D, reserved: bool) -> Result<(), Error<D>> {
+        self.offer(&item, reserved).map_err(|refusal| error(item, refusal))
+    }
+
+    fn offer(&self, item: &D, reserved: bool) -> Result<(), Refusal<D>> {
         if self.closed {
             if reserved {
                 self.cell.lane.release();
             }
-            return Err(Error::Closed(Some(item)));
+            return Err(Refused::Ended);
         }
         if self.cell.push(item, reserved)? {
             self.cell.announce();
@@ -197,6 +213,17 @@ impl<D: Datum> Producer<D> {
             other => other,
         }
     }
+}
+
+/// Keeps the code and the state of a future that is seldom needed out of the one that awaits it.
+#[cold]
+#[inline(never)]
+fn out_of_line<F: Future>(make: impl FnOnce() -> F) -> impl Future<Output = F::Output> {
+    let mut future = Box::pin(make());
+    std::future::poll_fn(
+        #[inline(never)]
+        move |cx| future.as_mut().poll(cx),
+    )
 }
 
 impl<D: Datum> Clone for Producer<D> {

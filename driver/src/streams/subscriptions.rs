@@ -40,7 +40,9 @@ pub struct Stats {
     clock: Clock,
 }
 
+/// The counts of [`Stats`], on a cache line of their own: a consumer writes them with every item.
 #[derive(Debug)]
+#[repr(align(64))]
 pub(crate) struct Counters {
     datums: AtomicU64,
     bytes: AtomicU64,
@@ -99,12 +101,14 @@ impl Stats {
 
     /// Number of datums so far.
     #[must_use]
+    #[inline]
     pub fn datums(&self) -> u64 {
         self.counters.datums.load(Ordering::Relaxed)
     }
 
     /// Number of payload bytes so far, without lengths and headers.
     #[must_use]
+    #[inline]
     pub fn bytes(&self) -> u64 {
         self.counters.bytes.load(Ordering::Relaxed)
     }
@@ -124,10 +128,12 @@ impl Stats {
 
     /// Adds to the counts. Only the owner of a handle may call this: it is not atomic against
     /// another `add`.
+    #[inline]
     pub(crate) fn add(&self, datums: u64, bytes: u64) {
         self.set(self.datums() + datums, self.bytes() + bytes);
     }
 
+    #[inline]
     fn set(&self, datums: u64, bytes: u64) {
         self.counters.datums.store(datums, Ordering::Relaxed);
         self.counters.bytes.store(bytes, Ordering::Relaxed);
@@ -383,6 +389,7 @@ impl Channels {
         Stats::new(Some(self.clock.mono()), self.clock.clone())
     }
 
+    #[inline]
     pub(crate) fn is_online(&self) -> bool {
         self.online.load(Ordering::Acquire)
     }

@@ -1,7 +1,6 @@
 //! Workers: consumers that share the items of a stream, each of which goes to one of them.
 
 pub(crate) mod builder;
-pub(crate) mod tray;
 
 use std::{
     fmt,
@@ -13,8 +12,10 @@ use std::{
 
 use futures_util::{Stream, stream::FusedStream};
 
-use self::tray::Claim;
-use super::consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell};
+use super::{
+    consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell},
+    tray::Claim,
+};
 use crate::datum::Datum;
 
 pub use self::builder::WorkerBuilder as Builder;

@@ -12,6 +12,7 @@ use super::prim::{Mutex, MutexGuard, PoisonError};
 
 /// Locks a mutex whether or not another thread panicked while it held it: all state behind our
 /// mutexes is consistent between statements.
+#[inline]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

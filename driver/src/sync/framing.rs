@@ -5,6 +5,7 @@ use mosaik_proto::streams::item;
 
 /// Appends an item or command to a batch, with its length in the long form if `long`, else in the
 /// form that fits. On failure the batch is as it was. Returns the bytes without the length.
+#[inline]
 pub(crate) fn frame<E>(
     batch: &mut BytesMut,
     long: bool,
@@ -19,14 +20,18 @@ pub(crate) fn frame<E>(
         }
     }
     let start = batch.len();
-    let undo = &mut Undo(batch, start);
+    let undo = Undo(batch, start);
     let form = if long { item::LONG } else { item::SHORT };
-    undo.0.extend_from_slice(&[0; item::LONG][..form]);
+    // Lengths that the compiler knows become plain stores.
+    match long {
+        true => undo.0.extend_from_slice(&[0; item::LONG]),
+        false => undo.0.extend_from_slice(&[0; item::SHORT]),
+    }
     encode(undo.0)?;
     let payload = undo.0.len() - start - form;
     check(&undo.0[start + form..])?;
     match item::short(payload).filter(|_| !long) {
-        Some(short) => undo.0[start..start + form].copy_from_slice(&short),
+        Some(short) => undo.0[start..start + item::SHORT].copy_from_slice(&short),
         None => {
             if !long {
                 undo.0.extend_from_slice(&[0; item::LONG - item::SHORT]);
@@ -36,6 +41,6 @@ pub(crate) fn frame<E>(
             undo.0[start..start + item::LONG].copy_from_slice(&item::long(payload));
         }
     }
-    undo.1 = undo.0.len();
+    std::mem::forget(undo);
     Ok(payload)
 }

@@ -215,6 +215,7 @@ impl Lane {
         lane.handles == 0
     }
 
+    #[inline]
     fn has_room(&self, lane: &State) -> bool {
         lane.load.items + lane.load.reserved < self.most && lane.load.bytes < limits::LANE_BYTES
     }

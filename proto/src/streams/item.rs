@@ -24,6 +24,7 @@ pub struct MalformedBatch;
 
 /// The length in front of an item, in its short form.
 #[must_use]
+#[inline]
 pub const fn short(length: usize) -> Option<[u8; SHORT]> {
     if length < LONG_FROM { Some((length as u16).to_be_bytes()) } else { None }
 }
@@ -132,11 +133,21 @@ pub fn prefix(
 /// The payload bytes of a batch that is exactly so many items. Whatever arrives is walked here, so this does nothing
 /// else.
 pub(crate) fn payload(batch: &[u8], items: u32) -> Result<u64, MalformedBatch> {
-    let (mut at, mut payload) = (0, 0);
-    for _ in 0..items {
+    let (mut at, mut payload, mut left) = (0, 0, items as usize);
+    while left > 0 {
         let (start, length) = locate(batch, at)?;
-        at = start + length;
-        payload += length as u64;
+        let size = start + length - at;
+        // A run of items of one size is checked without waiting for each length to find the next.
+        let mut run = 1;
+        if let [high, low] = batch[at..start] {
+            let same = |nth: usize| matches!(batch.get(at + nth * size..), Some([a, b, ..]) if (*a, *b) == (high, low));
+            while run < left && same(run) {
+                run += 1;
+            }
+        }
+        at += run * size;
+        payload += (run * length) as u64;
+        left -= run;
     }
     if at == batch.len() { Ok(payload) } else { Err(MalformedBatch) }
 }
@@ -165,6 +176,15 @@ mod tests {
         assert_eq!(locate(&[&long(1)[..], &[9]].concat(), 0), Ok((4, 1)));
         assert_eq!(locate(&[], 0), Err(MalformedBatch));
         assert_eq!(locate(&[0x80, 0], 0), Err(MalformedBatch));
+    }
+
+    #[test]
+    fn a_batch_is_exactly_its_items() {
+        let bytes = batch(&[3, 3, 3, 0, 0, 40_000, 40_000, 259, 3, 3]);
+        assert_eq!(payload(&bytes, 10), Ok(80_274));
+        for (cut, items) in [(0, 9), (0, 11), (1, 10), (1, 11), (4, 10), (5, 10)] {
+            assert_eq!(payload(&bytes[..bytes.len() - cut], items), Err(MalformedBatch));
+        }
     }
 
     #[test]

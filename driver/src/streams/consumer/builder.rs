@@ -14,7 +14,7 @@ use super::Consumer;
 use crate::{
     datum::{Datum, type_of},
     guard::{Guarded, guarded, guarded_zone},
-    streams::{registry::Registry, when::ChannelConditions, worker::builder::WorkerBuilder},
+    streams::{registry::Registry, when::ChannelConditions},
 };
 
 /// Configures a consumer; [`build`](Self::build) opens it.
@@ -111,26 +111,11 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self
     }
 
-    /// Shares the items with all consumers that say the same name: each item of each producer goes to one of them. Call
-    /// it last.
-    ///
-    /// [`with_window`](Self::with_window) then says how many items the worker takes ahead of its confirmations; by
-    /// default [`limits::WORKER_JOBS`]. One at a time is the fairest. `with_replay` has no effect.
-    ///
-    /// ```no_run
-    /// # use mosaik_driver::Network;
-    /// # async fn work(network: &Network, resize: impl AsyncFn(&String)) {
-    /// let mut worker = network.streams().consumer::<String>().shared("resizers").build();
-    /// while let Some(picture) = worker.next().await {
-    ///     resize(&picture).await;
-    ///     picture.confirm();
-    /// }
-    /// # }
-    /// ```
-    pub fn shared(mut self, name: impl AsRef<str>) -> WorkerBuilder<'a, D> {
+    /// Bounds the window to what a worker may take ahead.
+    pub(in crate::streams) fn with_worker_window(mut self) -> Self {
         let most = if self.windowed { limits::WORKER_JOBS_MAX } else { limits::WORKER_JOBS };
         self.config.window_items = self.config.window_items.min(most);
-        WorkerBuilder::new(self, name.as_ref())
+        self
     }
 
     /// The id of the stream.

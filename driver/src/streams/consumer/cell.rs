@@ -16,7 +16,7 @@ use mosaik_proto::{
 use crate::{
     streams::{
         subscriptions::{Channels, Lag, Lagging, Stats},
-        worker::tray::Tray,
+        tray::Tray,
     },
     sync::{
         arrivals::Arrivals,

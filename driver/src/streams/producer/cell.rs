@@ -197,17 +197,10 @@ impl ProducerCell {
     }
 
     /// Accepts an item; `reserved` if a place is held for it, which is used up in any case.
-    pub(super) fn push<D: Datum>(&self, item: D, reserved: bool) -> Result<bool, Error<D>> {
+    #[inline]
+    pub(super) fn push<D: Datum>(&self, item: &D, reserved: bool) -> Result<bool, Refusal<D>> {
         let is_online = || self.channels.is_online();
-        let pushed =
-            self.lane.push(reserved, is_online, |batch, long| self.write(&item, batch, long));
-        pushed.map_err(|refused| match refused {
-            Refused::Ended => Error::Closed(Some(item)),
-            Refused::Offline => Error::Offline(item),
-            Refused::Full => Error::Full(item),
-            Refused::Unwritten(Unsendable::Encoding(error)) => Error::Encoding(item, error),
-            Refused::Unwritten(Unsendable::TooLarge(bytes)) => Error::TooLarge(item, bytes),
-        })
+        self.lane.push(reserved, is_online, |batch, long| self.write(item, batch, long))
     }
 
     /// Appends an item to a batch, if consumers can read it.
@@ -251,7 +244,22 @@ impl ProducerCell {
     }
 }
 
-enum Unsendable<E> {
+/// The reason why an item was not accepted, without the item.
+pub(super) type Refusal<D> = Refused<Unsendable<<D as Datum>::EncodeError>>;
+
+/// The error that gives a refused item back.
+#[cold]
+pub(super) fn error<D: Datum>(item: D, refused: Refusal<D>) -> Error<D> {
+    match refused {
+        Refused::Ended => Error::Closed(Some(item)),
+        Refused::Offline => Error::Offline(item),
+        Refused::Full => Error::Full(item),
+        Refused::Unwritten(Unsendable::Encoding(error)) => Error::Encoding(item, error),
+        Refused::Unwritten(Unsendable::TooLarge(bytes)) => Error::TooLarge(item, bytes),
+    }
+}
+
+pub(super) enum Unsendable<E> {
     Encoding(E),
     TooLarge(usize),
 }

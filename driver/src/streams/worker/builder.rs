@@ -15,13 +15,32 @@ pub struct WorkerBuilder<'a, D: Datum> {
     crew: String,
 }
 
-impl<'a, D: Datum> WorkerBuilder<'a, D> {
-    pub(in crate::streams) fn new(consumer: ConsumerBuilder<'a, D>, name: &str) -> Self {
+impl<'a, D: Datum> ConsumerBuilder<'a, D> {
+    /// Shares the items with all consumers that say the same name: each item of each producer goes to one of them. Call
+    /// it last.
+    ///
+    /// [`with_window`](Self::with_window) then says how many items the worker takes ahead of its confirmations; by
+    /// default [`limits::WORKER_JOBS`]. One at a time is the fairest. `with_replay` has no effect.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::Network;
+    /// # async fn work(network: &Network, resize: impl AsyncFn(&String)) {
+    /// let mut worker = network.streams().consumer::<String>().shared("resizers").build();
+    /// while let Some(picture) = worker.next().await {
+    ///     resize(&picture).await;
+    ///     picture.confirm();
+    /// }
+    /// # }
+    /// ```
+    pub fn shared(self, name: impl AsRef<str>) -> WorkerBuilder<'a, D> {
+        let name = name.as_ref();
         let fits = name.len() <= limits::CREW_NAME;
         let crew = if fits { name.to_owned() } else { Digest::hash(name.as_bytes()).to_string() };
-        Self { consumer, crew }
+        WorkerBuilder { consumer: self.with_worker_window(), crew }
     }
+}
 
+impl<D: Datum> WorkerBuilder<'_, D> {
     /// Opens the worker.
     ///
     /// # Panics
