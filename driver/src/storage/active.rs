@@ -139,11 +139,11 @@ impl Active {
     }
 
     /// Fills the file up with zeros, in steps, so that the syncs of small batches need not change
-    /// its length.
+    /// its length. Steps grow with the file: a busy log has larger batches, and an idle one stays small.
     fn pad(&mut self) {
         let end = self.buffer_at + self.buffer.len() as u64;
         if end > self.length && !self.buffer.is_empty() {
-            let grown = end.next_multiple_of(limits::SEGMENT_STEP);
+            let grown = (end + (end / 8).min(AHEAD)).next_multiple_of(limits::SEGMENT_STEP);
             self.buffer.resize(self.buffer.len() + (grown - end) as usize, 0);
         }
     }
@@ -225,5 +225,8 @@ fn create(disk: &dyn Disk, header: Header, state: &State) -> Result<Active, Stor
 
 /// Framed records are handed to the operating system from this size on.
 const SPILL: usize = 1024 * 1024;
+
+/// Most zeros by which a file grows beyond one step.
+const AHEAD: u64 = 1024 * 1024;
 
 const WRITING: &str = "writing the log";
