@@ -53,9 +53,8 @@ pub(crate) async fn flow<D: Load>(fan_out: usize) -> Side {
     let mut gate = side.gate();
     side.tasks.spawn(async move {
         let template = D::first();
-        let stride = (PACK / D::BYTES).clamp(1, 64) as u64;
         for number in 0.. {
-            if number % stride == 0 {
+            if number % (PACK / D::BYTES).clamp(1, 64) as u64 == 0 {
                 gate.opened().await;
             }
             producer.send(template.numbered(number)).await.expect("sent");

@@ -16,7 +16,7 @@ use std::{
 use async_io::{Async, WritableOwned};
 use quinn::{
     AsyncUdpSocket, UdpPoller,
-    udp::{RecvMeta, Transmit, UdpSocketState},
+    udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
 };
 
 /// A socket that asks the reactor only after the system has said that it would block.
@@ -30,12 +30,19 @@ pub(crate) struct Socket {
     state: UdpSocketState,
     /// Set if a send would have blocked, and no room was seen since.
     full: AtomicBool,
+    /// Set if the last receive found a lone packet, so that the next one would most likely block.
+    emptied: AtomicBool,
 }
 
 impl Socket {
     pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        Ok(Self { io: Arc::new(Async::new(socket)?), state, full: AtomicBool::new(false) })
+        Ok(Self {
+            io: Arc::new(Async::new(socket)?),
+            state,
+            full: AtomicBool::new(false),
+            emptied: AtomicBool::new(false),
+        })
     }
 }
 
@@ -58,9 +65,15 @@ impl AsyncUdpSocket for Socket {
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        match self.state.recv((&*self.io).into(), bufs, meta) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            result => return Poll::Ready(result),
+        if !self.emptied.swap(false, Ordering::Relaxed) {
+            match self.state.recv((&*self.io).into(), bufs, meta) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => {
+                    let lone = matches!(result, Ok(1)) && bufs.len().min(BATCH_SIZE) > 1;
+                    self.emptied.store(lone, Ordering::Relaxed);
+                    return Poll::Ready(result);
+                }
+            }
         }
         // Ready may still mean a packet that was just taken. Waiting again begins a new wait, which
         // sees packets that come while it begins.

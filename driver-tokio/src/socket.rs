@@ -1,5 +1,10 @@
 //! A UDP socket of tokio for quinn.
 
+#[cfg(not(unix))]
+mod portable;
+#[cfg(unix)]
+mod unix;
+
 use std::{
     fmt,
     future::Future,
@@ -17,7 +22,11 @@ use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
 };
-use tokio::{io::Interest, net::UdpSocket};
+
+#[cfg(not(unix))]
+use self::portable::Registered;
+#[cfg(unix)]
+use self::unix::Registered;
 
 /// True where a receive that filled fewer buffers than it had has emptied the socket: on Linux it
 /// stops at the first missing packet.
@@ -27,7 +36,7 @@ const SHORT_IS_EMPTY: bool = cfg!(any(target_os = "linux", target_os = "android"
 /// that there is nothing more, and most packets of a group come alone.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    io: UdpSocket,
+    io: Registered,
     state: UdpSocketState,
     /// Set if a send would have blocked, and no room was seen since.
     full: AtomicBool,
@@ -37,7 +46,7 @@ impl Socket {
     /// Wraps a socket. The runtime must be entered.
     pub(crate) fn new(socket: StdSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        Ok(Self { io: UdpSocket::from_std(socket)?, state, full: AtomicBool::new(false) })
+        Ok(Self { io: Registered::new(socket)?, state, full: AtomicBool::new(false) })
     }
 }
 
@@ -47,8 +56,7 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let sent =
-            self.io.try_io(Interest::WRITABLE, || self.state.send((&self.io).into(), transmit));
+        let sent = self.io.try_write(|| self.state.send(self.io.socket().into(), transmit));
         if sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
             self.full.store(true, Ordering::Relaxed);
         }
@@ -63,10 +71,10 @@ impl AsyncUdpSocket for Socket {
     ) -> Poll<io::Result<usize>> {
         let most = bufs.len().min(BATCH_SIZE);
         loop {
-            ready!(self.io.poll_recv_ready(cx))?;
+            ready!(self.io.poll_readable(cx))?;
             let mut last = None;
-            let received = self.io.try_io(Interest::READABLE, || {
-                let count = self.state.recv((&self.io).into(), bufs, meta)?;
+            let received = self.io.try_read(|| {
+                let count = self.state.recv(self.io.socket().into(), bufs, meta)?;
                 if SHORT_IS_EMPTY && count < most {
                     last = Some(count);
                     // This error makes tokio forget that the socket was readable, unless it became
@@ -84,7 +92,7 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.io.local_addr()
+        self.io.socket().local_addr()
     }
 
     fn may_fragment(&self) -> bool {

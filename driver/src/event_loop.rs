@@ -3,11 +3,11 @@
 //! # Theory of operation
 //!
 //! Everything that can happen waits in bounded places (a channel's slot, a producer's lane, …), and
-//! each place that has news stands once in the inbox, by its id. Every few turns the loop reads the clock.
-//! Per turn it tells the node that a deadline passed if one did, takes the next id from the queue, asks the
+//! each place that has news stands once in the inbox, by its id. The loop works in rounds. A round reads the clock,
+//! tells the node if a deadline has passed, and has a few turns. A turn takes the next id from the queue, asks the
 //! *side* that it belongs to (links, streams, functions, groups) for one event after the other, feeds each to the node,
 //! and has the sides carry out the actions of that step before the next. Places come round in order, so a
-//! loud peer fills its own slots only. After a bounded number of turns the loop yields.
+//! loud peer fills its own slots only. After a bounded number of rounds the loop yields.
 //!
 //! A side answers with events and takes what it is told to do. It never calls the node, nor another side:
 //! `execute.rs` is the table between them.
@@ -15,8 +15,7 @@
 //! Whether a deadline passed is decided by the clock; the timer only wakes the loop.
 //!
 //! A transport may leave its sockets to the loop (`quic/polled.rs`). Then there are no tasks and no slots between a packet and
-//! the node: where the inbox is empty, and as often as it looks at the clock, the loop takes what has arrived, feeds the events
-//! that come of it, and sends all answers together.
+//! the node: a round begins with the events of what has arrived, and ends by sending all answers together.
 
 mod clocked;
 mod ending;
@@ -50,10 +49,10 @@ use crate::{
     transport::Transport,
 };
 
-/// Turns before the loop lets others run.
-const TURNS: usize = 64;
-/// Turns between two readings of the clocks, which cost as much as a short turn.
-const LOOK_EVERY: usize = 8;
+/// Rounds before the loop lets others run. Few, so that applications read bulk while it is in the processor's cache.
+const ROUNDS: usize = 3;
+/// Turns of a round, which share one reading of the clock and whose packets leave together.
+const TURNS: usize = 8;
 /// Events of a transport that are handled before the loop sends all answers.
 const EVENTS: usize = 64;
 /// Events between two looks at the sockets: handshakes and signs of life do not wait for slow events.
@@ -195,31 +194,57 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         }
     }
 
-    /// Takes packets, if the loop drives the transport itself, and sends what comes of them. True if there may be more at
-    /// once.
+    /// Does what is due, what has arrived and what waits in the inbox, and sends what comes of it. True if there may be more
+    /// at once.
+    fn round(&mut self) -> bool {
+        self.clock.look();
+        self.on_clock();
+        let mut more = self.receive() | self.on_transport();
+        let mut turns = 0;
+        while turns < TURNS
+            && !self.stopped
+            && let Some(source) = self.host.shared.inbox.pop()
+        {
+            self.turn(source);
+            turns += 1;
+        }
+        if self.ending.is_some() && !self.stopped {
+            self.look_at_end();
+        }
+        // Writes and closes have events of their own.
+        more |= self.on_transport();
+        more |= self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        more || turns == TURNS
+    }
+
+    /// Takes packets, if the loop drives the transport itself. True if there may be more at once.
+    fn receive(&mut self) -> bool {
+        self.links.polled().is_some_and(|polled| polled.receive(self.clock.now.mono))
+    }
+
+    /// Feeds the events of a polled transport to the node. True if there may be more at once.
     fn on_transport(&mut self) -> bool {
         let mut more = false;
-        for handled in 0..EVENTS {
-            if handled % RECEIVE_EVERY == 0 {
-                let Some(polled) = self.links.polled() else { break };
-                self.clock.look();
-                more |= polled.receive(self.clock.now.mono);
-            }
-            let Some(event) = self.links.polled().and_then(Polled::next) else { break };
+        for handled in 1..=EVENTS {
+            let Some(event) = self.links.polled().and_then(Polled::next) else { return more };
             self.step(event);
-            more = true;
+            // The event may be the last that the end of the node waits for.
+            more |= self.ending.is_some();
+            if handled % RECEIVE_EVERY == 0 {
+                self.clock.look();
+                more |= self.receive();
+            }
         }
-        more | self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono))
+        true
     }
 
     /// Arms the timer for the next deadline. True if it fired or the moment has passed.
     fn poll_deadline(&mut self, cx: &mut Context<'_>) -> bool {
         let end = self.ending.as_ref().map(|ending| ending.by);
-        let sides = [self.streams.deadline(), self.groups.deadline(), end];
         let polled = self.links.polled().and_then(|polled| polled.deadline());
-        let sides = sides.into_iter().chain([polled]).flatten();
-        let all = self.node.deadline().into_iter().chain(sides);
-        let next = all.chain([self.reach.deadline()]).min();
+        let all =
+            [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];
+        let next = Some(all.into_iter().flatten().fold(self.reach.deadline(), Ord::min));
         self.clock.poll(next, cx)
     }
 }
@@ -247,30 +272,15 @@ impl<R: Runtime, T: Transport> Future for EventLoop<R, T> {
         let this = &mut *self;
         this.host.shared.inbox.register(cx.waker());
         this.links.polled().iter().for_each(|polled| polled.watch(cx.waker()));
-        let mut looked = None;
-        for turn in 0..TURNS {
+        for _ in 0..ROUNDS {
+            let more = !this.stopped && this.round();
             if this.stopped {
                 return Poll::Ready(());
             }
-            if looked.is_none_or(|at| turn - at >= LOOK_EVERY) {
-                this.clock.look();
-                looked = Some(turn);
-                this.on_clock();
-                this.on_transport();
-            }
-            match this.host.shared.inbox.pop() {
-                Some(source) => {
-                    this.turn(source);
-                    if this.ending.is_some() {
-                        this.look_at_end();
-                    }
-                }
-                None if this.on_transport() => {}
-                // `look_again` wakes this task once more, behind all that are ready now.
-                None if this.groups.look_again() => return Poll::Pending,
-                None if this.poll_deadline(cx) => looked = None,
-                // The waker is registered, so every later push wakes this task.
-                None => return Poll::Pending,
+            // The waker is registered, so every later push wakes this task. `look_again` pushes, and so has it run once
+            // more behind all tasks that are ready now.
+            if !more && (this.groups.look_again() || !this.poll_deadline(cx)) {
+                return Poll::Pending;
             }
         }
         cx.waker().wake_by_ref();

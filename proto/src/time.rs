@@ -106,13 +106,15 @@ pub struct Now {
 pub struct TimerQueue<K> {
     by_time: BTreeSet<(Instant, K)>,
     by_key: BTreeMap<K, Instant>,
+    /// The earliest deadline, which hosts ask for far more often than it changes.
+    first: Option<Instant>,
 }
 
 impl<K: Ord + Clone> TimerQueue<K> {
     /// A queue without timers.
     #[must_use]
     pub const fn new() -> Self {
-        Self { by_time: BTreeSet::new(), by_key: BTreeMap::new() }
+        Self { by_time: BTreeSet::new(), by_key: BTreeMap::new(), first: None }
     }
 
     /// Sets, moves (`Some`) or cancels (`None`) the timer of `key`.
@@ -126,6 +128,7 @@ impl<K: Ord + Clone> TimerQueue<K> {
                     self.by_time.remove(&(old, key.clone()));
                 }
                 self.by_time.insert((at, key));
+                self.find_first();
             }
             None => self.cancel(&key),
         }
@@ -135,13 +138,14 @@ impl<K: Ord + Clone> TimerQueue<K> {
     pub fn cancel(&mut self, key: &K) {
         if let Some(at) = self.by_key.remove(key) {
             self.by_time.remove(&(at, key.clone()));
+            self.find_first();
         }
     }
 
     /// The earliest deadline.
     #[must_use]
     pub fn next(&self) -> Option<Instant> {
-        self.by_time.first().map(|(at, _)| *at)
+        self.first
     }
 
     /// The deadline of one key.
@@ -152,11 +156,12 @@ impl<K: Ord + Clone> TimerQueue<K> {
 
     /// Removes and returns the earliest timer that is due at `now`.
     pub fn pop_due(&mut self, now: Instant) -> Option<K> {
-        if self.by_time.first()?.0 > now {
+        if self.first? > now {
             return None;
         }
         let (_, key) = self.by_time.pop_first()?;
         self.by_key.remove(&key);
+        self.find_first();
         Some(key)
     }
 
@@ -170,6 +175,10 @@ impl<K: Ord + Clone> TimerQueue<K> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
+    }
+
+    fn find_first(&mut self) {
+        self.first = self.by_time.first().map(|(at, _)| *at);
     }
 }
 

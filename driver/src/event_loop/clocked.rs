@@ -1,10 +1,13 @@
 //! The runtime's clock and timer, as the loop uses them.
 
-use std::{sync::Arc, task::Context};
+use std::{sync::Arc, task::Context, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
 use crate::runtime::{Runtime, Timer};
+
+/// Time between two readings of the wall clock, which counts milliseconds.
+const WALL_EVERY: Duration = Duration::from_micros(250);
 
 /// A runtime with a timer, and the time at the last reading of its clocks.
 pub(super) struct Clocked<R: Runtime> {
@@ -13,17 +16,22 @@ pub(super) struct Clocked<R: Runtime> {
     armed: Option<Instant>,
     /// The clocks at the last reading.
     pub(super) now: Now,
+    wall_due: Instant,
 }
 
 impl<R: Runtime> Clocked<R> {
     pub(super) fn new(runtime: &Arc<R>) -> Self {
         let (timer, now) = (runtime.timer(), runtime.now());
-        Self { runtime: Arc::clone(runtime), timer, armed: None, now }
+        Self { runtime: Arc::clone(runtime), timer, armed: None, now, wall_due: now.mono }
     }
 
     /// Reads the clocks.
     pub(super) fn look(&mut self) {
-        self.now = self.runtime.now();
+        self.now.mono = self.runtime.mono();
+        if self.now.mono >= self.wall_due {
+            self.now = self.runtime.now();
+            self.wall_due = self.now.mono + WALL_EVERY;
+        }
     }
 
     /// Arms the timer for this moment or an earlier one. True if it fired, or the moment has passed.

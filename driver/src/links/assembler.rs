@@ -52,7 +52,7 @@ impl Assembler {
         {
             // Whole frames in one packet need no copy; that is usual where little is sent.
             self.cut.at -= packet.len();
-            return out.extend(packets.drain(..));
+            return out.push_back(packets.swap_remove(0));
         }
         for packet in packets.drain(..) {
             self.open.extend_from_slice(&packet);

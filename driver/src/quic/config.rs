@@ -5,12 +5,13 @@ use std::{io, net::IpAddr, sync::Arc, time::Duration};
 use mosaik_proto::{crypto::SecretKey, limits};
 use quinn::{
     ClientConfig, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
+    congestion::CubicConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
 use super::{
     ids::RandomIds,
-    packets::{MTU_MAX, Way, Ways},
+    packets::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, Way, Ways, host_mtu},
     tls,
 };
 
@@ -29,14 +30,23 @@ pub const INITIAL_RTT: Duration = Duration::from_millis(70);
 
 /// Whether links search for a larger MTU than the 1,200 bytes with which QUIC starts, on ordinary networks.
 ///
-/// Off: the search costs 12 kB per link and most links carry a few small frames,
-/// while 1,200-byte packets cost bulk 1 % more bytes. Where the first network takes packets of
-/// [`MTU_MAX`] they search for it: that doubles the throughput.
+/// Off: a search costs 12 kB per link, and most links carry a few small frames. Behind an interface of Ethernet a link tries
+/// the one size that Ethernet takes; it searches only where the interface takes more.
 pub const MTU_DISCOVERY: bool = false;
 
-/// The MTU between addresses of one host, where it is known and needs no search. Should an interface take less,
-/// quinn notices the loss and goes on with 1,200 bytes.
+/// The MTU of a [`QuicTransport`](super::QuicTransport) between addresses of one host, where it needs no search. Should an
+/// interface take less, quinn notices the loss and goes on with 1,200 bytes.
 pub const LOOPBACK_MTU: u16 = MTU_MAX;
+
+/// The MTU that QUIC demands of every path.
+const MTU_MIN: u16 = 1_200;
+
+/// Time after which a link that fell back to small packets tries larger ones again: a full socket buffer can look like a path
+/// that has shrunk.
+const SEARCH_AGAIN: Duration = Duration::from_secs(5);
+
+/// Packets of the first congestion window between addresses of one host.
+const INITIAL_PACKETS: u64 = 4;
 
 /// Bytes that the other end may send ahead on one channel: 100 Mbit/s at 100 ms.
 pub const CHANNEL_WINDOW: u32 = 1_280 * 1024;
@@ -79,16 +89,24 @@ pub const DIAL_STAGGER: Duration = Duration::from_millis(100);
 pub(super) struct ByWay<C> {
     host: C,
     jumbo: C,
+    ethernet: C,
     pub(super) other: C,
     pub(super) tunnel: C,
     ways: Arc<Ways>,
 }
 
 impl<C> ByWay<C> {
-    fn new(make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
-        let of = |way| make(transport(way));
+    fn new(mtu_max: u16, make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
+        let of = |way| make(transport(way, mtu_max));
         let (host, jumbo, other) = (of(Way::Host), of(Way::Jumbo), of(Way::Other));
-        Self { host, jumbo, other, tunnel: make(tunnel()), ways: Arc::default() }
+        Self {
+            host,
+            jumbo,
+            ethernet: of(Way::Ethernet),
+            other,
+            tunnel: make(tunnel()),
+            ways: Arc::default(),
+        }
     }
 
     /// The configuration for a path of which nothing is known but that it may take large packets.
@@ -98,27 +116,33 @@ impl<C> ByWay<C> {
 
     /// The configuration for a remote address.
     pub(super) fn of(&self, remote: IpAddr) -> &C {
-        match self.ways.to(remote) {
+        self.on(self.ways.to(remote))
+    }
+
+    /// The configuration for a way.
+    pub(super) const fn on(&self, way: Way) -> &C {
+        match way {
             Way::Host => &self.host,
             Way::Jumbo => &self.jumbo,
+            Way::Ethernet => &self.ethernet,
             Way::Other => &self.other,
         }
     }
 }
 
 /// Limits of the socket level. Tokens and resets are keyed afresh by every process.
-pub(super) fn endpoint() -> EndpointConfig {
+pub(super) fn endpoint(mtu_max: u16) -> EndpointConfig {
     let mut config = EndpointConfig::default();
     config.cid_generator(|| Box::new(RandomIds));
-    config.max_udp_payload_size(MTU_MAX).expect("larger than QUIC's least");
+    config.max_udp_payload_size(mtu_max).expect("larger than QUIC's least");
     config
 }
 
 /// The configuration for connections that we dial.
-pub(super) fn client(key: &SecretKey) -> io::Result<ByWay<ClientConfig>> {
+pub(super) fn client(key: &SecretKey, mtu_max: u16) -> io::Result<ByWay<ClientConfig>> {
     let tls = tls::client(key).map_err(io::Error::other)?;
     let crypto = Arc::new(QuicClientConfig::try_from(tls).map_err(io::Error::other)?);
-    Ok(ByWay::new(|transport| {
+    Ok(ByWay::new(mtu_max, |transport| {
         let mut config = ClientConfig::new(crypto.clone());
         config.transport_config(transport);
         config
@@ -126,7 +150,7 @@ pub(super) fn client(key: &SecretKey) -> io::Result<ByWay<ClientConfig>> {
 }
 
 /// The configuration for connections that others dial.
-pub(super) fn server(key: &SecretKey) -> io::Result<ByWay<Arc<ServerConfig>>> {
+pub(super) fn server(key: &SecretKey, mtu_max: u16) -> io::Result<ByWay<Arc<ServerConfig>>> {
     let tls = tls::server(key).map_err(io::Error::other)?;
     let crypto = QuicServerConfig::try_from(tls).map_err(io::Error::other)?;
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
@@ -134,7 +158,7 @@ pub(super) fn server(key: &SecretKey) -> io::Result<ByWay<Arc<ServerConfig>>> {
         .max_incoming(2 * limits::HANDSHAKES)
         .incoming_buffer_size(INCOMING_BUFFER)
         .incoming_buffer_size_total(INCOMING_BUFFER * limits::HANDSHAKES as u64);
-    Ok(ByWay::new(|transport| {
+    Ok(ByWay::new(mtu_max, |transport| {
         let mut config = config.clone();
         config.transport_config(transport);
         Arc::new(config)
@@ -146,7 +170,7 @@ pub(super) fn widen(connection: &quinn::Connection) {
     connection.set_receive_window(VarInt::from_u32(LINK_WINDOW));
 }
 
-fn transport(way: Way) -> Arc<TransportConfig> {
+fn transport(way: Way, mtu_max: u16) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_CHANNELS))
@@ -157,20 +181,30 @@ fn transport(way: Way) -> Arc<TransportConfig> {
         .send_window(SEND_WINDOW)
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_idle_timeout(Some(VarInt::from_u32(IDLE_MAX.as_millis() as u32).into()))
-        .initial_rtt(INITIAL_RTT)
-        .initial_mtu(if way == Way::Host { LOOPBACK_MTU } else { 1_200 });
-    let search = (way == Way::Jumbo || MTU_DISCOVERY).then(|| {
-        let mut search = MtuDiscoveryConfig::default();
-        search.upper_bound(MTU_MAX);
-        search
-    });
-    config.mtu_discovery_config(search);
+        .initial_rtt(INITIAL_RTT);
+    let mut search = MtuDiscoveryConfig::default();
+    search.black_hole_cooldown(SEARCH_AGAIN);
+    match way {
+        Way::Host => {
+            let mtu = host_mtu().clamp(MTU_MIN, mtu_max);
+            // quinn's first window is made for small packets, and would not let one of these pass.
+            let mut cubic = CubicConfig::default();
+            cubic.initial_window(INITIAL_PACKETS * u64::from(mtu));
+            config.initial_mtu(mtu).congestion_controller_factory(Arc::new(cubic));
+            search.upper_bound(mtu)
+        }
+        Way::Jumbo => search.upper_bound(JUMBO_MTU.min(mtu_max)),
+        Way::Ethernet | Way::Other => {
+            search.upper_bound(ETHERNET_MTU).minimum_change(ETHERNET_MTU - MTU_MIN)
+        }
+    };
+    config.mtu_discovery_config((way != Way::Other || MTU_DISCOVERY).then_some(search));
     Arc::new(config)
 }
 
 /// The configuration inside a tunnel, which takes large packets, and ends with the links that carry it (REACH-12).
 fn tunnel() -> Arc<TransportConfig> {
-    let mut config = transport(Way::Other);
+    let mut config = transport(Way::Other, MTU_MIN);
     Arc::get_mut(&mut config)
         .expect("just made")
         .initial_mtu(limits::TUNNEL_PACKET as u16)

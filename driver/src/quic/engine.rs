@@ -7,7 +7,7 @@
 //!  socket ◄─ flush ◄─────────────── connection ◄─ conn ◄── the owner writes, opens, closes
 //! ```
 //!
-//! An engine reads no clock, starts nothing and waits for nothing. Its owner hands it moments, and calls in this order:
+//! An engine reads no clock and waits for no packet. Its owner hands it moments, and calls in this order:
 //! [`due`](Engine::due) and [`receive`](Engine::receive), then [`next`](Engine::next) until there are no more events,
 //! then [`flush`](Engine::flush). It may sleep when neither `receive` nor `flush` has more to do, until a socket wakes
 //! it or until [`deadline`](Engine::deadline). What a run does depends on packets and moments
@@ -16,10 +16,15 @@
 //! Sockets are asked only after they rang their [`Bell`](port::Bell): on some runtimes each question is a system call.
 //! A packet for which a socket has no room waits at its port, and the connections behind it as well.
 //!
+//! Handshakes, and bulk on several connections at once, are shared with [`Helpers`] within `receive` and `flush`. Between
+//! calls all connections are with the engine.
+//!
 //! A connection has one timer, which is moved to earlier moments only. One that fires early finds nothing to do and is set
 //! anew; most timers of QUIC move to a later moment with each packet.
 
 mod conn;
+mod helpers;
+mod lending;
 mod mail;
 mod port;
 pub(super) mod streams;
@@ -46,8 +51,10 @@ use quinn_proto::{
     EndpointConfig, Event, Incoming,
 };
 
+pub(super) use self::helpers::Helpers;
 use self::{
     conn::Conn,
+    lending::Lending,
     mail::Mail,
     port::{Port, Sent},
 };
@@ -77,6 +84,7 @@ pub(super) struct Engine {
     mail: Mail,
     /// Packets of endpoints, which are sent at once or not at all.
     reply: Vec<u8>,
+    lending: Option<Lending>,
 }
 
 /// The first packet of a connection that another node begins.
@@ -119,18 +127,23 @@ impl Engine {
             timers: TimerQueue::new(),
             mail,
             reply: Vec::new(),
+            lending: None,
         }
     }
 
     // --- what happened ---------------------------------------------------------------------
 
-    /// Takes what the sockets have, each once. True if there may be more.
+    /// Takes a batch of packets from each socket. True if there may be more.
     pub(super) fn receive(&mut self, now: Instant) -> bool {
-        let now = self.std(now);
         let mut more = false;
         for at in 0..self.ports.len() {
             if self.ports[at].bell.answer() {
-                more |= self.receive_at(at, now);
+                let now = self.std(now);
+                // Behind a lone packet a socket is mostly empty, and to learn that now saves the owner a round.
+                more |= match self.receive_at(at, now) {
+                    Some(1) => self.ports[at].bell.answer() && self.receive_at(at, now).is_some(),
+                    count => count.is_some(),
+                };
             }
         }
         self.mail.streak = if more { self.mail.streak.wrapping_add(1) } else { 0 };
@@ -144,8 +157,8 @@ impl Engine {
 
     /// Has connections do what is due.
     pub(super) fn due(&mut self, now: Instant) {
-        let std = self.std(now);
         while let Some(id) = self.timers.pop_due(now) {
+            let std = self.std(now);
             if let Some(conn) = self.conns.get_mut(&id) {
                 conn.on_time(now, std);
                 self.touch(id);
@@ -338,7 +351,7 @@ impl Engine {
                 self.unsent.extend(port.waiting.drain(..));
             }
         }
-        for _ in 0..self.unsent.len() {
+        for _ in 0..self.send_in_parallel(now) {
             let Some(id) = self.unsent.pop_front() else { break };
             self.send(id, now);
         }
@@ -377,17 +390,22 @@ impl Engine {
         }
     }
 
-    fn receive_at(&mut self, at: usize, now: StdInstant) -> bool {
+    fn receive_at(&mut self, at: usize, now: StdInstant) -> Option<usize> {
         let mut mail = std::mem::take(&mut self.mail);
         let count = mail.take_from(&mut self.ports[at]);
+        if let Some(lending) = &mut self.lending {
+            lending.bulk = mail.is_bulk_of_several(count.unwrap_or(0));
+        }
         for (meta, mut data) in mail.letters(count.unwrap_or(0)) {
-            while !data.is_empty() {
-                let packet = data.split_to(meta.stride.clamp(1, data.len()));
-                self.on_packet(at, now, meta, packet);
+            let stride = meta.stride.max(1);
+            while data.len() > stride {
+                self.on_packet(at, now, meta, data.split_to(stride));
             }
+            self.on_packet(at, now, meta, data);
         }
         self.mail = mail;
-        count.is_some()
+        self.receive_in_parallel();
+        count
     }
 
     fn on_packet(&mut self, at: usize, now: StdInstant, meta: &RecvMeta, packet: BytesMut) {
@@ -399,7 +417,12 @@ impl Engine {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {
                     let elsewhere = conn.inner.remote_address() != meta.addr;
-                    conn.inner.handle_event(event);
+                    match self.lending.as_mut().filter(|_| !elsewhere) {
+                        Some(lending) if lending.bulk || conn.inner.is_handshaking() => {
+                            lending.arrived.entry(id).or_default().push(event);
+                        }
+                        _ => conn.inner.handle_event(event),
+                    }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
                         self.migrated.insert(id, meta.addr);
                     }
@@ -417,9 +440,16 @@ impl Engine {
     fn send(&mut self, id: LinkId, now: StdInstant) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let port = &mut self.ports[conn.port];
-        conn.unsent = false;
         port.exchange(conn);
-        match port.transmit(&mut conn.inner, now) {
+        let sent = port.transmit(conn, now);
+        self.on_sent(id, sent);
+    }
+
+    /// Queues a connection for its next turn to send, and sets its timer.
+    fn on_sent(&mut self, id: LinkId, sent: Sent) {
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        conn.unsent = false;
+        match sent {
             Sent::All => {}
             Sent::Some => {
                 conn.unsent = true;
@@ -427,7 +457,7 @@ impl Engine {
             }
             Sent::Full => {
                 conn.unsent = true;
-                port.waiting.push(id);
+                self.ports[conn.port].waiting.push(id);
             }
         }
         let due = conn.deadline(self.origin);

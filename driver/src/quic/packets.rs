@@ -2,17 +2,24 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    sync::Mutex,
+    sync::{LazyLock, Mutex},
 };
 
 use crate::sync::cell::lock;
 
-/// The largest MTU that we use: quinn sends up to ten segments in one system call, and ten
-/// of them have to fit into 64 KiB; at 7,000 the throughput collapses.
+/// The largest MTU of a [`QuicTransport`](super::QuicTransport): quinn's tasks send up to ten segments in one system call,
+/// and ten of them have to fit into 64 KiB.
 pub const MTU_MAX: u16 = 6_000;
 
+/// The largest MTU where the event loop drives QUIC, which sends as many segments as fit. Twice as much is no faster.
+pub(super) const POLLED_MTU_MAX: u16 = 32_000;
+
+/// The payload of UDP in an ordinary frame of Ethernet, and in a jumbo frame.
+pub(super) const ETHERNET_MTU: u16 = 1_500 - HEADERS;
+pub(super) const JUMBO_MTU: u16 = 9_000 - HEADERS;
+
 /// Bytes of the headers of UDP and IPv6.
-const HEADERS: u32 = 48;
+const HEADERS: u16 = 48;
 
 /// The way to an address, as far as the size of packets depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +28,8 @@ pub(super) enum Way {
     Host,
     /// The first network takes larger packets than Ethernet's; the others may not.
     Jumbo,
+    /// The first network takes the packets of Ethernet; the others may not.
+    Ethernet,
     /// Nothing is known that would be worth a search.
     Other,
 }
@@ -47,8 +56,11 @@ impl Ways {
         if let Some((_, way)) = known.iter().find(|(ip, _)| *ip == local) {
             return *way;
         }
-        let large = mtu_of(local).is_some_and(|mtu| mtu >= u32::from(MTU_MAX) + HEADERS);
-        let way = if large { Way::Jumbo } else { Way::Other };
+        let way = match mtu_of(local) {
+            Some(mtu) if mtu > ETHERNET_MTU => Way::Jumbo,
+            Some(ETHERNET_MTU) => Way::Ethernet,
+            _ => Way::Other,
+        };
         if known.len() >= KNOWN {
             known.clear();
         }
@@ -68,11 +80,18 @@ fn source(remote: IpAddr) -> Option<IpAddr> {
     Some(probe.local_addr().ok()?.ip())
 }
 
-/// The largest packet that the interface with this address sends. Only Linux has a file for it.
-fn mtu_of(local: IpAddr) -> Option<u32> {
+/// The MTU between addresses of this host; where the system does not tell, one that every loopback interface takes.
+pub(super) fn host_mtu() -> u16 {
+    static MTU: LazyLock<Option<u16>> = LazyLock::new(|| mtu_of(Ipv4Addr::LOCALHOST.into()));
+    MTU.unwrap_or(MTU_MAX)
+}
+
+/// The largest payload of UDP that the interface with this address sends. Only Linux has a file for it.
+fn mtu_of(local: IpAddr) -> Option<u16> {
     let interface = if_addrs::get_if_addrs().ok()?.into_iter().find(|one| one.ip() == local)?;
     let file = format!("/sys/class/net/{}/mtu", interface.name);
-    std::fs::read_to_string(file).ok()?.trim().parse().ok()
+    let mtu: u32 = std::fs::read_to_string(file).ok()?.trim().parse().ok()?;
+    u16::try_from(mtu).unwrap_or(u16::MAX).checked_sub(HEADERS)
 }
 
 #[cfg(test)]

@@ -336,7 +336,7 @@ impl Polled {
         let ingress = self.channels.chunks.iter().map(Bytes::len).sum::<usize>();
         self.shared.metrics.links.ingress.increment(ingress as u64);
         let chunks = state.arrived(&mut self.channels.chunks, rest != Rest::Open);
-        self.events.extend(chunks.map(|chunk| Event::Data { channel, chunk }));
+        chunks.for_each(|chunk| self.events.push_back(Event::Data { channel, chunk }));
         let reason = match rest {
             Rest::Open => return,
             Rest::Finished => DownReason::Finished,

@@ -51,7 +51,7 @@ impl Port {
         let wanted = socket.local_addr()?;
         let socket = Arc::new(Tolerant::new(runtime.wrap_udp_socket(socket)?));
         let endpoint = Endpoint::new_with_abstract_socket(
-            config::endpoint(),
+            config::endpoint(config::LOOPBACK_MTU),
             Some(server),
             Arc::clone(&socket) as Arc<dyn AsyncUdpSocket>,
             Arc::clone(runtime),

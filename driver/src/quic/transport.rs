@@ -49,13 +49,17 @@ impl QuicTransport {
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
         let sockets = socket::bind_all(addrs)?;
-        let server = config::server(key)?;
+        let server = config::server(key, config::LOOPBACK_MTU)?;
         let open = |socket| Port::open(&runtime, socket, (*server.other).clone());
         let ports = sockets.into_iter().map(open).collect::<io::Result<Vec<_>>>()?;
         let closing = Arc::new(OnceLock::new());
         let listeners: Vec<Endpoint> = ports.iter().map(|port| port.endpoint.clone()).collect();
         let lobby = Lobby::open(runtime.clone(), server, closing.clone(), &listeners);
-        let dialer = Dialer { runtime, configs: config::client(key)?, closing: closing.clone() };
+        let dialer = Dialer {
+            runtime,
+            configs: config::client(key, config::LOOPBACK_MTU)?,
+            closing: closing.clone(),
+        };
         Ok(Self { ports, host: Host::default(), dialer, lobby, closing })
     }
 

@@ -9,6 +9,9 @@ use quinn_proto::{Connection, ConnectionHandle, Event};
 
 use super::too_late;
 
+/// Bytes whose encryption and system calls take about as long as waking another thread.
+pub(super) const BULK: usize = 48 * 1024;
+
 /// A connection of an engine.
 pub(super) struct Conn {
     pub(super) inner: Connection,
@@ -25,6 +28,8 @@ pub(super) struct Conn {
     pub(super) unsent: bool,
     /// True once its port has forgotten it.
     pub(super) drained: bool,
+    /// True if it sent bulk the last time that it sent anything.
+    pub(super) busy: bool,
 }
 
 impl Conn {
@@ -35,7 +40,7 @@ impl Conn {
         by: Option<Instant>,
     ) -> Self {
         let (late, eventful, unsent, drained) = (false, false, false, false);
-        Self { inner, port, handle, by, late, eventful, unsent, drained }
+        Self { inner, port, handle, by, late, eventful, unsent, drained, busy: false }
     }
 
     /// The next event; without one, the connection leaves the queue for events.

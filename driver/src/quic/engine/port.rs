@@ -1,6 +1,7 @@
 //! A socket with the endpoint that sorts its packets.
 
 use std::{
+    collections::VecDeque,
     io,
     pin::Pin,
     sync::{
@@ -14,15 +15,21 @@ use std::{
 use futures_util::task::AtomicWaker;
 use mosaik_proto::ids::LinkId;
 use quinn::{AsyncUdpSocket, ServerConfig, UdpPoller, udp};
-use quinn_proto::{Connection, ConnectionHandle, EcnCodepoint, Endpoint, EndpointConfig, Transmit};
+use quinn_proto::{ConnectionHandle, EcnCodepoint, Endpoint, EndpointConfig, Transmit};
 
-use super::conn::Conn;
+use super::conn::{BULK, Conn};
 use crate::quic::socket::Tolerant;
 
-/// Datagrams that a connection sends before the next one has its turn.
-const DATAGRAMS: usize = 20;
+/// Bytes that a connection sends before the next one has its turn, and system calls for them.
+const TURN_BYTES: usize = 120_000;
+const TURN_CALLS: usize = 10;
+/// Bytes of one system call: what fits into a datagram of UDP.
+const CALL_BYTES: usize = 65_000;
 /// Datagrams of one system call.
 const SEGMENTS: usize = 10;
+
+/// Datagrams for which a socket had no room.
+type Stuck = (Transmit, Vec<u8>);
 
 /// A socket of an engine.
 pub(super) struct Port {
@@ -34,9 +41,10 @@ pub(super) struct Port {
     /// Connections that have something to send once the socket has room.
     pub(super) waiting: Vec<LinkId>,
     room: Pin<Box<dyn UdpPoller>>,
-    /// The last packet; if the socket did not take it, also its address.
+    /// Room for the datagrams of one system call.
     packet: Vec<u8>,
-    stuck: Option<Transmit>,
+    /// Datagrams that the socket did not take: of one call, or of one for each connection that sent at the same time.
+    stuck: VecDeque<Stuck>,
     /// Links of the endpoint's handles.
     links: Vec<Option<LinkId>>,
 }
@@ -69,7 +77,7 @@ impl Port {
             bell,
             waiting: Vec::new(),
             packet: Vec::new(),
-            stuck: None,
+            stuck: VecDeque::new(),
             links: Vec::new(),
         }
     }
@@ -82,7 +90,7 @@ impl Port {
     pub(super) fn rebind(&mut self, socket: Arc<Tolerant>) {
         self.room = Arc::clone(&socket).create_io_poller();
         self.socket = socket;
-        self.stuck = None;
+        self.stuck.clear();
         self.bell.ring_again();
     }
 
@@ -117,41 +125,38 @@ impl Port {
     // --- packets ---------------------------------------------------------------------------
 
     /// Sends what a connection has to send, up to a fair share.
-    pub(super) fn transmit(&mut self, conn: &mut Connection, now: StdInstant) -> Sent {
-        let segments = self.socket.max_transmit_segments().min(SEGMENTS);
-        let mut datagrams = 0;
-        while datagrams < DATAGRAMS {
-            if self.stuck.is_some() {
-                return Sent::Full;
-            }
-            self.packet.clear();
-            self.packet.reserve(usize::from(conn.current_mtu()));
-            let Some(transmit) = conn.poll_transmit(now, segments, &mut self.packet) else {
-                return Sent::All;
-            };
-            datagrams += transmit.segment_size.map_or(1, |size| transmit.size.div_ceil(size));
-            self.send(transmit);
+    pub(super) fn transmit(&mut self, conn: &mut Conn, now: StdInstant) -> Sent {
+        if self.is_full() {
+            return Sent::Full;
         }
-        Sent::Some
+        let sent = burst(&self.socket, conn, now, &mut self.packet);
+        self.after(sent)
     }
 
-    /// True if the socket has room, after it has taken a packet that waited for it.
+    /// Keeps what the socket did not take of a [`burst`], until it has room and rings.
+    pub(super) fn after(&mut self, burst: Result<Sent, Stuck>) -> Sent {
+        burst.unwrap_or_else(|stuck| {
+            self.stuck.push_back(stuck);
+            if self.has_room() { Sent::Some } else { Sent::Full }
+        })
+    }
+
+    /// True while datagrams wait for room in the socket.
+    pub(super) fn is_full(&self) -> bool {
+        !self.stuck.is_empty()
+    }
+
+    /// True if the socket has room, after it has taken the datagrams that waited for it.
     pub(super) fn has_room(&mut self) -> bool {
-        if let Some(transmit) = self.stuck.take() {
-            self.send(transmit);
-        }
-        self.stuck.is_none()
-    }
-
-    /// Gives the packet to the socket, or keeps it until the socket has room and rings.
-    fn send(&mut self, transmit: Transmit) {
-        while !hand_over(&self.socket, &transmit, &self.packet) {
+        while let Some((transmit, contents)) = self.stuck.front() {
             let mut cx = Context::from_waker(&self.waker);
-            if self.room.as_mut().poll_writable(&mut cx).is_pending() {
-                self.stuck = Some(transmit);
-                return;
+            if hand_over(&self.socket, transmit, contents) {
+                self.stuck.pop_front();
+            } else if self.room.as_mut().poll_writable(&mut cx).is_pending() {
+                return false;
             }
         }
+        true
     }
 
     /// Sends an endpoint's answer to a packet that belongs to no connection. It is lost if the socket has no room: the other
@@ -159,6 +164,33 @@ impl Port {
     pub(super) fn reply(&self, transmit: &Transmit, contents: &[u8]) {
         hand_over(&self.socket, transmit, contents);
     }
+}
+
+/// Encrypts and sends a connection's share. It needs nothing of the engine, so any thread can do it.
+pub(super) fn burst(
+    socket: &Tolerant,
+    conn: &mut Conn,
+    now: StdInstant,
+    packet: &mut Vec<u8>,
+) -> Result<Sent, Stuck> {
+    let mtu = usize::from(conn.inner.current_mtu());
+    let segments = socket.max_transmit_segments().min(SEGMENTS).min(CALL_BYTES / mtu);
+    let mut bytes = 0;
+    for _ in 0..TURN_CALLS {
+        packet.clear();
+        let Some(transmit) = conn.inner.poll_transmit(now, segments, packet) else {
+            return Ok(Sent::All);
+        };
+        bytes += transmit.size;
+        conn.busy = bytes >= BULK;
+        if !hand_over(socket, &transmit, packet) {
+            return Err((transmit, std::mem::take(packet)));
+        }
+        if bytes >= TURN_BYTES {
+            break;
+        }
+    }
+    Ok(Sent::Some)
 }
 
 /// False if the socket has no room.
@@ -187,7 +219,7 @@ pub(super) struct Bell {
 impl Bell {
     /// True if the socket rang since the last answer.
     pub(super) fn answer(&self) -> bool {
-        self.rung.swap(false, Ordering::AcqRel)
+        self.rung.load(Ordering::Acquire) && self.rung.swap(false, Ordering::AcqRel)
     }
 
     /// Has the owner look again without being woken.

@@ -1,5 +1,6 @@
 //! Engines over a network in virtual time, which loses, delays and reorders packets.
 
+mod bulk;
 mod net;
 
 use std::{collections::VecDeque, time::Duration};

@@ -129,7 +129,7 @@ impl Channel {
         if last {
             self.ready.extend(self.frames.as_mut().and_then(Assembler::rest));
         }
-        self.ready.drain(..)
+        std::iter::from_fn(|| self.ready.pop_front())
     }
 }
 

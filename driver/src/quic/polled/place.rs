@@ -18,8 +18,9 @@ use crate::{
     quic::{
         addrs::{self, Host},
         config::{self, ByWay},
-        engine::Engine,
+        engine::{Engine, Helpers},
         handshakes::Handshakes,
+        packets::POLLED_MTU_MAX,
         socket::{self, Tolerant},
         tunnel,
     },
@@ -84,8 +85,8 @@ impl Place {
             simulated: None,
             orders: Arc::new(Orders::open()),
             handshakes: Arc::default(),
-            server: config::server(key)?,
-            client: config::client(key)?,
+            server: config::server(key, POLLED_MTU_MAX)?,
+            client: config::client(key, POLLED_MTU_MAX)?,
             host: Host::default(),
             bound: Mutex::new(home.clone()),
             home,
@@ -94,9 +95,14 @@ impl Place {
 
     /// An engine over the sockets of this place.
     pub(super) fn engine(&self, sockets: Vec<Arc<Tolerant>>) -> Engine {
-        let mut endpoint = config::endpoint();
+        let mut endpoint = config::endpoint(POLLED_MTU_MAX);
         endpoint.rng_seed(self.simulated.as_ref().map(|simulated| simulated.seed));
-        Engine::new(sockets, &Arc::new(endpoint), &self.server.other, &self.orders.owner)
+        let mut engine =
+            Engine::new(sockets, &Arc::new(endpoint), &self.server.other, &self.orders.owner);
+        if let Some(helpers) = self.system.clone().and_then(Helpers::on) {
+            engine.set_helpers(helpers);
+        }
+        engine
     }
 
     /// The addresses under which others can reach the node.

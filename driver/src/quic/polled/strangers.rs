@@ -28,6 +28,11 @@ impl Strangers {
     /// A handshake is refused when there are too many, in all or of its source, and its sender has to prove its address when
     /// there are many: forged addresses then cannot take the permits of real peers.
     pub(super) fn meet(&mut self, engine: &mut Engine, now: Instant) -> bool {
+        engine.has_attempts() && self.meet_next(engine, now)
+    }
+
+    #[cold]
+    fn meet_next(&mut self, engine: &mut Engine, now: Instant) -> bool {
         let handshakes = &self.place.handshakes;
         let Some(attempt) = engine.next_attempt() else { return false };
         let ip = attempt.remote().ip();

@@ -19,7 +19,13 @@ use quinn::{
 use quinn_proto::Event;
 
 use crate::{
-    quic::{config, engine::Engine, socket::Tolerant, tls},
+    quic::{
+        config,
+        engine::Engine,
+        packets::{POLLED_MTU_MAX, Way},
+        socket::Tolerant,
+        tls,
+    },
     sync::cell::lock,
 };
 
@@ -103,13 +109,16 @@ impl AsyncUdpSocket for Wire {
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.state);
-        let Some((from, data)) = state.arrived.pop_front() else {
+        let count = state.arrived.len().min(bufs.len());
+        if count == 0 {
             state.reader = Some(cx.waker().clone());
             return Poll::Pending;
-        };
-        bufs[0][..data.len()].copy_from_slice(&data);
-        meta[0] = RecvMeta { addr: from, len: data.len(), stride: data.len(), ..meta[0] };
-        Poll::Ready(Ok(1))
+        }
+        for (at, (from, data)) in state.arrived.drain(..count).enumerate() {
+            bufs[at][..data.len()].copy_from_slice(&data);
+            meta[at] = RecvMeta { addr: from, len: data.len(), stride: data.len(), ..meta[at] };
+        }
+        Poll::Ready(Ok(count))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -159,6 +168,11 @@ pub(super) struct Net {
     pub(super) loss: u32,
     /// Calls for which a socket has room at one moment.
     pub(super) room: usize,
+    /// What both nodes take their path for, and the largest packet that really passes.
+    pub(super) way: Way,
+    pub(super) mtu: usize,
+    /// Percent by which the delays of packets differ.
+    pub(super) jitter: u32,
     rng: Rng,
     flying: BTreeMap<(Instant, u64), (SocketAddr, Packet)>,
     packets: u64,
@@ -172,10 +186,10 @@ impl Net {
             let addr = SocketAddr::from((Ipv4Addr::new(10, 0, 0, number), 1));
             let wire = Arc::new(Wire { addr, state: Mutex::default() });
             wire.make_room(usize::MAX);
-            let mut endpoint = config::endpoint();
+            let mut endpoint = config::endpoint(POLLED_MTU_MAX);
             endpoint.rng_seed(Some([seed ^ number; 32]));
             let socket = Arc::new(Tolerant::new(Arc::clone(&wire) as _));
-            let server = config::server(&key).expect("a configuration").other;
+            let server = config::server(&key, POLLED_MTU_MAX).expect("a configuration").other;
             let engine = Engine::new(vec![socket], &Arc::new(endpoint), &server, &Arc::default());
             Node { engine, wire, door: Door::Open, key }
         };
@@ -183,6 +197,9 @@ impl Net {
             now: Instant::ZERO,
             nodes: [node(1), node(2)],
             loss: 0,
+            way: Way::Other,
+            mtu: usize::MAX,
+            jitter: 11,
             room: usize::MAX,
             rng: Rng::new([seed; 32]),
             flying: BTreeMap::new(),
@@ -194,7 +211,8 @@ impl Net {
     /// Has the first node dial the second.
     pub(super) fn dial(&mut self) -> LinkId {
         let [one, other] = &mut self.nodes;
-        let config = config::client(&one.key).expect("a configuration").other;
+        let config =
+            config::client(&one.key, POLLED_MTU_MAX).expect("a configuration").on(self.way).clone();
         let (to, name) = (other.wire.addr, tls::server_name(&other.key.public()));
         one.engine.connect(0, self.now, config, to, &name).expect("a connection")
     }
@@ -245,7 +263,10 @@ impl Net {
                 Door::Shut => engine.refuse(attempt),
                 Door::Proof if !attempt.proved() => engine.retry(attempt),
                 Door::Proof | Door::Open => {
-                    let config = config::server(key).expect("a configuration").other;
+                    let config = config::server(key, POLLED_MTU_MAX)
+                        .expect("a configuration")
+                        .on(self.way)
+                        .clone();
                     engine.accept(attempt, self.now, config, self.now + PATIENCE).expect("valid");
                 }
             }
@@ -257,10 +278,10 @@ impl Net {
         let wire = Arc::clone(&self.nodes[at].wire);
         let sent = std::mem::take(&mut lock(&wire.state).sent);
         for (to, data) in sent {
-            let lost = self.rng.chance(self.loss);
+            let lost = self.rng.chance(self.loss) || data.len() > self.mtu;
             self.note(format_args!("node {at}: {} bytes, lost: {lost}", data.len()));
             if !lost {
-                let delay = self.rng.jittered(Duration::from_millis(11), 11);
+                let delay = self.rng.jittered(Duration::from_millis(11), self.jitter);
                 self.packets += 1;
                 self.flying.insert((self.now + delay, self.packets), (to, (wire.addr, data)));
             }

@@ -1,0 +1,37 @@
+//! The registration of a socket with tokio where there are no file descriptors.
+
+use std::{
+    io,
+    task::{Context, Poll},
+};
+
+use tokio::{io::Interest, net::UdpSocket};
+
+#[derive(Debug)]
+pub(super) struct Registered(UdpSocket);
+
+impl Registered {
+    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+        UdpSocket::from_std(socket).map(Self)
+    }
+
+    pub(super) fn socket(&self) -> &UdpSocket {
+        &self.0
+    }
+
+    pub(super) fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_recv_ready(cx)
+    }
+
+    pub(super) fn try_read<T>(&self, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.0.try_io(Interest::READABLE, read)
+    }
+
+    pub(super) fn try_write(&self, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.0.try_io(Interest::WRITABLE, write)
+    }
+
+    pub(super) async fn writable(&self) -> io::Result<()> {
+        self.0.writable().await
+    }
+}
