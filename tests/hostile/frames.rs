@@ -104,7 +104,7 @@ async fn wrong_control_frames_end_the_link() {
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_of_no_protocol_end_the_link() {
     let victim = Victim::new().await;
-    for first in [0, CONTROL, 4, 200] {
+    for first in [0, CONTROL, 5, 200] {
         let me = Hostile::new(*victim.node.network_id());
         let (raw, _control) = me.join(&victim.node).await;
         let _channel = raw.open(first).await;
