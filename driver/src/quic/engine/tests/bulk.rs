@@ -68,7 +68,7 @@ fn packets_follow_a_path_that_shrinks_within_a_second_and_grow_with_it() {
     let host = host_mtu().min(POLLED_MTU_MAX);
     for (way, most) in [(Way::Host, host), (Way::Jumbo, JUMBO_MTU), (Way::Ethernet, ETHERNET_MTU)] {
         let mut net = Net::new(7);
-        (net.way, net.jitter) = (way, 0);
+        (net.way, net.jitter) = (way, false);
         let [link, _] = connect(&mut net);
         open(&mut net, link);
         flow(&mut net);
@@ -87,7 +87,7 @@ fn packets_follow_a_path_that_shrinks_within_a_second_and_grow_with_it() {
 fn packets_grow_no_further_than_the_path_proves() {
     for (way, path, least) in [(Way::Jumbo, 4_000, 3_900), (Way::Ethernet, 1_400, 1_200)] {
         let mut net = Net::new(8);
-        (net.way, net.jitter, net.mtu) = (way, 0, usize::from(path));
+        (net.way, net.jitter, net.mtu) = (way, false, usize::from(path));
         let [link, _] = connect(&mut net);
         net.run(net.now + 10 * SECOND);
         let found = mtu(&mut net, link);
@@ -99,7 +99,7 @@ fn packets_grow_no_further_than_the_path_proves() {
 #[test]
 fn helpers_shake_hands_and_send_for_busy_connections() {
     let mut net = Net::new(9);
-    (net.way, net.jitter) = (Way::Host, 0);
+    (net.way, net.jitter) = (Way::Host, false);
     let called = Arc::new(AtomicUsize::new(0));
     for node in &mut net.nodes {
         let called = Arc::clone(&called);

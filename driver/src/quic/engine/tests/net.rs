@@ -125,6 +125,10 @@ impl AsyncUdpSocket for Wire {
         Ok(self.addr)
     }
 
+    fn may_fragment(&self) -> bool {
+        false
+    }
+
     fn max_transmit_segments(&self) -> usize {
         3
     }
@@ -171,8 +175,8 @@ pub(super) struct Net {
     /// What both nodes take their path for, and the largest packet that really passes.
     pub(super) way: Way,
     pub(super) mtu: usize,
-    /// Percent by which the delays of packets differ.
-    pub(super) jitter: u32,
+    /// True if packets overtake each other.
+    pub(super) jitter: bool,
     rng: Rng,
     flying: BTreeMap<(Instant, u64), (SocketAddr, Packet)>,
     packets: u64,
@@ -199,7 +203,7 @@ impl Net {
             loss: 0,
             way: Way::Other,
             mtu: usize::MAX,
-            jitter: 11,
+            jitter: true,
             room: usize::MAX,
             rng: Rng::new([seed; 32]),
             flying: BTreeMap::new(),
@@ -273,7 +277,7 @@ impl Net {
         }
     }
 
-    /// Takes the packets that a node sent. Each has its own delay, so they overtake each other.
+    /// Takes the packets that a node sent.
     fn carry(&mut self, at: usize) {
         let wire = Arc::clone(&self.nodes[at].wire);
         let sent = std::mem::take(&mut lock(&wire.state).sent);
@@ -281,7 +285,8 @@ impl Net {
             let lost = self.rng.chance(self.loss) || data.len() > self.mtu;
             self.note(format_args!("node {at}: {} bytes, lost: {lost}", data.len()));
             if !lost {
-                let delay = self.rng.jittered(Duration::from_millis(11), self.jitter);
+                let delay = Duration::from_millis(11);
+                let delay = if self.jitter { self.rng.jittered(delay, 11) } else { delay };
                 self.packets += 1;
                 self.flying.insert((self.now + delay, self.packets), (to, (wire.addr, data)));
             }
