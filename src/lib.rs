@@ -65,6 +65,9 @@ pub use mosaik_driver::groups::{
     Consistency::{self, Strong, Weak},
     Group, GroupKey,
 };
+/// The version of OpenTelemetry's API whose spans items, calls and commands carry.
+#[cfg(feature = "otel")]
+pub use mosaik_driver::opentelemetry;
 pub use mosaik_driver::{
     Cbor, Datum,
     inspect::{self, Inspection},

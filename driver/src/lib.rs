@@ -42,6 +42,7 @@ mod shared;
 pub mod storage;
 pub mod streams;
 mod sync;
+mod trace;
 pub mod transport;
 mod zones;
 
@@ -59,3 +60,5 @@ pub use self::{
 };
 
 pub use mosaik_proto::tickets;
+#[cfg(feature = "otel")]
+pub use opentelemetry;

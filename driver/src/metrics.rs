@@ -3,6 +3,8 @@
 //!
 //! Install a recorder before the first network is built: handles resolved earlier count nowhere.
 
+pub(crate) mod help;
+
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
 use mosaik_proto::{
     NetworkId, Short, discovery::Refused, ids::StreamId, tickets::Refusal, wire::CloseCode,
@@ -138,6 +140,7 @@ impl TicketMetrics {
 
 impl NodeMetrics {
     pub(crate) fn new(network: &NetworkId) -> Self {
+        help::describe();
         let network = SharedString::from(Short(network).to_string());
         let label = || [("network", network.clone())];
         Self {

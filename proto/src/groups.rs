@@ -87,7 +87,7 @@ use self::{
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     config::{ConsensusConfig, GroupConfig, InvalidTiming},
-    facts::{Fact, SetAside},
+    facts::{Fact, Report, SetAside},
     health::{Blocked, Member, Status},
     history::LOST_STORE,
     index::{Cursor, Index, IndexRange},
@@ -227,7 +227,17 @@ impl Groups {
                 self.former.insert(former, group);
             }
             Fact::FormerId { .. } => {}
+            Fact::Spans { group, spans } => {
+                if let Some(group) = self.groups.get_mut(&group) {
+                    group.trace(spans);
+                }
+            }
         }
+    }
+
+    /// The next report to the host; to be asked for after each step.
+    pub fn report(&mut self) -> Option<Report> {
+        self.shared.reports.pop_front()
     }
 
     fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {

@@ -50,6 +50,7 @@ pub mod rng;
 pub mod streams;
 pub mod tickets;
 pub mod time;
+pub mod trace;
 pub mod why;
 pub mod wire;
 

@@ -318,6 +318,10 @@ pub const DELIVERY: Duration = Duration::from_secs(5);
 pub const STREAMS: usize = 16_384;
 /// Reports of streams that a host has not taken. A host that takes them after each step has a few.
 pub const STREAM_REPORTS: usize = 1_024;
+/// Spans of traces that one producer, consumer or member of a group keeps; older items and commands go without.
+pub const SPANS_KEPT: usize = 16_384;
+/// Spans of traces in one frame.
+pub const SPANS_PER_FRAME: usize = 256;
 
 // --- raft -------------------------------------------------------------------------------------
 

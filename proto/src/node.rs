@@ -190,6 +190,10 @@ impl Node {
     ) {
         let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
         act(&mut self.groups, groups::Env { now, catalog, paths }, &mut self.scratch.groups);
+        // Spans go out before their commands are applied.
+        while let Some(report) = self.groups.report() {
+            out.extend(O::group(report));
+        }
         for action in self.scratch.groups.drain() {
             route::from_groups(action, &mut self.farewell, &mut self.work, out);
         }
@@ -220,8 +224,9 @@ impl Node {
             }
         };
         for action in self.scratch.streams.drain() {
-            if matches!(action, streams::Action::Finished(_)) {
-                // Reports on a producer's last items go out before the word that it has finished.
+            if matches!(action, streams::Action::Finished(_) | streams::Action::Deliver(_)) {
+                // Reports on a producer's last items go out before the word that it has finished, and
+                // spans before their items.
                 reports(&mut self.streams, out);
             }
             route::from_streams(action, &mut self.work, out);

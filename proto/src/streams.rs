@@ -79,6 +79,7 @@ mod own;
 mod producer;
 mod reports;
 mod requests;
+mod spans;
 mod terms;
 mod unsent;
 mod vocabulary;

@@ -9,11 +9,14 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
+    discovery::Abilities,
     functions::{Demands, Failure, Request, Returned, Target, Terms},
-    ids::CallId,
+    ids::{CallId, ConsumerId, ProducerId},
     limits,
+    node::Event,
     rng::Rng,
-    streams::Predicate,
+    streams::{self, ConsumerConfig, Predicate, ProducerConfig},
+    trace::SpanContext,
     wire::CloseCode,
 };
 
@@ -209,4 +212,33 @@ fn fun_06_any_seed() {
             assert!(!keyed.contains(&call) || runs <= 1, "seed {seed}: {call} ran {runs} times");
         }
     }
+}
+
+#[test]
+fn trc_01_only_a_node_that_traces_is_sent_spans_of_calls_and_items() {
+    let (span, stream, producer) =
+        (SpanContext { trace: [1; 16], span: [2; 8] }, "items".into(), ProducerId(1));
+    let mut world = World::new(&[QUICK, QUICK]);
+    world.edit(2, |entry| entry.set_abilities(Abilities::OURS.and(Abilities::SPANS)));
+    world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });
+    world.edit(0, |entry| entry.streams().extend([stream]));
+    for node in [1, 2] {
+        world.step(
+            node,
+            Event::OpenConsumer { consumer: ConsumerId(1), config: ConsumerConfig::new(stream) },
+        );
+        world.run(Duration::from_secs(2));
+        world.call(
+            node as u64,
+            "x",
+            Terms { span: Some(span), target: Target::Peer(world.id(node)), ..terms(1_000) },
+        );
+    }
+    world.step(0, Event::Streams(streams::Request::Spans { producer, spans: vec![(0, span)] }));
+    world.step(
+        0,
+        Event::Offer { producer, items: 1, payload: 1, data: Bytes::from_static(&[0, 1, 7]) },
+    );
+    world.run(Duration::from_secs(1));
+    assert_eq!((world.ran.len(), world.delivered, world.spans), (2, vec![1, 2], vec![2, 2]));
 }

@@ -46,6 +46,8 @@ mod stored;
 mod stores;
 #[path = "groups/told.rs"]
 mod told;
+#[path = "groups/traces.rs"]
+mod traces;
 #[path = "groups/views.rs"]
 mod views;
 #[path = "groups/walks.rs"]

@@ -7,7 +7,9 @@ mod counter;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod board;
 mod clocks;
 mod groups;
 mod prometheus;
 mod told;
+mod traces;

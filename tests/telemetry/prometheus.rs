@@ -11,13 +11,13 @@ use mosaik::*;
 
 use crate::support::alone::in_own_process;
 
-fn scrape(addr: SocketAddr, path: &str) -> String {
+pub(crate) fn scrape(addr: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(addr).expect("the endpoint listens");
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: test\r\n\r\n").expect("it reads");
+    write!(stream, "GET {path} HTTP/1.0\r\nhost: test\r\n\r\n").expect("it reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     let (head, body) = answer.split_once("\r\n\r\n").expect("HTTP");
-    assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+    assert!(head.starts_with("HTTP/1.") && head.split(' ').nth(1) == Some("200"), "{answer}");
     body.to_owned()
 }
 

@@ -22,8 +22,7 @@ const EXAMPLES: [(&str, &str); 7] = [
 ];
 /// Arguments for everything that is built: with all features, and always the same set, so that
 /// dependencies are built once for tests, examples and benches.
-const ALL: &str =
-    "--locked --workspace --features mosaik/prometheus,mosaik/smol,mosaik/libtdx-attest";
+const ALL: &str = "--locked --workspace --features mosaik/prometheus,mosaik/smol,mosaik/libtdx-attest,mosaik/otel,mosaik/dht,mosaik/upnp";
 const EXAMPLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Checks that everything is formatted.
@@ -36,7 +35,7 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
     let mut found = cargo(root, "clippy --locked --workspace --all-targets -- -D warnings");
     found.extend(cargo(
         root,
-        "clippy --locked -p mosaik --all-targets --features prometheus,smol,libtdx-attest -- -D warnings",
+        "clippy --locked -p mosaik --all-targets --features prometheus,smol,libtdx-attest,otel,dht,upnp -- -D warnings",
     ));
     found.extend(cargo(
         root,

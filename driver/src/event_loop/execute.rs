@@ -43,6 +43,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     fn execute_one(&mut self, output: Output) {
         match output {
             Output::Action(action) => self.carry_out(action),
+            Output::Groups(report) => self.groups.report(report),
             Output::Streams(report) => self.streams.report(report),
             Output::Functions(report) => self.functions.report(report),
             Output::Reach(report) => {

@@ -23,7 +23,7 @@ use crate::{
     reach,
     runtime::Runtime,
     shared::Shared,
-    streams,
+    streams, trace,
     transport::Transport,
 };
 
@@ -55,9 +55,9 @@ fn first_entry(
     entry.edit(now, |entry| {
         entry.addrs().extend(advert.addrs);
         entry.set_access(&advert.access);
-        if traverses {
-            entry.set_abilities(Abilities::OURS.and(Abilities::REACH));
-        }
+        let further =
+            [traverses.then_some(Abilities::REACH), trace::ENABLED.then_some(Abilities::SPANS)];
+        entry.set_abilities(further.into_iter().flatten().fold(Abilities::OURS, Abilities::and));
     })?;
     Ok(entry)
 }

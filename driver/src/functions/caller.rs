@@ -31,6 +31,7 @@ use crate::{
     datum::Datum,
     guard::{Guarded, guarded, guarded_zone},
     one_or_many::OneOrMany,
+    trace::Tracer,
 };
 
 pub use super::error::CallError;
@@ -144,7 +145,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
 
     /// The terms of a call to the best handler, in the caller's time.
     pub(super) const fn terms(&self, form: Form) -> Terms {
-        Terms { form, timeout: self.timeout, target: Target::Best, key: None, hedge: None }
+        Terms {
+            form,
+            timeout: self.timeout,
+            target: Target::Best,
+            key: None,
+            hedge: None,
+            span: None,
+        }
     }
 
     pub(super) fn argument(&self, request: &Req) -> Result<Bytes, CallError<E>> {
@@ -333,6 +341,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 online_when,
                 CallerMetrics::new(&registry.shared.metrics, &function),
                 zone.is_none().then(|| (function, std::any::type_name::<fn(Req) -> Res>())),
+                Tracer::new(registry.shared.me, function),
             )
         });
         let when = When::new(Arc::clone(&cell.status));

@@ -9,7 +9,7 @@ use mosaik_proto::{
 };
 
 use super::{metrics::CallerMetrics, when::Status};
-use crate::sync::cell::Watched;
+use crate::{sync::cell::Watched, trace::Tracer};
 
 /// What handles and the loop know of one caller.
 #[derive(Debug)]
@@ -20,6 +20,7 @@ pub(crate) struct CallerCell {
     pub(super) metrics: Arc<CallerMetrics>,
     /// The function and its type in reports; `None` in a zone.
     pub(super) reported: Option<(FunctionId, &'static str)>,
+    pub(super) tracer: Tracer,
 }
 
 impl CallerCell {
@@ -28,9 +29,16 @@ impl CallerCell {
         online_when: Condition,
         metrics: CallerMetrics,
         reported: Option<(FunctionId, &'static str)>,
+        tracer: Tracer,
     ) -> Self {
-        let cell =
-            Self { id, online_when, status: Arc::default(), metrics: Arc::new(metrics), reported };
+        let cell = Self {
+            id,
+            online_when,
+            status: Arc::default(),
+            metrics: Arc::new(metrics),
+            reported,
+            tracer,
+        };
         // A condition may be met without any handler.
         cell.show(Vec::new());
         cell

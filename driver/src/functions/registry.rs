@@ -33,11 +33,21 @@ use super::{
 use crate::{
     shared::{Life, Shared},
     sync::cell::lock,
+    trace::{Operation, Span},
     zones::Part,
 };
 
 /// What came of a function that ran.
 pub(super) type Outcome = Result<Returned, CloseCode>;
+
+/// The error of a call, for its span.
+pub(super) fn error_of(result: &Result<Returned, impl fmt::Debug>) -> Option<&dyn fmt::Debug> {
+    match result {
+        Ok(Returned::Ok(_)) => None,
+        Ok(Returned::Err(_)) => Some(&"the function returned an error"),
+        Err(error) => Some(error),
+    }
+}
 
 /// A function that can run, whatever its types.
 pub(super) trait Run: Send + Sync {
@@ -74,6 +84,7 @@ pub(crate) struct Registry {
 pub(super) struct Pending {
     waiting: Mutex<Waiting>,
     metrics: Arc<CallerMetrics>,
+    span: Span,
 }
 
 #[derive(Debug, Default)]
@@ -89,10 +100,11 @@ impl Drop for Pending {
 }
 
 impl Pending {
-    fn new(metrics: &Arc<CallerMetrics>) -> Self {
+    fn new(cell: &CallerCell) -> Self {
+        let (metrics, span) = (&cell.metrics, cell.tracer.begin(Operation::Call));
         metrics.calls.increment(1);
         metrics.active.increment(1.0);
-        Self { waiting: Mutex::default(), metrics: Arc::clone(metrics) }
+        Self { waiting: Mutex::default(), metrics: Arc::clone(metrics), span }
     }
 
     fn answer(&self, result: Result<Returned, Failure>, took: Duration) {
@@ -108,7 +120,10 @@ impl Pending {
     pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<Result<Returned, Failure>> {
         let state = &mut *lock(&self.waiting);
         match state.result.take() {
-            Some(result) => Poll::Ready(result),
+            Some(result) => {
+                self.span.end(error_of(&result));
+                Poll::Ready(result)
+            }
             None => {
                 state.waker = Some(cx.waker().clone());
                 Poll::Pending
@@ -228,7 +243,8 @@ impl Registry {
         argument: Bytes,
         terms: Terms,
     ) -> Arc<Pending> {
-        let (caller, pending) = (cell.id(), Arc::new(Pending::new(&cell.metrics)));
+        let (caller, pending) = (cell.id(), Arc::new(Pending::new(cell)));
+        let terms = Terms { span: pending.span.id(), ..terms };
         lock(&self.calls).insert(call, Arc::clone(&pending));
         // Behind the insertion, so that the end of the node finds every call.
         if self.has_ended() {

@@ -21,10 +21,13 @@ use mosaik_proto::{
 use super::{
     definition::CallContext,
     flow::End,
-    registry::{Outcome, Registry},
+    registry::{Outcome, Registry, error_of},
     stats::Stats,
 };
-use crate::runtime::Runtime;
+use crate::{
+    runtime::Runtime,
+    trace::{Operation, Tracer},
+};
 
 /// The functions of the node, and those that run.
 pub(crate) struct Side<R> {
@@ -76,7 +79,7 @@ impl<R: Runtime> Side<R> {
     /// Carries out a report of the core.
     pub(crate) fn report(&mut self, report: Report) {
         match report {
-            Report::Invoke { invocation, function, peer, argument, left } => {
+            Report::Invoke { invocation, function, peer, argument, left, span } => {
                 let Some(run) = self.registry.served(&function) else {
                     let outcome = Err(CloseCode::FUNCTION_NOT_FOUND);
                     return self.registry.outbox.post(Request::Answer { invocation, outcome });
@@ -87,8 +90,15 @@ impl<R: Runtime> Side<R> {
                 let end =
                     streams.then(|| End::new(&self.registry.pipes, Flow::Invocation(invocation)));
                 let context = CallContext { caller: peer, left };
+                let me = self.registry.shared.me;
                 // Not even its argument is decoded in the loop.
-                let run = async move { run.run(argument, context, end).await };
+                let run = async move {
+                    let span = Tracer::new(me, function).follow(Operation::Serve, span);
+                    let outcome =
+                        span.around(async { run.run(argument, context, end).await }).await;
+                    span.end(error_of(&outcome));
+                    outcome
+                };
                 let (run, handle) = abortable(AssertUnwindSafe(run).catch_unwind());
                 self.running.insert(invocation, handle);
                 self.invoked.push(Invoked { invocation, function, stats, run: Box::pin(run) });

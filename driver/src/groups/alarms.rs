@@ -31,11 +31,9 @@ impl Alarms {
         let may_write = site.shown.view.read(|view| view.status.can_vote);
         for command in commands.into_iter().take_while(|_| may_write) {
             // Without room the machine asks again.
-            if let Ok((_, true)) = site
-                .callers
-                .commands
-                .call(Until::Applied, |batch, long| encoding::write(&command, batch, long))
-            {
+            if let Ok((_, true)) = site.callers.commands.call(Until::Applied, |batch, long| {
+                encoding::write(&command, batch, long, &site.callers.tracer)
+            }) {
                 site.out.announce();
             }
         }

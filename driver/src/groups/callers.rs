@@ -24,6 +24,7 @@ use super::{
 use crate::{
     clock::Clock,
     sync::cell::{Watched, lock},
+    trace::Tracer,
 };
 
 /// The answer to a request, once it is there.
@@ -45,17 +46,18 @@ pub(crate) struct Callers {
     shown: Arc<Shown>,
     out: Arc<Outgoing>,
     clock: Clock,
+    pub(crate) tracer: Tracer,
 }
 
 impl Callers {
     pub(super) fn new(
-        metrics: GroupMetrics,
+        (metrics, tracer): (GroupMetrics, Tracer),
         shown: Arc<Shown>,
         out: Arc<Outgoing>,
         clock: Clock,
     ) -> Self {
         let (commands, reads) = (CommandQueue::default(), Reads::default());
-        Self { commands, reads, metrics, requests: Mutex::default(), shown, out, clock }
+        Self { tracer, commands, reads, metrics, requests: Mutex::default(), shown, out, clock }
     }
 
     /// The next read or batch of commands for the core.

@@ -33,6 +33,7 @@ use crate::{
     shared::Shared,
     storage::{self, LogStore},
     sync::cell::lock,
+    trace::Tracer,
 };
 
 /// The handles of a group, by what they are allowed to do.
@@ -94,7 +95,9 @@ impl GroupCell {
         let jobs = Arc::<Jobs>::default();
         let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
         let snapshots = Arc::new(snapshots);
-        let callers = Callers::new(metrics, Arc::clone(&shown), Arc::clone(&out), clock.clone());
+        let tracer = Tracer::new(shared.me, config.id);
+        let callers =
+            Callers::new((metrics, tracer), Arc::clone(&shown), Arc::clone(&out), clock.clone());
         let callers = Arc::new(callers);
         let site = Site {
             network: shared.network,

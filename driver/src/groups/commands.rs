@@ -43,6 +43,11 @@ pub(crate) enum Ending {
 }
 
 impl Ending {
+    /// The ending as the error of a span, unless all went well.
+    pub(super) fn error(&self) -> Option<&dyn std::fmt::Debug> {
+        (!matches!(self, Self::Committed(..) | Self::Answered(_))).then_some(self)
+    }
+
     /// The ending of a call whose parts ended like this.
     fn and(self, other: Self) -> Self {
         match (self, other) {

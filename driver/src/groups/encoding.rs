@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use mosaik_proto::limits;
 
-use crate::{datum::Datum, sync::framing::frame};
+use crate::{datum::Datum, sync::framing::frame, trace::Tracer};
 
 pub(super) enum Unsendable<D: Datum> {
     Encoding(D::EncodeError),
@@ -16,6 +16,7 @@ pub(super) fn write<D: Datum>(
     command: &D,
     batch: &mut BytesMut,
     long: bool,
+    tracer: &Tracer,
 ) -> Result<usize, Unsendable<D>> {
     let encode = |batch: &mut BytesMut| command.encode_into(batch).map_err(Unsendable::Encoding);
     frame(batch, long, encode, |bytes| {
@@ -25,4 +26,5 @@ pub(super) fn write<D: Datum>(
         // A command that does not decode would fence every member, for ever.
         D::decode(bytes).map(drop).map_err(Unsendable::Decoding)
     })
+    .inspect(|_| tracer.accepted())
 }

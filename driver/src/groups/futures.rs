@@ -26,7 +26,11 @@ use super::{
     view::View,
     workshop,
 };
-use crate::{runtime::Machines, sync::cell::Watched};
+use crate::{
+    runtime::Machines,
+    sync::cell::Watched,
+    trace::{Operation, Span},
+};
 
 fn unsendable<M: StateMachine>(
     commands: Vec<M::Command>,
@@ -64,6 +68,7 @@ fn result<M: StateMachine>(
 pub struct ExecuteFuture<M: StateMachine> {
     command: Option<M::Command>,
     stage: Stage<M>,
+    span: Span,
 }
 
 /// The stage that a command has reached.
@@ -85,6 +90,8 @@ impl<M: StateMachine> ExecuteFuture<M> {
         command: M::Command,
     ) -> Self {
         let mut command = Some(command);
+        let span = cell.callers.tracer.begin(Operation::Execute);
+        let _entered = span.enter();
         let stage = if writes {
             Self::push(cell, until, &mut command).unwrap_or_else(|| Stage::Waits {
                 cell: Arc::clone(cell),
@@ -95,26 +102,29 @@ impl<M: StateMachine> ExecuteFuture<M> {
             let commands = command.take().into_iter().collect();
             Stage::Failed(Some(CommandError::Rejected(commands, Rejection::ReadOnly)))
         };
-        Self { command, stage }
+        Self { command, stage, span }
     }
 
     /// Hands the command over, if there is room.
     fn push(cell: &GroupCell, until: Until, command: &mut Option<M::Command>) -> Option<Stage<M>> {
         let it = command.as_ref()?;
-        Some(match cell.callers.commands.call(until, |batch, long| write(it, batch, long)) {
-            Ok((call, first)) => {
-                if first {
-                    cell.out.announce();
+        let tracer = &cell.callers.tracer;
+        Some(
+            match cell.callers.commands.call(until, |batch, long| write(it, batch, long, tracer)) {
+                Ok((call, first)) => {
+                    if first {
+                        cell.out.announce();
+                    }
+                    Stage::Called(call)
                 }
-                Stage::Called(call)
-            }
-            Err(Refused::Full) => return None,
-            Err(Refused::Ended) => Stage::Failed(Some(CommandError::GroupTerminated)),
-            Err(Refused::Unwritten(why)) => {
-                let commands = command.take().into_iter().collect();
-                Stage::Failed(Some(unsendable(commands, why)))
-            }
-        })
+                Err(Refused::Full) => return None,
+                Err(Refused::Ended) => Stage::Failed(Some(CommandError::GroupTerminated)),
+                Err(Refused::Unwritten(why)) => {
+                    let commands = command.take().into_iter().collect();
+                    Stage::Failed(Some(unsendable(commands, why)))
+                }
+            },
+        )
     }
 }
 
@@ -140,6 +150,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
                 Stage::Called(call) => {
                     let Poll::Ready(ending) = call.poll(cx) else { return Poll::Pending };
                     this.stage = Stage::Failed(None);
+                    this.span.end(ending.error());
                     if let Ending::Answered(answer) = ending {
                         return Poll::Ready(Ok(*answer));
                     }
@@ -150,6 +161,7 @@ impl<M: StateMachine> ExecuteFuture<M> {
                 Stage::Waits { cell, until, room } => {
                     match cell.callers.commands.poll_room(room, cx) {
                         Poll::Ready(()) => {
+                            let _entered = this.span.enter();
                             if let Some(stage) = Self::push(cell, *until, &mut this.command) {
                                 this.stage = stage;
                             }
@@ -177,6 +189,7 @@ pub struct ExecuteManyFuture<M: StateMachine> {
     call: Option<Arc<Call>>,
     failed: Option<CommandError<M>>,
     room: Option<EventListener>,
+    span: Span,
 }
 
 impl<M: StateMachine> ExecuteManyFuture<M> {
@@ -187,7 +200,8 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
         commands: Vec<M::Command>,
     ) -> Self {
         let (pushed, call, failed, room) = (0, None, None, None);
-        let mut this = Self { cell, commands, pushed, call, failed, room };
+        let span = cell.callers.tracer.begin(Operation::Execute);
+        let mut this = Self { cell, commands, pushed, call, failed, room, span };
         if this.commands.is_empty() {
             this.failed = Some(CommandError::NoCommands);
         } else if !writes {
@@ -203,9 +217,13 @@ impl<M: StateMachine> ExecuteManyFuture<M> {
     /// Hands commands over while there is room.
     fn push(&mut self) {
         let Some(call) = &self.call else { return };
+        let (callers, _entered) = (&self.cell.callers, self.span.enter());
         let mut first = false;
         while let Some(command) = self.commands.get(self.pushed) {
-            match self.cell.callers.commands.push(call, |batch, long| write(command, batch, long)) {
+            match callers
+                .commands
+                .push(call, |batch, long| write(command, batch, long, &callers.tracer))
+            {
                 Ok(alone) => first |= alone,
                 Err(Refused::Full) => break,
                 Err(Refused::Ended) => {
@@ -248,6 +266,7 @@ impl<M: StateMachine> Future for ExecuteManyFuture<M> {
             let Some(call) = &this.call else { return Poll::Pending };
             if let Poll::Ready(ending) = call.poll(cx) {
                 this.call = None;
+                this.span.end(ending.error());
                 return Poll::Ready(result(ending, || std::mem::take(&mut this.commands)));
             }
             if this.pushed == this.commands.len() {

@@ -29,7 +29,10 @@ use super::{
     slice::Slice,
     snapshots,
 };
-use crate::datum::Datum;
+use crate::{
+    datum::Datum,
+    trace::{Entered, Operation},
+};
 
 /// The way in which a piece of work ended.
 pub(crate) enum Carried {
@@ -125,10 +128,12 @@ impl<M: StateMachine> Runner<M> {
             slice: &mut self.slice,
             site,
             broken: None,
+            span: Entered::default(),
             command: PhantomData,
         };
         let machine = &mut state.machine;
         let applied = guarded(|| machine.apply_batch(&mut commands, &context));
+        commands.leave_span();
         let (at, broken) = (commands.at, commands.broken.take());
         context.said.take().into_iter().for_each(|(at, said)| self.answers.push(at, said));
         let idle = || (at == 0).then(|| "it took no command of a batch".to_owned());
@@ -364,13 +369,22 @@ struct Commands<'a, C> {
     site: &'a Site,
     /// The reason why there are no more commands.
     broken: Option<String>,
+    /// The span of the command that was taken last.
+    span: Entered,
     command: PhantomData<fn() -> C>,
+}
+
+impl<C> Commands<'_, C> {
+    fn leave_span(&mut self) {
+        self.span = Entered::default();
+    }
 }
 
 impl<C: Datum> Iterator for Commands<'_, C> {
     type Item = C;
 
     fn next(&mut self) -> Option<C> {
+        self.leave_span();
         self.over |= self.at == self.data.len();
         // Every slice takes at least one command.
         self.over |= self.at > 0 && self.slice.is_over(|| self.site.now());
@@ -378,6 +392,7 @@ impl<C: Datum> Iterator for Commands<'_, C> {
             return None;
         }
         self.context.step(self.next);
+        self.span = self.site.callers.tracer.resume(Operation::Apply, 0, self.next.0).enter();
         self.next = self.next.next();
         let decoded = item::locate(self.data, self.at).map_err(|error| error.to_string()).and_then(
             |(start, length)| {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{Counter, Fact, Input, Output},
+    groups::{Counter, Fact, Input, Output, Report},
     ids::GroupId,
     limits::BATCH_BYTES,
     node::Event,
@@ -40,7 +40,7 @@ pub(crate) struct Side<R> {
 #[derive(Debug)]
 pub(crate) struct Turn {
     group: GroupId,
-    /// The events of a group that begins.
+    /// The events of a group that begins, or commands behind their spans.
     first: VecDeque<Event>,
     /// Inputs that it may still give.
     inputs: usize,
@@ -119,6 +119,12 @@ impl<R: Runtime> Side<R> {
         };
         let full = BATCH_BYTES as usize;
         turn.emptied = matches!(&input, Input::Execute { data, .. } if data.len() < full);
+        if matches!(input, Input::Execute { .. })
+            && let Some(spans) = cell.callers.tracer.outgoing()
+        {
+            turn.first.push_back(Event::Group { group, input });
+            return Some(Event::Groups(Fact::Spans { group, spans }));
+        }
         Some(Event::Group { group, input })
     }
 
@@ -155,6 +161,14 @@ impl<R: Runtime> Side<R> {
     }
 
     // --- actions ---------------------------------------------------------------------------
+
+    pub(crate) fn report(&self, report: Report) {
+        if let Report::Spans { group, spans } = report
+            && let Some(cell) = self.groups.get(&group)
+        {
+            cell.callers.tracer.arrived(0, spans);
+        }
+    }
 
     pub(crate) fn output(&mut self, group: GroupId, output: Output) {
         let Some(cell) = self.groups.get(&group) else { return };

@@ -18,7 +18,7 @@ use metrics_exporter_prometheus::formatting::{
     sanitize_label_key, sanitize_label_value, sanitize_metric_name,
 };
 
-use crate::sync::cell::lock;
+use crate::{metrics::help, sync::cell::lock};
 
 /// Latest samples of a histogram, from which quantiles are computed.
 const SAMPLES: usize = 1_024;
@@ -118,6 +118,9 @@ impl Topics {
             let name = sanitize_metric_name(key.name());
             if name != last {
                 // Writing to a `String` does not fail, here and below.
+                if let Some(help) = help::of(key.name()) {
+                    let _ = writeln!(page, "# HELP {name} {help}");
+                }
                 let _ = writeln!(page, "# TYPE {name} {}", metric.kind());
                 last.clone_from(&name);
             }

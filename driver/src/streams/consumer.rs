@@ -25,7 +25,11 @@ use super::{
     subscriptions::{ChannelInfo, Stats, StreamEvent},
     when::When,
 };
-use crate::{datum::Datum, sync::broadcast::Events};
+use crate::{
+    datum::Datum,
+    sync::broadcast::Events,
+    trace::{self, Operation, Span},
+};
 
 pub use mosaik_proto::streams::ConsumerConfig;
 
@@ -103,6 +107,8 @@ pub struct Consumer<D: Datum> {
     origin: (SubscriptionId, u64),
     /// A quarter of the window, in items and bytes.
     quarter: (u64, u64),
+    /// The span of the item that was taken last.
+    span: Span,
     finished: bool,
     datum: PhantomData<fn() -> D>,
 }
@@ -121,6 +127,7 @@ impl<D: Datum> Consumer<D> {
             open,
             origin,
             quarter,
+            span: Span::default(),
             finished: false,
             datum: PhantomData,
         }
@@ -202,6 +209,27 @@ impl<D: Datum> Consumer<D> {
         Some((item, Sender { peer, number: self.number() }))
     }
 
+    /// The trace of the item that was taken last, as the parent for spans of the work on it. Empty if the item was sent
+    /// outside of a sampled span.
+    #[cfg(feature = "otel")]
+    #[must_use]
+    pub fn trace_context(&self) -> opentelemetry::Context {
+        self.span.context()
+    }
+
+    /// Records in its trace that an item was taken.
+    #[inline]
+    fn trace(&mut self) {
+        if trace::ENABLED {
+            self.span = self.cell.channels.tracer.resume(
+                Operation::Receive,
+                self.origin.0.0,
+                self.number(),
+            );
+            self.span.end(None);
+        }
+    }
+
     /// The number of the item that was taken last.
     fn number(&self) -> u64 {
         self.origin.1.wrapping_add(self.stats.datums()).wrapping_sub(1)
@@ -236,9 +264,11 @@ impl<D: Datum> Consumer<D> {
                 if open.items >= self.quarter.0 || open.bytes >= self.quarter.1 || open.is_done() {
                     self.settle();
                 }
+                self.trace();
                 return Poll::Ready(Some(item));
             }
             if let Some(item) = self.skip() {
+                self.trace();
                 return Poll::Ready(Some(item));
             }
         }

@@ -21,7 +21,7 @@ use super::{
     consumer::cell::ConsumerCell, producer::cell::ProducerCell, registry::Registry,
     subscriptions::Channels, waiting::Waiting,
 };
-use crate::sync::lane::Taken;
+use crate::{sync::lane::Taken, trace};
 
 /// Batches taken from one producer per turn.
 const BATCHES: usize = 4;
@@ -37,7 +37,7 @@ pub(crate) struct Side {
     /// One producer of each stream, whose metrics count the items sent.
     sending: BTreeMap<StreamId, Arc<ProducerCell>>,
     consumers: BTreeMap<ConsumerId, Arc<ConsumerCell>>,
-    /// Events of consumers for the core; empty between turns.
+    /// Events of consumers for the core, or an offer behind its spans; empty between turns.
     events: VecDeque<Event>,
     /// When to ask consumers for items that were taken; `None` while no consumer has a backlog.
     report_at: Option<Instant>,
@@ -92,7 +92,18 @@ impl Side {
         turn: &mut ProducerTurn,
         now: Instant,
     ) -> Option<Event> {
+        if trace::ENABLED
+            && let Some(offer) = self.events.pop_front()
+        {
+            return Some(offer);
+        }
         if let Some(event) = self.next_of_lane(turn) {
+            if matches!(event, Event::Offer { .. })
+                && let Some(spans) = turn.cell.channels.tracer.outgoing()
+            {
+                self.events.push_back(event);
+                return Some(Event::Streams(Request::Spans { producer: turn.cell.id, spans }));
+            }
             return Some(event);
         }
         if std::mem::replace(&mut turn.asked, true) {
@@ -297,6 +308,11 @@ impl Side {
             Report::Jobs(jobs) => {
                 if let Some(cell) = self.consumers.get(&jobs.consumer) {
                     cell.deliver_jobs(&jobs);
+                }
+            }
+            Report::Spans { consumer, subscription, spans } => {
+                if let Some(cell) = self.consumers.get(&consumer) {
+                    cell.channels.tracer.arrived(subscription.0, spans);
                 }
             }
             Report::Work { producer, work } => {

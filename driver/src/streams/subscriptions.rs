@@ -20,7 +20,6 @@ use mosaik_proto::{
     time::Instant,
 };
 
-pub use super::event::StreamEvent;
 use crate::{
     clock::Clock,
     metrics::StreamMetrics,
@@ -28,7 +27,10 @@ use crate::{
         broadcast::Broadcast,
         cell::{Watched, lock},
     },
+    trace::Tracer,
 };
+
+pub use super::event::StreamEvent;
 
 /// Events that are kept for slow receivers.
 const EVENTS: usize = 256;
@@ -339,12 +341,18 @@ pub(crate) struct Channels {
     clock: Clock,
     pub(crate) metrics: StreamMetrics,
     pub(crate) events: Broadcast<StreamEvent>,
-    /// Number of items that were missed, over all subscriptions.
-    missed: AtomicU64,
-    restarts: AtomicU64,
+    losses: Losses,
     /// Peers for which the log has said that items do not decode.
     pub(super) foreign: Mutex<BTreeSet<PeerId>>,
     lagging: OnceLock<Weak<dyn Lagging>>,
+    pub(crate) tracer: Tracer,
+}
+
+/// Items that were missed and producers that began anew, over all subscriptions.
+#[derive(Debug, Default)]
+struct Losses {
+    missed: AtomicU64,
+    restarts: AtomicU64,
 }
 
 impl Channels {
@@ -358,6 +366,7 @@ impl Channels {
         let status = Arc::new(Watched::new(Status::default()));
         let online = AtomicBool::new(false);
         Self {
+            tracer: Tracer::new(local, stream),
             stream,
             status,
             online,
@@ -366,8 +375,7 @@ impl Channels {
             clock,
             metrics,
             events: Broadcast::new(EVENTS),
-            missed: AtomicU64::new(0),
-            restarts: AtomicU64::new(0),
+            losses: Losses::default(),
             foreign: Mutex::default(),
             lagging: OnceLock::new(),
         }
@@ -395,11 +403,11 @@ impl Channels {
     }
 
     pub(crate) fn missed(&self) -> u64 {
-        self.missed.load(Ordering::Relaxed)
+        self.losses.missed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn restarts(&self) -> u64 {
-        self.restarts.load(Ordering::Relaxed)
+        self.losses.restarts.load(Ordering::Relaxed)
     }
 
     pub(crate) fn list(&self) -> Vec<ChannelInfo> {
@@ -429,13 +437,13 @@ impl Channels {
                  the type; `Cbor` lets both versions read each other (docs/changing-types.md)"
             );
         }
-        self.missed.fetch_add(items, Ordering::Relaxed);
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
         self.events.send(StreamEvent::Undecodable { peer, items, last });
     }
 
     /// Reports that the application of one of our consumers cannot decode items.
     pub(crate) fn undecodable_there(&self, subscription: SubscriptionId, items: u64, last: u64) {
-        self.missed.fetch_add(items, Ordering::Relaxed);
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
         let peer = self.status.read(|status| {
             let channel = status.channels.get(&subscription)?;
             channel.stats.counters.gaps.fetch_add(items, Ordering::Relaxed);
@@ -518,7 +526,7 @@ impl Channels {
             Change::Gap { subscription, first, last, .. } => {
                 tracing::warn!(stream = %self.stream, first, last, "items were missed");
                 let missed = last - first + 1;
-                self.missed.fetch_add(missed, Ordering::Relaxed);
+                self.losses.missed.fetch_add(missed, Ordering::Relaxed);
                 if let Some(channel) = status.channels.get(&subscription) {
                     channel.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
                     let peer = channel.peer.id();
@@ -528,7 +536,7 @@ impl Channels {
             }
             Change::Restarted { subscription, .. } => {
                 tracing::info!(stream = %self.stream, "the producer started anew");
-                self.restarts.fetch_add(1, Ordering::Relaxed);
+                self.losses.restarts.fetch_add(1, Ordering::Relaxed);
                 if let Some(channel) = status.channels.get(&subscription) {
                     self.events.send(StreamEvent::Restarted(channel.peer.id()));
                 }

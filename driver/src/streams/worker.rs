@@ -16,7 +16,10 @@ use super::{
     consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell},
     tray::Claim,
 };
-use crate::datum::Datum;
+use crate::{
+    datum::Datum,
+    trace::{Operation, Span},
+};
 
 pub use self::builder::WorkerBuilder as Builder;
 
@@ -71,7 +74,9 @@ impl<D: Datum> Worker<D> {
             };
             cell.count_job(claim.subscription, item.len() as u64);
             let peer = cell.sender(claim.subscription);
-            let task = Task { claim, cell: Arc::clone(cell), done: false };
+            let span =
+                cell.channels.tracer.resume(Operation::Process, claim.subscription.0, claim.number);
+            let task = Task { claim, span, cell: Arc::clone(cell), done: false };
             match D::decode(&item) {
                 Ok(datum) => return Poll::Ready(Some(Job { datum, peer, task })),
                 // The task is dropped, so a worker that knows the type may get the item.
@@ -136,6 +141,14 @@ impl<D> Job<D> {
         self.datum
     }
 
+    /// The trace of the job, as the parent for spans of the work on it. Empty if the item was sent outside of a sampled
+    /// span.
+    #[cfg(feature = "otel")]
+    #[must_use]
+    pub fn trace_context(&self) -> opentelemetry::Context {
+        self.task.span.context()
+    }
+
     /// The number of times that this item was handed out, this time included.
     #[must_use]
     pub const fn deliveries(&self) -> u32 {
@@ -185,10 +198,12 @@ struct Task {
     claim: Claim,
     cell: Arc<ConsumerCell>,
     done: bool,
+    span: Span,
 }
 
 impl Drop for Task {
     fn drop(&mut self) {
+        self.span.end((!self.done).then_some(&"not confirmed"));
         self.cell.tray().settle(self.claim, self.done);
         self.cell.announce();
     }

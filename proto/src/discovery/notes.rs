@@ -47,7 +47,7 @@ macro_rules! abilities {
             /// The abilities that this version has on every host.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS)];
         }
     };
 }
@@ -81,6 +81,10 @@ abilities! {
 pub struct Abilities(u128);
 
 impl Abilities {
+    /// Wants the spans of items, calls and commands (TRC-01). Not among [`OURS`](Self::OURS): only a host that traces
+    /// names it.
+    pub const SPANS: Self = Self(1 << 32);
+
     /// No ability: the first release.
     pub const NONE: Self = Self(0);
 
@@ -449,6 +453,8 @@ mod tests {
     #[test]
     fn every_ability_has_a_bit_of_its_own() {
         let bits: u32 = Abilities::NAMED.iter().map(|(_, ability)| ability.0.count_ones()).sum();
-        assert_eq!(bits, Abilities::OURS.0.count_ones());
+        let all =
+            Abilities::NAMED.iter().fold(Abilities::NONE, |all, (_, ability)| all.and(*ability));
+        assert_eq!(bits, all.0.count_ones());
     }
 }

@@ -22,6 +22,7 @@ use crate::{
     ids::{CallId, CallerId, ChannelId, FunctionId, PeerId},
     limits,
     time::Instant,
+    trace::wants_spans,
     wire::CloseCode,
 };
 
@@ -283,6 +284,7 @@ impl Calling {
             left: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
             key: call.terms.key,
             size: call.argument.len() as u32,
+            span: call.terms.span.filter(|_| wants_spans(cx.env.catalog.get(&peer))),
         };
         if let Some(line) = cx.shared.lines.get_mut(&channel) {
             let (form, argument) = (call.terms.form, call.argument.clone());

@@ -11,6 +11,7 @@
 //! | 38 `STREAM` | caller | as `CALL`, then what is a stream, and the bytes that the handler may send |
 //! | 39 `FLOW` | both | number (u64), bytes of a stream; without any, the end of a streamed argument |
 //! | 40 `GRANT` | both | number, bytes of a stream that may be sent in all |
+//! | 41 `SPAN` | caller | number, span of the call that follows (TRC-03) |
 
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ use super::Form;
 use crate::{
     ids::FunctionId,
     limits,
+    trace::SpanContext,
     wire::{self, CloseCode, DecodeError},
 };
 
@@ -31,6 +33,7 @@ pub(super) const REFUSED: u8 = 37;
 pub(super) const STREAM: u8 = 38;
 pub(super) const FLOW: u8 = 39;
 pub(super) const GRANT: u8 = 40;
+pub(super) const SPAN: u8 = 41;
 
 /// Bytes of a number in front of a `PART` or a `FLOW`.
 pub(super) const NUMBER: usize = 8;
@@ -46,6 +49,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
         CANCEL => Some(10),
         REFUSED => Some(15),
         GRANT => Some(20),
+        SPAN => Some(34),
         _ => None,
     }
 }
@@ -59,6 +63,9 @@ pub(super) struct Call {
     pub(super) left: u32,
     pub(super) key: Option<[u8; 16]>,
     pub(super) size: u32,
+    /// The span of a trace, which travels in a frame of its own.
+    #[serde(skip)]
+    pub(super) span: Option<SpanContext>,
 }
 
 /// The front of a `STREAM`.
@@ -90,6 +97,7 @@ pub(super) enum Message {
     Stream(Streamed, Bytes),
     Flow(u64, Bytes),
     Grant(u64, u64),
+    Span(u64, SpanContext),
 }
 
 impl Message {
@@ -111,6 +119,7 @@ impl Message {
             FLOW if payload.len() >= NUMBER => Ok(Self::Flow(payload.get_u64(), payload)),
             GRANT => wire::decode(&payload).map(|(number, bytes)| Self::Grant(number, bytes)),
             PART if payload.len() > NUMBER => Ok(Self::Part(payload.get_u64(), payload)),
+            SPAN => wire::decode(&payload).map(|(number, span)| Self::Span(number, span)),
             CANCEL => wire::decode(&payload).map(Self::Cancel),
             REFUSED => wire::decode(&payload).map(|(number, code)| Self::Refused(number, code)),
             _ => Err(DecodeError),

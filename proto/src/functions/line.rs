@@ -13,7 +13,7 @@ use super::{
     flow::{Flows, Next},
     frames::{
         self, ANSWER, Answer, CALL, CANCEL, Call, FLOW, GRANT, Message, NUMBER, PART, REFUSED,
-        STREAM, Streamed, Violation,
+        SPAN, STREAM, Streamed, Violation,
     },
     outgoing::{Outgoing, Sending},
 };
@@ -21,6 +21,7 @@ use crate::{
     ids::PeerId,
     limits,
     time::Instant,
+    trace::SpanContext,
     wire::{self, CloseCode, FrameReader, Head, header},
 };
 
@@ -40,6 +41,8 @@ pub(super) struct Line {
     /// Bytes of messages that are not complete.
     held: usize,
     flows: Flows,
+    /// The span of the call that comes next, with its number.
+    span: Option<(u64, SpanContext)>,
 }
 
 /// A message of which a part has come.
@@ -84,10 +87,12 @@ impl Line {
             coming: BTreeMap::new(),
             held: 0,
             flows: Flows::default(),
+            span: None,
         }
     }
 
     pub(super) fn call(&mut self, call: Call, argument: Bytes) {
+        self.put_span(&call);
         self.put(call.number, CALL, wire::encode(&call).into(), argument);
     }
 
@@ -95,6 +100,7 @@ impl Line {
     pub(super) fn stream(&mut self, streamed: Streamed, argument: Bytes) {
         let number = streamed.call.number;
         self.flows.open(number, 0, streamed.window);
+        self.put_span(&streamed.call);
         self.put(number, STREAM, wire::encode(&streamed).into(), argument);
     }
 
@@ -152,6 +158,17 @@ impl Line {
             self.put(number, CANCEL, wire::encode(&number).into(), Bytes::new());
         }
         unheard
+    }
+
+    /// TRC-03: sends the span of a call right ahead of it.
+    fn put_span(&mut self, call: &Call) {
+        if let Some(span) = call.span {
+            self.put(call.number, SPAN, wire::encode(&(call.number, span)).into(), Bytes::new());
+        }
+    }
+
+    fn take_span(&mut self, number: u64) -> Option<SpanContext> {
+        self.span.take().filter(|(of, _)| *of == number).map(|(_, span)| span)
     }
 
     fn put(&mut self, number: u64, kind: u8, front: Vec<u8>, rest: Bytes) {
@@ -220,11 +237,17 @@ impl Line {
     pub(super) fn hear(&mut self, kind: u8, payload: Bytes) -> Result<Heard, Violation> {
         let message = Message::read(kind, payload).map_err(|_| Violation)?;
         match message {
-            Message::Call(call, part) if !self.ours => {
+            Message::Span(number, span) if !self.ours => {
+                self.span = Some((number, span));
+                Ok(Heard::Nothing)
+            }
+            Message::Call(mut call, part) if !self.ours => {
+                call.span = self.take_span(call.number);
                 self.begin(call.number, Front::Call(call), call.size, part)
             }
-            Message::Stream(streamed, part) if !self.ours => {
+            Message::Stream(mut streamed, part) if !self.ours => {
                 let Call { number, size, .. } = streamed.call;
+                streamed.call.span = self.take_span(number);
                 self.begin(number, Front::Stream(streamed), size, part)
             }
             Message::Flow(number, bytes) => Ok(match self.flows.come(number, bytes.len())? {
@@ -314,7 +337,7 @@ mod tests {
 
     fn call(number: u64, size: usize) -> (Call, Bytes) {
         let function = FunctionId::zero();
-        let call = Call { number, function, left: 1, key: None, size: size as u32 };
+        let call = Call { number, function, left: 1, key: None, span: None, size: size as u32 };
         (call, vec![number as u8; size].into())
     }
 

@@ -160,6 +160,7 @@ impl Serving {
             peer: entry.clone(),
             argument,
             left: Duration::from_millis(call.left.into()),
+            span: call.span,
         });
         if let Some(streamed) = streamed {
             cx.report(Report::Room(Flow::Invocation(id), streamed.window));

@@ -12,6 +12,7 @@ use crate::{
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     streams::Predicate,
     tickets::TicketValidator,
+    trace::SpanContext,
     wire::{CloseCode, Head},
 };
 
@@ -115,6 +116,8 @@ pub struct Terms {
     pub key: Option<[u8; 16]>,
     /// Time after which a second handler is asked as well; the first answer counts.
     pub hedge: Option<Duration>,
+    /// The span of the call, if it is traced.
+    pub span: Option<SpanContext>,
 }
 
 /// A request of the host.
@@ -199,6 +202,8 @@ pub enum Report {
         argument: Bytes,
         /// Time that the caller will wait.
         left: Duration,
+        /// The caller's span, if the call is traced.
+        span: Option<SpanContext>,
     },
     /// Bytes of a stream came; none at the end of a streamed argument. The end of a streamed answer is
     /// [`Answered`](Self::Answered).

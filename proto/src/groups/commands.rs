@@ -18,16 +18,13 @@ mod intake;
 mod places;
 mod reads;
 mod sessions;
+mod spans;
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::{applying::Handing, calls::Calls, client::Ask, control::Control};
-pub(super) use self::{
-    calls::{Proposal, Verdict},
-    intake::Asked,
-};
+use self::{applying::Handing, calls::Calls, client::Ask, control::Control, spans::CommandSpans};
 use super::{
     bonds::{
         BondEvent,
@@ -42,9 +39,14 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, LogIndex, Raft, Role, Run, Seat, Snapshot},
+    raft::{Kind, Lineage, LogIndex, Origin, Raft, Role, Run, Seat, Snapshot},
     time::Instant,
     wire::CloseCode,
+};
+
+pub(super) use self::{
+    calls::{Proposal, Verdict},
+    intake::Asked,
 };
 
 /// An answer to commands: the place of the first, if it is known.
@@ -74,12 +76,17 @@ impl Wish {
 pub(super) struct Commands {
     calls: Calls,
     handing: Handing,
+    pub(super) spans: CommandSpans,
 }
 
 impl Commands {
     /// No calls yet. `nonce` is random.
     pub(super) fn new(me: PeerId, nonce: u64, timing: &ConsensusConfig) -> Self {
-        Self { calls: Calls::new(me, nonce, timing), handing: Handing::default() }
+        Self {
+            calls: Calls::new(me, nonce, timing),
+            handing: Handing::default(),
+            spans: CommandSpans::default(),
+        }
     }
 
     /// The next deadline.
@@ -169,9 +176,21 @@ impl Commands {
         self.calls.reads.on_refused(&mut self.calls.out);
     }
 
+    fn next_ask(&mut self, now: Instant) -> Option<Ask> {
+        let ask = self.calls.client.next(now)?;
+        if let Ask::Commands { session, number, count, .. } = ask {
+            self.spans.on_numbered(
+                self.calls.client.last_sent(),
+                count,
+                Origin { session, number },
+            );
+        }
+        Some(ask)
+    }
+
     /// The next wish of this node itself, which leads.
     pub(super) fn next_wish(&mut self, me: PeerId, now: Instant) -> Option<Wish> {
-        Some(match self.calls.client.next(now)? {
+        Some(match self.next_ask(now)? {
             Ask::Open { nonce, attempt } => Wish::Open { peer: me, nonce, attempt },
             Ask::Commands { session, number, count, attempt, data } => {
                 Wish::Write(Asked { peer: me, session, number, count, attempt }, data)
@@ -183,11 +202,13 @@ impl Commands {
     pub(super) fn ask(&mut self, leader: PeerId, lineage: Lineage, step: &mut Step<'_, '_>) {
         let now = step.now();
         while step.bonds.debt(&leader, Class::Commands) < limits::CHANNEL_DEBT
-            && let Some(ask) = self.calls.client.next(now)
+            && let Some(ask) = self.next_ask(now)
         {
             let frame = match ask {
                 Ask::Open { nonce, attempt } => Frame::OpenSession { lineage, nonce, attempt },
                 Ask::Commands { session, number, count, attempt, data } => {
+                    let commands = (Origin { session, number }, count);
+                    self.spans.send(commands, (&leader, Class::Commands), step);
                     Frame::Commands { lineage, session, number, count, attempt, data }
                 }
             };
@@ -322,6 +343,7 @@ impl Commands {
     /// Leaves the history. `superseded` says that nothing in its log can live on elsewhere.
     pub(super) fn on_lineage_left(&mut self, superseded: bool) {
         self.calls.on_lineage_left(superseded);
+        self.spans.on_lineage_left();
         self.handing = Handing::default();
     }
 
@@ -380,6 +402,7 @@ impl Commands {
         self.handing.hand(&run);
         let first = Index(self.index().0 + 1 - u64::from(run.count));
         let void = !self.calls.hand(&run, first);
+        self.spans.report(&run, first, step);
         let Run { term, first: entry, count, data, .. } = run;
         let data = if void { Bytes::new() } else { data };
         step.output(Output::Apply(Applying { term, entry, first, count, data, void }));

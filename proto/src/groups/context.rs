@@ -1,10 +1,13 @@
 //! The context that all groups of a node share within a step: links, channels, timers, wants.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 
 use bytes::Bytes;
 
-use super::{Action, Counter, Env, Output};
+use super::{Action, Counter, Env, Output, facts::Report};
 use crate::{
     Short,
     by_peer::ByPeer,
@@ -55,6 +58,8 @@ pub(super) struct Shared {
     pub(super) scratch: Vec<u8>,
     /// The groups that each peer concerns: they want a link to it.
     pub(super) concerned: ByPeer<GroupId>,
+    /// Reports that the host has not taken yet.
+    pub(super) reports: VecDeque<Report>,
     next_serial: u64,
 }
 
@@ -70,6 +75,7 @@ impl Shared {
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),
+            reports: VecDeque::new(),
             next_serial: 0,
         }
     }

@@ -1,11 +1,11 @@
-//! Facts that a host may tell groups beside its inputs.
+//! Facts that a host may tell groups beside its inputs, and reports that it may take beside their outputs.
 //!
 //! A host need not tell any, so this vocabulary may grow, which the one of inputs may not.
 
 use alloc::string::String;
 
 use super::Index;
-use crate::ids::GroupId;
+use crate::{ids::GroupId, trace::Spans};
 
 /// Something that a host knows and groups should.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,26 @@ pub enum Fact {
         group: GroupId,
         /// The id that earlier versions have for the group.
         former: GroupId,
+    },
+    /// Commands of this node are traced (TRC-04). Said before their [`Input::Execute`](super::Input::Execute).
+    Spans {
+        /// The group.
+        group: GroupId,
+        /// The spans, by the numbers that the host gives its commands.
+        spans: Spans,
+    },
+}
+
+/// Something that groups know and a host may want to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// Commands that are about to be applied are traced (TRC-04).
+    Spans {
+        /// The group.
+        group: GroupId,
+        /// The spans, by the places of their commands.
+        spans: Spans,
     },
 }
 

@@ -38,6 +38,7 @@ use crate::{
     raft::{self, Kind, Lineage, LogIndex, Message, Role, Run, Seat, Ticket},
     rng::Rng,
     time::Instant,
+    trace::Spans,
     wire::CloseCode,
 };
 
@@ -94,6 +95,11 @@ impl Group {
     /// GRP-01: members of earlier versions know the group under this id.
     pub(super) fn also_known_as(&mut self, former: GroupId) {
         self.bonds.also_known_as(former, &self.config);
+    }
+
+    /// TRC-04: takes the spans of this node's next commands.
+    pub(super) fn trace(&mut self, spans: Spans) {
+        self.commands.spans.on_own(spans);
     }
 
     /// True once [`Output::Closed`] was sent: nothing more happens.
@@ -253,6 +259,13 @@ impl Group {
                 self.notice(Notice::RolledBack(cx.me), cx);
                 self.lose_store(cx);
             }
+            Frame::Spans { lineage, session, spans, .. } => {
+                let writes = self.bonds.get(&peer).is_some_and(|said| said.can_vote);
+                let (commands, _, step) = self.parts(cx);
+                if writes && step.lineage() == Some(lineage) {
+                    commands.spans.on_sent(session, spans);
+                }
+            }
             Frame::Word(word) => {
                 self.history.on_word(peer, word);
                 self.changes |= Changes::PART;
@@ -316,6 +329,18 @@ impl Group {
         match action {
             raft::Action::Send { to, message } => {
                 let frame = Frame::Raft { lineage: part.lineage(), seat: to.id, message };
+                if !self.commands.spans.is_empty()
+                    && let Frame::Raft { message: Message::Append(append), .. } = &frame
+                {
+                    let (commands, _, mut step) = self.parts(cx);
+                    for run in &append.runs {
+                        commands.spans.send(
+                            (run.origin, run.count),
+                            (&to.peer, Class::Bond),
+                            &mut step,
+                        );
+                    }
+                }
                 self.bonds.send(&to.peer, &frame, cx);
             }
             raft::Action::Persist { ticket, write } => {

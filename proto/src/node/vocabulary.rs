@@ -305,6 +305,8 @@ pub enum Output {
     Action(Action),
     /// A report of streams.
     Streams(streams::Report),
+    /// A report of groups.
+    Groups(groups::Report),
     /// A report of functions.
     Functions(functions::Report),
     /// A request of reach, to a host that has started it.
@@ -321,6 +323,8 @@ impl From<Action> for Output {
 pub(super) trait Vocabulary: From<Action> {
     /// Converts a report of streams. `None` if this type has no place for it.
     fn report(report: streams::Report) -> Option<Self>;
+    /// Converts a report of groups. `None` if this type has no place for it.
+    fn group(report: groups::Report) -> Option<Self>;
     /// Converts a report of functions. `None` if this type has no place for it.
     fn call(report: functions::Report) -> Option<Self>;
     /// Converts a report of reach. `None` if this type has no place for it.
@@ -328,6 +332,10 @@ pub(super) trait Vocabulary: From<Action> {
 }
 
 impl Vocabulary for Output {
+    fn group(report: groups::Report) -> Option<Self> {
+        Some(Self::Groups(report))
+    }
+
     fn report(report: streams::Report) -> Option<Self> {
         Some(Self::Streams(report))
     }
@@ -343,6 +351,10 @@ impl Vocabulary for Output {
 
 impl Vocabulary for Action {
     fn reach(_: reach::Report) -> Option<Self> {
+        None
+    }
+
+    fn group(_: groups::Report) -> Option<Self> {
         None
     }
 

@@ -19,6 +19,7 @@ use super::{
     held::Held,
     incoming::{Arrival, Incoming, Phase},
     item,
+    reports::Report,
 };
 use crate::{
     discovery::PeerEntry,
@@ -250,6 +251,7 @@ impl Consumer {
             frames::ACCEPT => self.on_accept(peer, &payload, cx),
             frames::ITEMS => self.on_items(peer, payload, cx),
             frames::JOBS => self.on_jobs(peer, payload, cx),
+            frames::SPANS => self.on_spans(peer, &payload, cx),
             frames::ASK => self.on_ask(peer, cx),
             _ => Err(Violation),
         };
@@ -360,6 +362,14 @@ impl Consumer {
             incoming.owe(head.len() + body.len());
             cx.write(channel, head, body);
         }
+    }
+
+    fn on_spans(&self, peer: &PeerId, payload: &[u8], cx: &mut Cx<'_>) -> Result<(), Violation> {
+        let incoming = self.producers.get(peer).filter(|it| it.is_active()).ok_or(Violation)?;
+        let spans = frames::read(payload).map_err(|_| Violation)?;
+        let (consumer, subscription) = (self.id, incoming.subscription);
+        cx.shared.reports.push(Report::Spans { consumer, subscription, spans });
+        Ok(())
     }
 
     fn on_items(

@@ -12,6 +12,7 @@
 //! | 8 `SHARE` | consumer, in place of `SUBSCRIBE` | stream, window, incarnation that it knows, name of its crew |
 //! | 9 `JOBS` | producer | first sequence number (u64), count (u32), deliveries (u32), then the batch |
 //! | 10 `SETTLE` | consumer | whether items were done, their deliveries, the first and the last of them |
+//! | 11 `SPANS` | producer | numbers of items that follow, each with its span (TRC-02) |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -25,7 +26,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     functions::frames::CALLS,
     ids::StreamId,
-    limits,
+    limits, trace,
     wire::{self, DecodeError, Head, header},
 };
 
@@ -39,6 +40,7 @@ pub(super) const UNDECODABLE: u8 = 7;
 pub(super) const SHARE: u8 = 8;
 pub(super) const JOBS: u8 = 9;
 pub(super) const SETTLE: u8 = 10;
+pub(super) const SPANS: u8 = 11;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -63,6 +65,7 @@ pub(super) const fn to_consumer(kind: u8) -> Option<u32> {
         ITEMS => Some((PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         JOBS => Some((JOBS_PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         ASK => Some(0),
+        SPANS => Some(trace::LIST_BYTES as u32),
         _ => None,
     }
 }

@@ -18,6 +18,7 @@ use super::{
     log::{Cursor, Log},
     outgoing::Outgoing,
     reports::{Report, Work},
+    spans,
     terms::{End, EndReason},
     unsent::Unsent,
 };
@@ -25,6 +26,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, PeerId, ProducerId, SubscriptionId},
     refusals::By,
+    trace::SpanTable,
     wire::{CloseCode, FrameReader},
 };
 
@@ -35,6 +37,8 @@ pub(super) struct Producer {
     pub(super) config: ProducerConfig,
     incarnation: u64,
     log: Log,
+    /// The spans of the latest items that are traced.
+    pub(super) spans: SpanTable,
     consumers: BTreeMap<SubscriptionId, Outgoing>,
     absent: Absentees,
     /// Consumers that share the items among them, by the name that they have in common (STR-29).
@@ -71,6 +75,7 @@ impl Producer {
             unsent,
             incarnation,
             log: Log::default(),
+            spans: SpanTable::default(),
             consumers: BTreeMap::new(),
             absent: Absentees::default(),
             crews: BTreeMap::new(),
@@ -483,6 +488,7 @@ impl Producer {
                 unsent.remove(outgo.first, outgo.first + u64::from(outgo.items));
             }
             let (items, bytes) = (outgo.items, outgo.payload as u32);
+            spans::send(&self.spans, (outgo.first, items), consumer, cx);
             cx.write(channel, outgo.head, outgo.body);
             cx.out.push(Action::Count(Counter::Sent { stream, items, bytes }));
             progress = true;

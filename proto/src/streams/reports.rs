@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::{
     ids::{ConsumerId, PeerId, ProducerId, SubscriptionId},
     limits,
+    trace::Spans,
 };
 
 /// A report to the host.
@@ -60,6 +61,15 @@ pub enum Report {
         /// The last item.
         last: u64,
     },
+    /// Spans of traces for items that are about to be delivered (TRC-02).
+    Spans {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The subscription through which the items come.
+        subscription: SubscriptionId,
+        /// The spans, by the numbers of their items.
+        spans: Spans,
+    },
 }
 
 /// Items of a producer that workers have or had.
@@ -104,7 +114,15 @@ impl Reports {
     }
 
     /// Adds a report; the oldest goes if a host never takes any.
-    pub(super) fn push(&mut self, report: Report) {
+    pub(super) fn push(&mut self, mut report: Report) {
+        // Spans that arrive together make one report, so that they displace no other.
+        if let Report::Spans { subscription, spans, .. } = &mut report
+            && let Some(Report::Spans { subscription: last, spans: before, .. }) = self.0.back_mut()
+            && subscription == last
+            && before.len() < limits::SPANS_KEPT
+        {
+            return before.append(spans);
+        }
         if self.0.len() >= limits::STREAM_REPORTS {
             self.0.pop_front();
         }

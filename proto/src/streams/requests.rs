@@ -12,6 +12,7 @@ use super::{
 use crate::{
     core::Outbox,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
+    trace::Spans,
 };
 
 /// A request of the host.
@@ -73,6 +74,13 @@ pub enum Request {
         /// The type.
         of: StreamType,
     },
+    /// Send spans of traces with items (TRC-02). Comes before these items are offered.
+    Spans {
+        /// The producer.
+        producer: ProducerId,
+        /// The spans, by the numbers of their items in order of the offers.
+        spans: Spans,
+    },
 }
 
 impl Streams {
@@ -105,6 +113,9 @@ impl Streams {
                 self.with_consumer(env, consumer, out, |consumer, cx| {
                     consumer.on_settled(subscription, incarnation, word, cx);
                 });
+            }
+            Request::Spans { producer, spans } => {
+                self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));
             }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }

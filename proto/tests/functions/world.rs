@@ -11,6 +11,7 @@ use mosaik_proto::{
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, RequestId, Side},
     links::DownReason,
     node::{Action, Config, Event, Node, Output},
+    streams,
     time::Instant,
     wire::CloseCode,
 };
@@ -56,6 +57,10 @@ pub(crate) struct World {
     /// Calls that ran: at which node, with which argument.
     pub(crate) ran: Vec<(usize, Bytes)>,
     pub(crate) abandoned: Vec<usize>,
+    /// The node at which each span of a call or an item arrived.
+    pub(crate) spans: Vec<usize>,
+    /// The node at which each batch of items arrived.
+    pub(crate) delivered: Vec<usize>,
     pub(crate) answers: BTreeMap<u64, (Duration, Result<Returned, Failure>)>,
     /// The handlers that the caller knows.
     pub(crate) known: usize,
@@ -72,6 +77,7 @@ pub(crate) fn terms(timeout: u64) -> Terms {
         target: Target::Best,
         key: None,
         hedge: None,
+        span: None,
     }
 }
 
@@ -96,6 +102,8 @@ impl World {
             cut: None,
             ran: Vec::new(),
             abandoned: Vec::new(),
+            spans: Vec::new(),
+            delivered: Vec::new(),
             answers: BTreeMap::new(),
             known: 0,
         };
@@ -123,15 +131,17 @@ impl World {
 
     /// Has a node say that it serves the function, or that it does not.
     pub(crate) fn announce(&mut self, node: usize, serves: bool) {
-        let wall = clock(self.now).wall;
-        let edited = self.locals[node].edit(wall, |entry| {
+        self.edit(node, |entry| {
             if serves {
                 entry.functions().insert(function());
             } else {
                 entry.functions().remove(&function());
             }
         });
-        edited.unwrap();
+    }
+
+    pub(crate) fn edit(&mut self, node: usize, edit: impl FnOnce(&mut discovery::Draft<'_>)) {
+        self.locals[node].edit(clock(self.now).wall, edit).unwrap();
         let entry = self.locals[node].signed().clone();
         self.step(node, Event::LocalEntry(entry));
     }
@@ -152,7 +162,7 @@ impl World {
         self.request(0, Request::Call { call, caller, argument, terms });
     }
 
-    fn step(&mut self, node: usize, event: Event) {
+    pub(crate) fn step(&mut self, node: usize, event: Event) {
         if self.dead.contains(&node) {
             return;
         }
@@ -160,6 +170,8 @@ impl World {
         self.nodes[node].step(clock(self.now), event, &mut out);
         for output in out.drain() {
             match output {
+                Output::Streams(streams::Report::Spans { .. }) => self.spans.push(node),
+                Output::Action(Action::Deliver(_)) => self.delivered.push(node),
                 Output::Action(action) => self.act(node, action),
                 Output::Functions(report) => self.report(node, report),
                 _ => {}
@@ -169,7 +181,8 @@ impl World {
 
     fn report(&mut self, node: usize, report: Report) {
         match report {
-            Report::Invoke { invocation, argument, .. } => {
+            Report::Invoke { invocation, argument, span, .. } => {
+                self.spans.extend(span.map(|_| node));
                 self.ran.push((node, argument.clone()));
                 let (after, outcome) = match self.conduct[node] {
                     Conduct::Echo(after) => (after, Returned::Ok(argument)),

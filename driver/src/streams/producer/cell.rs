@@ -200,7 +200,9 @@ impl ProducerCell {
     #[inline]
     pub(super) fn push<D: Datum>(&self, item: &D, reserved: bool) -> Result<bool, Refusal<D>> {
         let is_online = || self.channels.is_online();
-        self.lane.push(reserved, is_online, |batch, long| self.write(item, batch, long))
+        self.lane.push(reserved, is_online, |batch, long| {
+            self.write(item, batch, long).inspect(|_| self.channels.tracer.accepted())
+        })
     }
 
     /// Appends an item to a batch, if consumers can read it.

@@ -18,7 +18,7 @@ impl Channels {
             "the node ends before this consumer took everything that was accepted; \
              shutdown_within() gives it more time"
         );
-        self.missed.fetch_add(missed, Ordering::Relaxed);
+        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
         consumer.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
         self.events.send(StreamEvent::Gap { peer, first: next, last: accepted - 1 });
     }
@@ -32,7 +32,7 @@ impl Channels {
             "the link to this consumer was lost and it did not come back before the producer ended: it may \
              lack the last items"
         );
-        self.missed.fetch_add(missed, Ordering::Relaxed);
+        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
         self.events.send(StreamEvent::Gap { peer, first, last });
     }
 
@@ -43,7 +43,7 @@ impl Channels {
             %stream, items,
             "the producer ends, and all its workers went before they had confirmed these items"
         );
-        self.missed.fetch_add(items, Ordering::Relaxed);
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
         self.events.send(StreamEvent::Undone { items });
     }
 }

@@ -11,10 +11,12 @@
 //! | bond | 7 `TOLD` | both | one of [`Told`] |
 //! | bond | 8 `HEARTBEAT` | both, once | nanoseconds; only to who can read it |
 //! | bond | 9 `WORD` | both | a [`Word`], only to members that read it |
+//! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
 //! | commands | 18 `TAKEN` | acceptor | lineage, number, attempt, place |
 //! | commands | 19 `REFUSED` | acceptor | lineage, number, attempt, reason |
+//! | commands | 20 `OWN_SPANS` | opener | as `SPANS` |
 //! | snapshot | 32 `FETCH_MANIFEST` | opener | nothing |
 //! | snapshot | 33 `MANIFEST` | acceptor | what can be fetched, or nothing |
 //! | snapshot | 34 `FETCH_CHUNK` | opener | last entry, digest, number |
@@ -37,6 +39,7 @@ use crate::{
     limits,
     raft::{Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term},
     streams::item,
+    trace::{self, Spans},
     wire::{self, DecodeError, HEADER_LEN, Head, header},
 };
 
@@ -49,10 +52,12 @@ const DIGEST: u8 = 6;
 const TOLD: u8 = 7;
 pub(super) const HEARTBEAT: u8 = 8;
 const WORD: u8 = 9;
+const SPANS: u8 = 10;
 const COMMANDS: u8 = 16;
 const OPEN_SESSION: u8 = 17;
 const TAKEN: u8 = 18;
 const REFUSED: u8 = 19;
+const OWN_SPANS: u8 = 20;
 const FETCH_MANIFEST: u8 = 32;
 const MANIFEST: u8 = 33;
 const FETCH_CHUNK: u8 = 34;
@@ -209,6 +214,8 @@ pub(in crate::groups) enum Frame {
     Told(Told),
     /// A message from the leader of another lineage.
     Word(Word),
+    /// Spans of the commands that follow on a channel of this class, by their numbers in a session.
+    Spans { class: Class, lineage: Lineage, session: u64, spans: Spans },
 
     /// To the leader: append these commands, or, without data, an entry that uses up their numbers.
     Commands { lineage: Lineage, session: u64, number: u64, count: u32, attempt: u64, data: Bytes },
@@ -237,6 +244,7 @@ impl Frame {
     pub(in crate::groups) const fn class(&self) -> Class {
         match self {
             Self::Raft { .. } | Self::Digest { .. } | Self::Told(_) | Self::Word(_) => Class::Bond,
+            Self::Spans { class, .. } => *class,
             Self::Commands { .. }
             | Self::OpenSession { .. }
             | Self::Taken { .. }
@@ -271,6 +279,7 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
         (Class::Bond, _, RAFT | DIGEST | TOLD) => 96,
         (Class::Bond, _, HEARTBEAT) => 10,
         (Class::Bond, _, WORD) => 128,
+        (Class::Bond, _, SPANS) | (Class::Commands, true, OWN_SPANS) => 48 + trace::LIST_BYTES,
         (Class::Bond, _, APPEND) => APPEND_HEADS + limits::APPEND_BYTES + LARGEST_ENTRY,
         (Class::Commands, true, COMMANDS) => 64 + limits::APPEND_BYTES + LARGEST_ENTRY,
         (Class::Commands, true, OPEN_SESSION) => 48,
@@ -385,6 +394,10 @@ pub(in crate::groups) fn put_frame(
             encode(scratch, told);
             (TOLD, Bytes::new())
         }
+        Frame::Spans { class, lineage, session, spans } => {
+            encode(scratch, &(lineage, session, spans));
+            (if *class == Class::Bond { SPANS } else { OWN_SPANS }, Bytes::new())
+        }
         Frame::Word(word) => {
             encode(scratch, word);
             (WORD, Bytes::new())
@@ -464,6 +477,11 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
             Frame::Digest { lineage, at: sensible(at)?, digest }
         }
         TOLD => Frame::Told(wire::decode(payload)?),
+        SPANS | OWN_SPANS => {
+            let (lineage, session, spans) = wire::decode(&payload)?;
+            let class = if kind == SPANS { Class::Bond } else { Class::Commands };
+            Frame::Spans { class, lineage, session, spans }
+        }
         WORD => Frame::Word(wire::decode(payload)?),
         COMMANDS => {
             let ((lineage, session, number, count, attempt), data) = first(payload)?;

@@ -234,6 +234,11 @@ impl Client {
         }
     }
 
+    /// The host's number for the first of the commands that [`next`](Self::next) has just returned.
+    pub(super) fn last_sent(&self) -> u64 {
+        self.batches[self.way.sent - 1].first
+    }
+
     /// Takes in another leader, or none: commands that are not applied yet are sent again (GRP-34).
     pub(super) fn on_leader(&mut self, leader: Option<(PeerId, Term)>) {
         if self.leader != leader {

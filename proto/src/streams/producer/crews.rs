@@ -14,6 +14,7 @@ use crate::{
         frames::{self, Credit, Settle, Share, Subscribe},
         log::Cursor,
         reports::{Report, Work},
+        spans,
         terms::End,
     },
     time::Instant,
@@ -104,6 +105,7 @@ impl Producer {
                 unsent.remove(items.first, items.first + u64::from(items.items));
             }
             self.repeats += u64::from(deliveries > 1);
+            spans::send(&self.spans, (items.first, items.items), worker, cx);
             let head = frames::jobs_head(items.first, items.items, deliveries, items.data.len());
             worker.owe(head.len() + items.data.len());
             crew.block(subscription, worker.is_in_debt());

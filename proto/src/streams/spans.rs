@@ -1,0 +1,25 @@
+//! The spans of traced items on their way to a consumer.
+
+use super::{context::Cx, frames, outgoing::Outgoing};
+use crate::{
+    limits,
+    trace::{SpanTable, wants_spans},
+};
+
+/// TRC-02: sends the spans of `count` items from `first` on, which are written next.
+#[inline]
+pub(super) fn send(
+    spans: &SpanTable,
+    (first, count): (u64, u32),
+    to: &mut Outgoing,
+    cx: &mut Cx<'_>,
+) {
+    if spans.is_empty() || !wants_spans(Some(&to.entry)) {
+        return;
+    }
+    for spans in spans.range((0, first), count, first).chunks(limits::SPANS_PER_FRAME) {
+        let (head, body) = frames::message(frames::SPANS, &spans);
+        to.owe(head.len() + body.len());
+        cx.write(to.channel, head, body);
+    }
+}

@@ -1,0 +1,49 @@
+//! Spans of commands, in a group of which not all members trace.
+
+use std::time::Duration;
+
+use mosaik_proto::{
+    discovery::Abilities,
+    groups::{Fact, Outcome, Report},
+    trace::SpanContext,
+};
+
+use crate::{
+    cluster::{Cluster, Host, config, group},
+    common::edited,
+};
+
+/// TRC-01, TRC-04: the span follows its command to the next leader, and to nobody who did not ask for spans.
+#[test]
+fn a_span_outlives_its_leader_and_passes_other_members_by() {
+    let span = SpanContext { trace: [1; 16], span: [2; 8] };
+    let mut cluster =
+        Cluster::new(1, 4, |at| mosaik_proto::groups::GroupConfig { can_vote: at < 3, ..config() });
+    for at in 0..3 {
+        let entry = edited(&mut cluster.hosts[at].entry, |draft| {
+            draft.set_abilities(Abilities::OURS.and(Abilities::SPANS))
+        });
+        cluster.know(at, &entry);
+    }
+    cluster.run(Duration::from_secs(10));
+    let leader = cluster.hosts.iter().position(Host::leads).unwrap();
+    let caller = (leader + 1) % 3;
+    cluster.execute_many(leader, 5);
+    cluster.run(Duration::from_secs(1));
+    cluster.drive(caller, |groups, env, out| {
+        groups.learn(env, Fact::Spans { group: group(), spans: vec![(1, span)] }, out)
+    });
+    let [_, traced, _] = [(); 3].map(|()| cluster.execute(caller));
+    cluster.crash(leader);
+    cluster.run(Duration::from_secs(10));
+    let Outcome::Committed { index } = cluster.hosts[caller].outcomes[&traced] else {
+        panic!("not in force")
+    };
+    for at in (0..4).filter(|at| *at != leader) {
+        assert_eq!(cluster.hosts[at].log, cluster.hosts[caller].log);
+        let groups = cluster.hosts[at].groups.as_mut().unwrap();
+        let expected =
+            (at < 3).then(|| Report::Spans { group: group(), spans: vec![(index.0, span)] });
+        assert_eq!((groups.report(), groups.report()), (expected, None), "member {at}");
+    }
+}
