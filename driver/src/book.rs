@@ -14,8 +14,8 @@
 //! | [`HostBook`] | this user on this host | small files, read twice a second at first |
 //! | [`LanBook`] | all hosts on the same wires | multicast DNS |
 //!
-//! [`Books`] is all of them together and what a node uses. Further books (the Mainline DHT) fit behind
-//! the same trait.
+//! [`Books`] is all of them together and what a node uses. Host names and the Mainline DHT yield
+//! addresses without keys, so each has a task beside the loop that asks who answers there.
 //!
 //! A book is a rumour, not an authority: what it says is only ever dialled, and the transport
 //! accepts nobody but the holder of the peer's key.
@@ -42,6 +42,8 @@ use std::{
 
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
 
+#[cfg(feature = "dht")]
+pub(crate) mod dht;
 mod host;
 mod lan;
 pub(crate) mod names;
@@ -49,6 +51,12 @@ mod process;
 pub(crate) mod seed;
 pub(crate) mod side;
 
+/// The implementation of the DHT, with which a program can run nodes of one of its own.
+#[cfg(feature = "dht")]
+pub use mainline;
+
+#[cfg(feature = "dht")]
+pub use self::dht::Dht;
 pub use self::{
     host::HostBook,
     lan::LanBook,

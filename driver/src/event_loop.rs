@@ -40,7 +40,7 @@ use mosaik_proto::{
 pub use self::start::start;
 use self::{clocked::Clocked, ending::Ending, host::Host};
 use crate::{
-    book, functions, groups, links,
+    book, functions, gateway, groups, links,
     quic::Polled,
     reach,
     runtime::{Runtime, Timer},
@@ -167,10 +167,13 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         let shared = Arc::clone(&self.host.shared);
         let mut timer = self.clock.runtime.timer();
         timer.arm(Some(self.clock.now.mono + LAST_WORDS));
+        let unmapped =
+            gateway::unmapped(Arc::clone(&self.clock.runtime), Arc::clone(self.reach.cell()));
         self.clock.runtime.spawn(async move {
             drop(publication);
             let patience = std::future::poll_fn(move |cx| timer.poll_fired(cx));
             futures_util::future::select(pin!(closing), patience).await;
+            unmapped.await;
             shared.stopped();
         });
     }

@@ -25,6 +25,7 @@
 
 extern crate alloc;
 
+pub mod books;
 mod by_peer;
 mod channels;
 pub mod collections;
@@ -33,6 +34,7 @@ pub mod crypto;
 pub mod discovery;
 mod fmt;
 pub mod functions;
+pub mod gateway;
 pub mod groups;
 #[cfg(feature = "host")]
 mod host;

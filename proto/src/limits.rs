@@ -179,6 +179,14 @@ pub const ATTEMPT: Duration = Duration::from_secs(8);
 pub const LAN_LISTED: usize = 8;
 /// Announced nodes of one network that a process remembers.
 pub const LAN_KNOWN: usize = 64;
+/// Nodes of one network that announce themselves in the DHT in one interval, on average.
+pub const DHT_LISTED: usize = 16;
+/// Addresses from one look-up in the DHT that are tried.
+pub const DHT_TRIED: usize = 64;
+/// Peers whose records a node looks for in the DHT at a time.
+pub const DHT_SOUGHT: usize = 32;
+/// Lifetime that a port mapping is asked for, and the longest that is believed.
+pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 /// Peers named by address books that are tried at once.
 pub const HINTS: usize = 256;
 /// Peers that the application asked to stay in touch with.

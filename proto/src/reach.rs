@@ -57,6 +57,7 @@ mod votes;
 use alloc::collections::BTreeMap;
 
 pub(crate) use self::vocabulary::{Action, Env, Event};
+pub(crate) use self::votes::is_private;
 use self::{
     addresses::Addresses,
     advert::Publisher,

@@ -19,6 +19,7 @@ mod hostwatch;
 mod offline;
 mod reach;
 mod readme;
+mod rendezvous;
 mod restart;
 mod rooms;
 mod soak;

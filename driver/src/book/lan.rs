@@ -17,7 +17,7 @@ mod advert;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env, fmt,
+    fmt,
     net::SocketAddr,
     sync::{Arc, LazyLock, Mutex, Once, Weak},
     thread,
@@ -25,14 +25,17 @@ use std::{
 };
 
 use mdns_sd::{DaemonStatus, Receiver, RecvTimeoutError, ServiceDaemon, ServiceEvent};
-use mosaik_proto::{NetworkId, PeerId, limits};
+use mosaik_proto::{NetworkId, PeerId, books::is_listed_on_lan, limits};
 
 use super::{AddressBook, Found, Look, Looked, ProcessBook, Publication, Published, Record, lock};
+use crate::switch::is_switched_off;
 
 /// The environment variable that switches this book off.
 const VARIABLE: &str = "MOSAIK_MDNS";
 /// Time in which nodes that are listed already have answered.
 const ANSWERS: Duration = Duration::from_millis(250);
+/// Interval in which the daemon looks for new interfaces, so that a node whose network comes up late is soon found.
+const INTERFACE_CHECK_SECONDS: u32 = 2;
 
 /// The address book of the local network. Clones are handles of the same book.
 #[derive(Clone)]
@@ -85,8 +88,7 @@ impl LanBook {
     #[must_use]
     pub fn standard() -> Option<Self> {
         static STANDARD: LazyLock<LanBook> = LazyLock::new(LanBook::new);
-        let off = env::var(VARIABLE).is_ok_and(|value| is_off(&value));
-        (!off).then(|| STANDARD.clone())
+        (!is_switched_off(VARIABLE)).then(|| STANDARD.clone())
     }
 
     fn new() -> Self {
@@ -103,12 +105,6 @@ impl LanBook {
         entry.update(record);
         Publication::new(entry)
     }
-}
-
-/// True for what people write to switch something off.
-fn is_off(value: &str) -> bool {
-    let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
-    ["off", "0", "no", "false"].iter().any(|off| value.eq_ignore_ascii_case(off))
 }
 
 impl AddressBook for LanBook {
@@ -139,7 +135,10 @@ impl Desk {
     fn daemon(&mut self) -> Option<&ServiceDaemon> {
         if let Daemon::Idle = self.daemon {
             self.daemon = match ServiceDaemon::new() {
-                Ok(daemon) => Daemon::Running(daemon),
+                Ok(daemon) => {
+                    _ = daemon.set_ip_check_interval(INTERFACE_CHECK_SECONDS);
+                    Daemon::Running(daemon)
+                }
                 Err(error) => {
                     inert(&error);
                     Daemon::Refused
@@ -202,7 +201,7 @@ impl Desk {
         let peers: BTreeSet<PeerId> = seen.map(|(peer, _)| *peer).chain(ours).collect();
         let mut listings = std::mem::take(&mut self.listings);
         for (_, listing) in listings.range_mut(all) {
-            let wanted = is_listed(&listing.record.peer, &peers);
+            let wanted = is_listed_on_lan(&listing.record.peer, &peers);
             match &listing.announced {
                 None if wanted => listing.announced = self.announce(network, &listing.record),
                 Some(name) if !wanted => {
@@ -228,11 +227,6 @@ impl Desk {
             _ = daemon.unregister(name);
         }
     }
-}
-
-/// True if a node is one of those that stand for its network (DISC-54).
-fn is_listed(peer: &PeerId, all: &BTreeSet<PeerId>) -> bool {
-    all.range(..peer).take(limits::LAN_LISTED).count() < limits::LAN_LISTED
 }
 
 /// Says once that nodes on the local network do not find each other.
@@ -434,29 +428,5 @@ impl Lan {
 impl fmt::Debug for LanBook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LanBook").finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// DISC-54: a few stand for all, whoever looks; the next one takes the place of one that left.
-    #[test]
-    fn disc_54_a_large_network_is_announced_by_a_few() {
-        let peer = |number| PeerId::from_bytes([number; 32]);
-        let mut all: BTreeSet<_> = (0..100).map(peer).collect();
-        let listed = |all: &BTreeSet<_>| all.iter().filter(|peer| is_listed(peer, all)).count();
-        assert_eq!(listed(&all), limits::LAN_LISTED);
-        let next = peer(limits::LAN_LISTED as u8);
-        assert!(!is_listed(&next, &all));
-        all.remove(&peer(3));
-        assert!(is_listed(&next, &all) && listed(&all) == limits::LAN_LISTED);
-    }
-
-    #[test]
-    fn people_write_off_in_several_ways() {
-        assert!(["off", "Off\n", " 0", "\u{feff}no", "FALSE\r\n"].into_iter().all(is_off));
-        assert!(!["", "on", "1", "office"].into_iter().any(is_off));
     }
 }

@@ -76,7 +76,7 @@ impl<H: Harness> Bench<H> {
         config.addrs = [([127, 0, 0, 1], 0).into()].into();
         config.discovery =
             options.discovery.unwrap_or_else(|| ConfigBuilder::default().no_auto_bootstrap());
-        config.books = Some(self.books.clone());
+        config.rendezvous.books = Some(self.books.clone());
         config.tap = options.tap;
         let me = config.key().public();
         let handles = Arc::<Handles>::default();

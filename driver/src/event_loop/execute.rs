@@ -70,6 +70,10 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             }
             Action::Finished(producer) => self.streams.finished(producer),
             Action::Dial { peer, addrs } => {
+                #[cfg(feature = "dht")]
+                if addrs.is_empty() {
+                    crate::book::dht::want(self.reach.cell(), peer);
+                }
                 self.links.dial(peer, addrs, self.books.resolver(peer));
             }
             Action::OpenChannel { link, channel, protocol: _ } => {

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use mosaik_proto::{
     Outbox,
+    crypto::SecretKey,
     discovery::{Abilities, EndpointAddr, LocalEntry},
     node::{self, Node},
     time::UnixMillis,
@@ -12,15 +14,19 @@ use mosaik_proto::{
 use super::{EventLoop, clocked::Clocked, host::Host, late};
 use crate::{
     background::Background,
-    book::{self, Books, names, seed::Name},
+    book::{self, Books, names},
     clock::Clock,
     discovery::catalog::CatalogMirror,
-    functions, groups,
+    functions, gateway, groups,
     guard::Guarded,
     links,
-    network::{Network, config::Config, error::Error},
+    network::{
+        Network,
+        config::{Config, Rendezvous},
+        error::Error,
+    },
     quic::Sockets,
-    reach,
+    reach::{self, cell::ReachCell},
     runtime::Runtime,
     shared::Shared,
     streams, trace,
@@ -113,6 +119,7 @@ pub fn start<R: Runtime, T: Transport>(
     let groups = Arc::new(groups);
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
     let reach = reach::side::Side::new(&shared, &transport, config.reach, interfaces);
+    meet(&runtime, &transport, reach.cell(), &config.rendezvous, &config.identity.key);
     let network = Network::new(
         Arc::clone(&shared),
         Arc::clone(reach.cell()),
@@ -124,29 +131,19 @@ pub fn start<R: Runtime, T: Transport>(
     let beginning = Beginning {
         core: node::Config { discovery },
         seed,
-        runtime: Arc::clone(&runtime),
+        runtime,
         transport,
-        shared: Arc::clone(&shared),
-        streams: Arc::clone(&streams),
-        functions: Arc::clone(&functions),
-        groups: Arc::clone(&groups),
-        books: config.books.unwrap_or_else(|| Books::for_nodes(config.mdns)),
+        shared,
+        streams,
+        functions,
+        groups,
+        books: config.rendezvous.books.unwrap_or_else(|| Books::for_nodes(config.rendezvous.mdns)),
         reach,
         sockets,
-        names: config.names,
         #[cfg(feature = "conformance")]
         tap: config.tap,
     };
-    if shared.waits().is_some() {
-        let end = move || {
-            streams.end();
-            functions.end();
-            groups.end();
-        };
-        runtime.spawn(late::begin(shared, move || beginning.begin(), end));
-    } else {
-        beginning.begin();
-    }
+    beginning.begin_when_home();
     Ok(network)
 }
 
@@ -163,16 +160,30 @@ struct Beginning<R, T> {
     books: Books,
     reach: reach::side::Side<T>,
     sockets: Option<Sockets>,
-    names: Vec<Name>,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::conformance::Tap>>,
 }
 
 impl<R: Runtime, T: Transport> Beginning<R, T> {
+    /// Starts the loop now, or as soon as the node has its data directory.
+    fn begin_when_home(self) {
+        if self.shared.waits().is_none() {
+            return self.begin();
+        }
+        let (runtime, shared) = (Arc::clone(&self.runtime), Arc::clone(&self.shared));
+        let (streams, functions, groups) =
+            (Arc::clone(&self.streams), Arc::clone(&self.functions), Arc::clone(&self.groups));
+        let end = move || {
+            streams.end();
+            functions.end();
+            groups.end();
+        };
+        runtime.spawn(late::begin(shared, move || self.begin(), end));
+    }
+
     /// Starts the loop.
     fn begin(self) {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
-        let cell = Arc::clone(reach.cell());
         let clock = Clocked::new(&runtime);
         let looks = !core.discovery.no_automatic_bootstrap;
         let task = EventLoop {
@@ -194,10 +205,44 @@ impl<R: Runtime, T: Transport> Beginning<R, T> {
         shared.kick();
         task.links.accept();
         runtime.spawn(task);
-        if !self.names.is_empty() {
-            let transport = Arc::downgrade(&transport);
-            runtime.spawn(names::ask(Arc::clone(&runtime), transport, shared, cell, self.names));
-        }
+    }
+}
+
+/// Starts the tasks beside the loop by which the node finds others and is found. Each waits until the node has begun.
+#[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT signs"))]
+fn meet<R: Runtime, T: Transport>(
+    runtime: &Arc<R>,
+    transport: &Arc<T>,
+    cell: &Arc<ReachCell>,
+    ways: &Rendezvous,
+    key: &SecretKey,
+) {
+    let spawn = |task: BoxFuture<'static, ()>| {
+        let shared = Arc::clone(&cell.shared);
+        runtime.spawn(async move {
+            shared.begun().await;
+            task.await;
+        });
+    };
+    if !ways.names.is_empty() {
+        let (shared, names) = (Arc::clone(&cell.shared), ways.names.clone());
+        spawn(Box::pin(names::ask(
+            Arc::clone(runtime),
+            Arc::downgrade(transport),
+            shared,
+            Arc::clone(cell),
+            names,
+        )));
+    }
+    #[cfg(feature = "dht")]
+    if let Some(dht) = ways.dht.clone() {
+        let client = book::dht::Client::new(dht, key.clone(), transport, &cell.shared);
+        spawn(Box::pin(book::dht::run(Arc::clone(runtime), Arc::clone(cell), client)));
+    }
+    // Books of its own keep a node away from its surroundings, as in tests and simulators.
+    let wish = ways.port_mapping.or_else(|| ways.books.as_ref().map(|_| false));
+    if let Some(config) = gateway::config(wish) {
+        spawn(Box::pin(gateway::run(Arc::clone(runtime), Arc::clone(cell), config)));
     }
 }
 

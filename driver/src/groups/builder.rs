@@ -258,14 +258,12 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             validators: self.validators.clone(),
         };
         let former_id = former.id();
-        let labels = Arc::clone(&self.groups.registry.labels);
+        let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
-            Box::new(Place::new(path.to_owned(), former, labels).into_store())
+            Box::new(Place::new(path.to_owned(), former, Arc::clone(labels)).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
-            Keep::Home => {
-                self.groups.registry.shared.home.as_ref().map(|home| in_directory(home.dir()))
-            }
+            Keep::Home => shared.home.as_ref().map(|home| in_directory(home.dir())),
             Keep::Memory => None,
             Keep::Directory(path) => Some(in_directory(&path)),
             Keep::Wal(wal) => {
@@ -306,7 +304,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             max_voters: self.max_voters,
             founders: self.founders,
             durable: store.is_some(),
-            clock: self.groups.registry.shared.clock.clone(),
+            clock: shared.clock.clone(),
             reported: self.zone.is_none().then_some(Registry::topic::<M>),
         };
         let hosted = Arc::new(Hosted::new(self.machine));

@@ -178,14 +178,31 @@ impl<L: Launch> NetworkBuilder<L> {
     /// alone. Books that the program [names](Self::with_books) are left as they are. `MOSAIK_MDNS=off` in the environment
     /// says no for all nodes.
     pub fn with_mdns(mut self, wanted: bool) -> Self {
-        self.config.mdns = wanted;
+        self.config.rendezvous.mdns = wanted;
+        self
+    }
+
+    /// Finds others of the network, and lets them find this node, through a Mainline DHT. Default: none.
+    ///
+    /// Whoever knows the network's name can then learn the addresses of some of its nodes.
+    #[cfg(feature = "dht")]
+    pub fn with_dht(mut self, dht: crate::book::Dht) -> Self {
+        self.config.rendezvous.dht = Some(dht);
+        self
+    }
+
+    /// Whether the node asks its gateway to forward a port, by PCP or NAT-PMP, and by UPnP with the feature `upnp`: from
+    /// its start, or never. Default: once peers have found it closed behind a NAT, unless it has an external address or
+    /// [books of its own](Self::with_books). `MOSAIK_PORT_MAPPING=off` in the environment says never for all nodes.
+    pub fn with_port_mapping(mut self, wanted: bool) -> Self {
+        self.config.rendezvous.port_mapping = Some(wanted);
         self
     }
 
     /// The address books to use. Default: those that all nodes of this process and host share
     /// ([`Books::standard`]).
     pub fn with_books(mut self, books: Books) -> Self {
-        self.config.books = Some(books);
+        self.config.rendezvous.books = Some(books);
         self
     }
 

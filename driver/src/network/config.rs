@@ -31,12 +31,8 @@ pub struct Config {
     pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
     pub(super) besides: Besides,
-    /// Peers to begin with that are known by name.
-    pub(crate) names: Vec<Name>,
+    pub(crate) rendezvous: Rendezvous,
     pub(crate) policy: Policy,
-    pub(crate) books: Option<Books>,
-    /// True if the standard books include that of the local network.
-    pub(crate) mdns: bool,
     pub(crate) limits: LinkLimits,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus: Option<SocketAddr>,
@@ -44,6 +40,20 @@ pub struct Config {
     pub(crate) tap: Option<Arc<dyn crate::conformance::Tap>>,
     #[cfg(feature = "conformance")]
     pub(crate) stores: Option<Arc<dyn crate::conformance::Stores>>,
+}
+
+/// The ways in which a node finds others, and lets itself be found.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rendezvous {
+    /// Peers to begin with that are known by name.
+    pub(crate) names: Vec<Name>,
+    pub(crate) books: Option<Books>,
+    /// True if the standard books include that of the local network.
+    pub(crate) mdns: bool,
+    #[cfg(feature = "dht")]
+    pub(crate) dht: Option<crate::book::Dht>,
+    /// The program's word on port mapping, if it said any.
+    pub(crate) port_mapping: Option<bool>,
 }
 
 /// The key of a node, the directory that holds it, and what the node tells of itself.
@@ -83,10 +93,8 @@ impl Config {
             reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
             besides: Besides::default(),
-            names: Vec::new(),
+            rendezvous: Rendezvous { mdns: true, ..Rendezvous::default() },
             policy: Policy::everybody(),
-            books: None,
-            mdns: true,
             limits: LinkLimits::default(),
             #[cfg(feature = "prometheus")]
             prometheus: None,
@@ -118,7 +126,7 @@ impl Config {
     /// Uses these address books, unless the program asked for others.
     #[must_use]
     pub fn or_books(mut self, books: Books) -> Self {
-        self.books.get_or_insert(books);
+        self.rendezvous.books.get_or_insert(books);
         self
     }
 
@@ -130,7 +138,7 @@ impl Config {
         for seed in bootstrap {
             match seed? {
                 Seed::Peer(peer) => peers.push(peer),
-                Seed::Name(name) => self.names.push(name),
+                Seed::Name(name) => self.rendezvous.names.push(name),
             }
         }
         self.discovery = self.discovery.with_bootstrap(peers).with_tags(tags);

@@ -49,7 +49,7 @@ impl Seen {
 }
 
 /// True for addresses that mean nothing beyond a local network.
-pub(super) const fn is_private(ip: IpAddr) -> bool {
+pub(crate) const fn is_private(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_private() || ip.is_link_local() || ip.is_loopback(),
         IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local() || ip.is_loopback(),

@@ -17,6 +17,8 @@ use crate::nat::{Gateway, Nat};
 pub struct Internet {
     spaces: Namespaces,
     router: String,
+    /// The second byte of all public addresses.
+    block: u8,
     sites: Vec<Site>,
     /// The programs that delay packets.
     wires: Vec<Child>,
@@ -40,7 +42,18 @@ impl Internet {
         let mut spaces = Namespaces::new();
         let router = spaces.add("router")?;
         shell(&router, "nft list tables; echo 1 >/proc/sys/net/ipv4/ip_forward")?;
-        Ok(Self { spaces, router, sites: Vec::new(), wires: Vec::new() })
+        Ok(Self { spaces, router, block: 18, sites: Vec::new(), wires: Vec::new() })
+    }
+
+    /// Makes a router whose hosts are in 198.20.0.0/16, for programs that do not run at a reserved address. It has no
+    /// way out either.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn unreserved() -> Result<Self, String> {
+        let mut internet = Self::new()?;
+        internet.block = 20;
+        Ok(internet)
     }
 
     /// Adds a host and returns its number. Behind a gateway it is 192.168.1.2, and the gateway 192.168.1.1 on `lan`.
@@ -79,7 +92,10 @@ impl Internet {
         self.wire(&edge, &port, delay)?;
         shell(
             &self.router,
-            &format!("ip addr add 198.18.{index}.1/24 dev {port}; ip link set {port} up"),
+            &format!(
+                "ip addr add 198.{}.{index}.1/24 dev {port}; ip link set {port} up",
+                self.block
+            ),
         )?;
         shell(&host, "ip link set lo up")?;
         self.sites.push(Site { host, edge, number: 1 });
@@ -90,7 +106,7 @@ impl Internet {
     /// The public address of a host or of its gateway.
     #[must_use]
     pub fn addr(&self, index: u8) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, index, self.site(index).number)
+        Ipv4Addr::new(198, self.block, index, self.site(index).number)
     }
 
     /// Runs a program on a host; the process is the program itself.
@@ -113,8 +129,9 @@ impl Internet {
         self.sites[usize::from(index)].number += 1;
         let script = format!(
             "printf '%s\\n' 'addr flush dev wan' 'addr add {}/24 dev wan' 'link set wan up' \
-             'route replace default via 198.18.{index}.1' | ip -batch -",
-            self.addr(index)
+             'route replace default via 198.{}.{index}.1' | ip -batch -",
+            self.addr(index),
+            self.block
         );
         shell(&self.site(index).edge, &script)
     }

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_says_where_a_node_is() {
+    fn reach_21_a_service_says_where_a_node_is() {
         let addrs = ["10.0.0.1:4400", "[2001:db8::1]:4401", "127.0.0.1:4400"];
         let (peer, told) = heard(&addrs).expect("it can be dialled");
         assert_eq!(peer, record(&addrs).peer);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_apart() {
+    fn reach_20_networks_are_apart() {
         let names = ["a", "b"].map(|name| topic(&NetworkId::from(name)));
         assert_ne!(names[0], names[1]);
         assert!(names.iter().all(|name| name.split('.').all(|label| label.len() < 64)));

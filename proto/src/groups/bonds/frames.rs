@@ -478,7 +478,7 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
         }
         TOLD => Frame::Told(wire::decode(payload)?),
         SPANS | OWN_SPANS => {
-            let (lineage, session, spans) = wire::decode(&payload)?;
+            let (lineage, session, spans) = wire::decode(payload)?;
             let class = if kind == SPANS { Class::Bond } else { Class::Commands };
             Frame::Spans { class, lineage, session, spans }
         }

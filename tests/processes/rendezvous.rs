@@ -1,0 +1,300 @@
+//! The DHT and port mapping, in an internet of network namespaces from which no route leads out.
+
+use std::{
+    env, fs,
+    net::SocketAddr,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use mosaik::{
+    PeerId, SecretKey,
+    driver::{Launch, Network, NetworkBuilder},
+};
+use mosaik_sim::{nat::Nat, netns::Internet};
+use serde::{Deserialize, Serialize};
+
+use crate::support::{Process, RuntimeDir, role};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+/// The port of every node, each in a namespace of its own.
+const PORT: u16 = 4400;
+
+/// A node's view of itself, which it prints whenever it changes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct State {
+    links: Vec<PeerId>,
+    open: Option<bool>,
+    mapped: Option<SocketAddr>,
+}
+
+fn key(host: u8) -> SecretKey {
+    SecretKey::from([host; 32])
+}
+
+async fn start<L: Launch>(builder: NetworkBuilder<L>, host: u8, settings: &[&str]) -> Network {
+    let mut builder =
+        builder.with_secret_key(key(host)).with_addresses(SocketAddr::from(([0; 4], PORT)));
+    for setting in settings {
+        builder = match setting.split_once('=').expect("a setting") {
+            ("network", name) => builder.with_network_id(name),
+            ("seed", seed) => builder.with_bootstrap(seed),
+            ("map", wanted) => builder.with_port_mapping(wanted == "true"),
+            #[cfg(feature = "dht")]
+            ("dht", node) => builder.with_dht(mosaik::Dht::at([node])),
+            _ => panic!("{setting}"),
+        };
+    }
+    (*builder.build().await.expect("starts")).clone()
+}
+
+/// Twenty nodes of a DHT; or a node of ours, on smol on every other host, that shuts down when it is told anything.
+#[test]
+fn role() {
+    role::play(|runtime, words, told| {
+        #[cfg(feature = "dht")]
+        if let [_, "twenty", ip] = words {
+            let dht = mosaik::driver::book::mainline::Testnet::builder(20)
+                .bind_address(ip.parse().expect("an address"))
+                .build()
+                .expect("sockets");
+            role::say("dht", &dht.bootstrap[0]);
+            return told.iter().for_each(drop);
+        }
+        tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+        let host: u8 = words[0].parse().expect("a host");
+        let node = match host % 2 {
+            0 => runtime.block_on(start(mosaik::Network::builder("ours"), host, &words[1..])),
+            _ => smol::block_on(start(
+                mosaik_driver_smol::Network::builder("ours"),
+                host,
+                &words[1..],
+            )),
+        };
+        let mut before = None;
+        while told.recv_timeout(Duration::from_millis(50)).is_err() {
+            let reach = node.reachability();
+            let state = State {
+                links: reach.links.into_keys().collect(),
+                open: reach.open,
+                mapped: reach.mapped,
+            };
+            if before.replace(state.clone()).as_ref() != Some(&state) {
+                role::say("state", state);
+            }
+        }
+        smol::block_on(node.shutdown());
+        std::process::exit(0);
+    });
+}
+
+struct Lab {
+    internet: Internet,
+    dir: RuntimeDir,
+}
+
+impl Lab {
+    fn new(hosts: &[Option<Nat>]) -> Option<Self> {
+        // miniupnpd takes no reserved address for an outer one.
+        let made = Internet::unreserved().and_then(|mut internet| {
+            hosts.iter().try_for_each(|nat| internet.add(nat.map(Into::into)).map(drop))?;
+            Ok(Self { internet, dir: RuntimeDir::new() })
+        });
+        made.inspect_err(|reason| {
+            println!("skipped, it needs root, iproute2 and nftables: {reason}")
+        })
+        .ok()
+    }
+
+    fn with_miniupnpd(hosts: &[Option<Nat>]) -> Option<Self> {
+        let lab = Self::new(hosts)?;
+        let found = lab
+            .internet
+            .command(0, "miniupnpd")
+            .arg("--version")
+            .output()
+            .is_ok_and(|it| it.status.success());
+        if !found {
+            println!("skipped, it needs miniupnpd for nftables");
+        }
+        found.then_some(lab)
+    }
+
+    fn command(&self, host: u8, settings: &str) -> Command {
+        let plain = role::command(module_path!(), None, format!("{host} {settings}").trim());
+        let mut command =
+            self.internet.command(host, env::current_exe().expect("the test is a file"));
+        command
+            .args(plain.get_args())
+            .envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        // The only gateways within reach are those of this test.
+        command
+            .env("MOSAIK_RUNTIME_DIR", self.dir.path().join(host.to_string()))
+            .env_remove("MOSAIK_PORT_MAPPING");
+        command
+    }
+
+    fn start(&self, host: u8, settings: &str) -> Process {
+        Process::start(&format!("host {host}"), &mut self.command(host, settings))
+    }
+
+    /// Runs `nft` on the gateway of a host, or on a host that has none.
+    fn nft(&self, host: u8, script: &str) -> String {
+        let output =
+            self.internet.gateway_command(host, "nft").arg(script).output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Starts miniupnpd on the gateway of a host, behind this rule of a firewall.
+    fn miniupnpd(&self, host: u8, rule: &str) -> Process {
+        self.nft(
+            host,
+            &format!(
+                "table inet filter {{
+                chain miniupnpd {{ }}
+                chain prerouting_miniupnpd {{ }}
+                chain postrouting_miniupnpd {{ }}
+                chain pre {{ type nat hook prerouting priority -101; jump prerouting_miniupnpd; }}
+                chain own {{ type filter hook input priority 0; {rule}; }}
+            }}"
+            ),
+        );
+        let file = |ending: &str| self.dir.path().join(format!("gateway{host}.{ending}"));
+        let config = format!(
+            "ext_ifname=wan\next_ip={}\nlistening_ip=lan\nenable_natpmp=yes\nenable_upnp=yes\nipv6_disable=yes\n",
+            self.internet.addr(host)
+        );
+        fs::create_dir_all(self.dir.path())
+            .and_then(|()| fs::write(file("conf"), config))
+            .expect("written");
+        let mut command = self.internet.gateway_command(host, "miniupnpd");
+        let daemon = Process::start(
+            "miniupnpd",
+            command.args(["-d", "-f"]).arg(file("conf")).arg("-P").arg(file("pid")),
+        );
+        logs(&daemon, "Listening for NAT-PMP");
+        daemon
+    }
+
+    fn forwards(&self, host: u8) -> bool {
+        self.nft(host, "list chain inet filter prerouting_miniupnpd").contains("dnat")
+    }
+}
+
+fn logs(process: &Process, words: &str) {
+    process.find_err(words, Instant::now() + PATIENCE, |lines| {
+        lines.iter().any(|line| line.contains(words)).then_some(())
+    });
+}
+
+fn until(node: &Process, what: &str, holds: impl Fn(&State) -> bool) -> State {
+    node.find(what, Instant::now() + PATIENCE, |lines| {
+        let latest = lines.iter().rev().find_map(|line| line.strip_prefix("state: "))?;
+        serde_json::from_str(latest).ok().filter(&holds)
+    })
+}
+
+/// REACH-24: a node with default settings is found closed, maps a port, is found open, and deletes the mapping at its end.
+/// `rule` hides the other protocols, and the gateway logs `request` for this one.
+fn a_port_is_mapped(rule: &str, request: &str) {
+    let Some(lab) = Lab::with_miniupnpd(&[None, Some(Nat::Port), Some(Nat::Symmetric)]) else {
+        return;
+    };
+    let (_seed, began) = (lab.start(0, ""), Instant::now());
+    let seed = format!("seed={}:{PORT}", lab.internet.addr(0));
+    let homes = [1, 2].map(|host| (host, lab.miniupnpd(host, rule), lab.start(host, &seed)));
+    for (host, daemon, mut node) in homes {
+        let state = until(&node, "a peer's check", |state| state.open == Some(true));
+        println!("{request}: open after {:?}", began.elapsed());
+        assert_eq!(state.mapped.map(|addr| addr.ip()), Some(lab.internet.addr(host).into()));
+        logs(&daemon, request);
+        assert!(lab.forwards(host));
+        node.say("end");
+        assert!(node.exited(Instant::now() + PATIENCE).success() && !lab.forwards(host));
+    }
+}
+
+#[test]
+fn a_port_is_mapped_by_pcp() {
+    a_port_is_mapped("udp dport 5351 @th,64,8 0 drop; meta l4proto tcp drop", "PCP MAP");
+}
+
+#[test]
+fn a_port_is_mapped_by_nat_pmp() {
+    a_port_is_mapped(
+        "udp dport 5351 @th,64,8 2 drop; meta l4proto tcp drop",
+        "NAT-PMP port mapping request",
+    );
+}
+
+#[cfg(feature = "upnp")]
+#[test]
+fn a_port_is_mapped_by_upnp() {
+    a_port_is_mapped("udp dport 5351 reject", "AddPortMapping");
+}
+
+#[test]
+fn a_first_node_maps_at_once_and_who_is_told_not_to_sends_nothing() {
+    let Some(lab) = Lab::with_miniupnpd(&[Some(Nat::Port); 3]) else { return };
+    let _daemons = [0, 1, 2]
+        .map(|host| lab.miniupnpd(host, "ip saddr 192.168.1.2 udp dport { 1900, 5351 } counter"));
+    let first = lab.start(0, "map=true");
+    let seed = until(&first, "a mapping", |state| state.mapped.is_some()).mapped.expect("mapped");
+    let by_program = lab.start(1, &format!("map=false seed={seed}"));
+    let by_variable = Process::start(
+        "host 2",
+        lab.command(2, &format!("map=true seed={seed}")).env("MOSAIK_PORT_MAPPING", "Off\n"),
+    );
+    for (host, mut node) in [(1, by_program), (2, by_variable)] {
+        until(&node, "a failed check", |state| state.open == Some(false));
+        node.say("end");
+        node.exited(Instant::now() + PATIENCE);
+        assert!(lab.nft(host, "list chain inet filter own").contains("packets 0 "));
+    }
+}
+
+#[cfg(feature = "dht")]
+mod dht {
+    use super::*;
+
+    /// Starts the DHT on the first host. Returns the setting that names it, too.
+    fn twenty(lab: &Lab) -> (Process, String) {
+        let process = lab.start(0, &format!("twenty {}", lab.internet.addr(0)));
+        let node: String = role::answer(&process, "dht", PATIENCE);
+        (process, format!("dht={node}"))
+    }
+
+    #[test]
+    fn reach_22_nodes_meet_by_the_name_of_their_network() {
+        for nats in [[None, None], [Some(Nat::Full), Some(Nat::Port)]] {
+            let Some(lab) = Lab::new(&[None, nats[0], nats[1], None]) else { return };
+            let ((_dht, dht), began) = (twenty(&lab), Instant::now());
+            let (nodes, other) = (
+                [1, 2].map(|host| lab.start(host, &dht)),
+                lab.start(3, &format!("{dht} network=theirs")),
+            );
+            until(&nodes[0], "the second", |state| state.links == [key(2).public()]);
+            until(&nodes[1], "the first", |state| state.links == [key(1).public()]);
+            println!("behind {nats:?} they met after {:?}", began.elapsed());
+            assert!(until(&other, "a state", |_| true).links.is_empty());
+        }
+    }
+
+    /// The DHT is away at first. Then it takes records but no announcements, so only the id leads to the peer.
+    #[test]
+    fn reach_23_a_peer_is_found_by_its_id() {
+        let Some(lab) = Lab::new(&[None; 3]) else { return };
+        let (_dht, dht) = twenty(&lab);
+        let firewall = |rule: &str| {
+            lab.nft(0, &format!("flush ruleset; table ip dht {{ chain own {{ type filter hook input priority 0; {rule}; }}; }}"))
+        };
+        firewall("iifname wan drop");
+        let nodes = [lab.start(1, &dht), lab.start(2, &format!("{dht} seed={}", key(1).public()))];
+        logs(&nodes[0], "the DHT cannot be used");
+        // In `get_peers`, "9:info" stands behind the sender's id, 32 bytes into the packet.
+        firewall("meta l4proto udp @th,320,48 0x393a696e666f counter drop");
+        until(&nodes[1], "the peer", |state| state.links == [key(1).public()]);
+        assert!(!lab.nft(0, "list ruleset").contains("packets 0 "), "look-ups were dropped");
+    }
+}
