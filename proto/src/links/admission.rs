@@ -98,7 +98,12 @@ impl Links {
         }
         // Nothing shows that the tickets of its hello are still good.
         if let Some(link) = self.chosen.get(peer).copied() {
-            self.refuse(env, link, tickets::Refusal::Missing.code(), out);
+            let code = tickets::Refusal::Missing.code();
+            match env.catalog.tombstone(peer) {
+                // A peer that said farewell was not refused, and no log or report is to say so.
+                Some(_) => self.close(env, link, code, out),
+                None => self.refuse(env, link, code, out),
+            }
         }
     }
 
