@@ -112,7 +112,13 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let tickets = input::tickets(&arguments.access.ticket)?;
     process::runtime(1)?.block_on(async {
         let mut stop = pin!(process::stop_signal()?);
-        let network = builder(arguments)?.build().await?;
+        let network = builder(arguments)?.build().await.map_err(|error| match error {
+            mosaik::network::Error::Bind(error) => {
+                let addrs = words::list(&arguments.reach.listen);
+                format!("cannot listen at {addrs}: {error}; --listen names another port")
+            }
+            error => error.to_string(),
+        })?;
         let mut events = network.discovery().events();
         tickets.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
         announce(&network, arguments);

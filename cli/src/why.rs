@@ -193,7 +193,7 @@ fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, Strin
             }
             if !mute.is_empty() {
                 text = format!(
-                    "{text} No report came from {}. {ALLOW}",
+                    "{text} It may be at one that gave no report ({}). {ALLOW}",
                     words::count(mute.len(), "node")
                 );
             }

@@ -96,9 +96,10 @@ impl Diagnosis<'_> {
         for node in
             scene.nodes.values().filter(|it| matches!(it.state, State::Silent | State::Lost))
         {
+            let shut = node.seen.heard.is_none() && node.seen.entry.access().closed;
             let text = match node.seen.heard {
-                None if node.seen.entry.access().closed => {
-                    format!("{} is behind a NAT or firewall, and no member relays to it", node.name)
+                None if shut => {
+                    format!("{} is behind a NAT or firewall, and no relay led to it", node.name)
                 }
                 Some((_, last)) => {
                     let time = words::millis(scene.survey.now.since(last).as_secs() as f64 * 1e3);
@@ -108,7 +109,7 @@ impl Diagnosis<'_> {
                     format!("{} is known to others, and cannot be reached from here", node.name)
                 }
             };
-            self.add(Cause::Silent, [node.peer], text);
+            self.add(if shut { Cause::Unreachable } else { Cause::Silent }, [node.peer], text);
         }
     }
 
@@ -190,8 +191,9 @@ impl Diagnosis<'_> {
         let text = match cause {
             Cause::Unreachable => {
                 let believes = |peer: &PeerId| {
-                    let node = self.scene.nodes.get(peer)?;
-                    Some(format!("; {}: {}", node.name, node.seen.report.as_ref()?.reachability))
+                    let node =
+                        self.scene.nodes.get(peer).filter(|it| it.seen.entry.access().closed)?;
+                    Some(format!(". {} is {}", node.name, node.seen.report.as_ref()?.reachability))
                 };
                 let beliefs: String = [reporter, peer].iter().filter_map(believes).collect();
                 format!("{here} cannot reach {there}: {text}{beliefs}")

@@ -32,11 +32,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a node that refused is asked again.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// Nodes that are followed all the time.
-const FOLLOWED: usize = 48;
+const FOLLOWED: usize = 40;
 /// Visits to further nodes that run at once.
 const VISITS: usize = 128;
 /// Visits to nodes that were visited before, for each pause.
-const REVISITS: usize = 4;
+const REVISITS: usize = 3;
 /// Topics that a node is asked for in each pause; one that has more is asked for them less often.
 const TOPICS_PER_PAUSE: usize = 100;
 
@@ -131,12 +131,14 @@ impl Watcher {
 
     /// Asks for one report. Fails with the reason if the node answers and gives none.
     async fn ask(&self, reports: &Reports, peer: PeerId, full: bool) -> Result<(), String> {
+        let asked = (self.clock)().wall.0;
         match reports.call(Cbor(if full { Request::FULL } else { Request::BRIEF })).await {
             Ok(Cbor(report)) => {
-                let ahead = report.wall_ms.wrapping_sub((self.clock)().wall.0).cast_signed();
+                // The node read its clock somewhere between question and answer; only the rest is a difference.
+                let nearest = report.wall_ms.max(asked).min((self.clock)().wall.0);
+                let ahead = report.wall_ms.wrapping_sub(nearest).cast_signed();
                 self.answered(&peer, |node| {
-                    let way = node.rtt.unwrap_or_default().as_millis() as i64 / 2;
-                    node.clock_ms = Some(ahead.saturating_add(way));
+                    node.clock_ms = Some(ahead);
                     node.take(report, full);
                 });
                 Ok(())
