@@ -265,20 +265,28 @@ mod dht {
         (process, format!("dht={node}"))
     }
 
+    /// REACH-22: two nodes have only the name of their network in common; a third has another.
+    fn nodes_meet(nats: [Option<Nat>; 2]) {
+        let Some(lab) = Lab::new(&[None, nats[0], nats[1], None]) else { return };
+        let ((_dht, dht), began) = (twenty(&lab), Instant::now());
+        let (nodes, other) = (
+            [1, 2].map(|host| lab.start(host, &dht)),
+            lab.start(3, &format!("{dht} network=theirs")),
+        );
+        until(&nodes[0], "the second", |state| state.links == [key(2).public()]);
+        until(&nodes[1], "the first", |state| state.links == [key(1).public()]);
+        println!("behind {nats:?} they met after {:?}", began.elapsed());
+        assert!(until(&other, "a state", |_| true).links.is_empty());
+    }
+
     #[test]
-    fn reach_22_nodes_meet_by_the_name_of_their_network() {
-        for nats in [[None, None], [Some(Nat::Full), Some(Nat::Port)]] {
-            let Some(lab) = Lab::new(&[None, nats[0], nats[1], None]) else { return };
-            let ((_dht, dht), began) = (twenty(&lab), Instant::now());
-            let (nodes, other) = (
-                [1, 2].map(|host| lab.start(host, &dht)),
-                lab.start(3, &format!("{dht} network=theirs")),
-            );
-            until(&nodes[0], "the second", |state| state.links == [key(2).public()]);
-            until(&nodes[1], "the first", |state| state.links == [key(1).public()]);
-            println!("behind {nats:?} they met after {:?}", began.elapsed());
-            assert!(until(&other, "a state", |_| true).links.is_empty());
-        }
+    fn open_nodes_meet() {
+        nodes_meet([None, None]);
+    }
+
+    #[test]
+    fn a_node_at_home_meets_one_behind_a_clouds_nat() {
+        nodes_meet([Some(Nat::Full), Some(Nat::Port)]);
     }
 
     /// The DHT is away at first. Then it takes records but no announcements, so only the id leads to the peer.
