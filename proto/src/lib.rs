@@ -17,6 +17,7 @@
 //! 6. [`raft`]: one log that the members of a group agree on.
 //! 7. [`groups`]: replicated state machines on top of it: members, commands, snapshots.
 //! 8. [`node`]: puts them together; `node/route.rs` is the only file that names two of them.
+//! 9. Beside a node: [`books`] and [`gateway`], for hosts that use a DHT or map ports; [`trace`], for those that trace.
 //!
 //! To run a node in a loop of your own, read `docs/write-your-own-driver.md` and
 //! `examples/custom_driver.rs` in the repository.

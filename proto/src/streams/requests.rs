@@ -46,7 +46,7 @@ pub enum Request {
     Share {
         /// The consumer.
         consumer: ConsumerId,
-        /// The name, of at most [`limits::CREW_NAME`] bytes.
+        /// The name, of at most [`CREW_NAME`](crate::limits::CREW_NAME) bytes.
         crew: String,
     },
     /// The application has done items of [`Report::Jobs`](super::Report::Jobs), or will not (STR-31).
