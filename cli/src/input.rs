@@ -11,6 +11,7 @@ use std::{
 };
 
 use chrono::{DateTime, Utc};
+use mosaik::Dht;
 use mosaik_proto::tickets::Ticket;
 use mosaik_tickets::{Jwt, KeyError, SigningKey, VerifyingKey};
 
@@ -119,4 +120,19 @@ pub(crate) fn listen_addr(text: &str) -> Result<SocketAddr, &'static str> {
     port.or_else(|_| text.parse()).map_err(
         |_| "expected a port, or an address with its port such as 0.0.0.0:4400 or [::]:4400",
     )
+}
+
+/// The DHT of `--dht`: `public`, or some of the nodes of another one.
+pub(crate) fn dht(text: &str) -> Result<Dht, &'static str> {
+    let text = name(text)?;
+    let has_port = |node: &str| {
+        node.trim().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+    };
+    if text.eq_ignore_ascii_case("public") {
+        Ok(Dht::public())
+    } else if text.split(',').all(has_port) {
+        Ok(Dht::at(text.split(',')))
+    } else {
+        Err("expected `public`, or nodes of a DHT as HOST:PORT with commas between them")
+    }
 }

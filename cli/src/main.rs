@@ -39,7 +39,7 @@ enum Command {
     /// Measures round trips and rates between two hosts, beside those of plain TCP
     Bench(bench::Arguments),
     /// Runs a meeting point: a node with a lasting identity that others begin with
-    Node(node::Arguments),
+    Node(Box<node::Arguments>),
     /// Runs one seed of the simulator and draws its timeline as an HTML file
     Sim(sim::Arguments),
     /// JWT tickets: keys for them, issuing, reading and judging

@@ -11,7 +11,7 @@ use std::{
 
 use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
-    Network, NetworkBuilder, PeerId, SecretKey, Tag,
+    Dht, Network, NetworkBuilder, PeerId, SecretKey, Tag,
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,
     network::RelayMode,
@@ -70,6 +70,13 @@ struct Reach {
     #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off", default_value = "on")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     mdns: bool,
+    /// Find others, and be found, through a Mainline DHT: `public`, or HOST:PORT of nodes of your own
+    #[arg(long, env = "MOSAIK_DHT", value_name = "NODES", value_parser = input::dht)]
+    dht: Option<Dht>,
+    /// Whether to ask the gateway to forward the port [default: once peers find it closed]
+    #[arg(long, env = "MOSAIK_PORT_MAPPING", value_name = "on|off")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    port_mapping: Option<bool>,
     /// An address that is forwarded to the node, as others see it; may be repeated
     #[arg(long, env = "MOSAIK_EXTERNAL_ADDR", value_name = "ADDRESS", value_delimiter = ',')]
     #[arg(value_parser = external_addr)]
@@ -156,6 +163,8 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))
         .with_admission(move |peer| !denied.contains(&peer.id()));
     builder = reach.relay_rate.into_iter().fold(builder, NetworkBuilder::with_relay_rate);
+    builder = reach.port_mapping.into_iter().fold(builder, NetworkBuilder::with_port_mapping);
+    builder = reach.dht.iter().cloned().fold(builder, NetworkBuilder::with_dht);
     if let Some(file) = &access.require_ticket {
         let tickets = Jwt::with_key(input::verifying_key(file, None)?);
         let tickets = access.issuer.iter().fold(tickets, Jwt::allow_issuer);

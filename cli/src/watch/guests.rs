@@ -196,6 +196,7 @@ impl Guests {
         let mut builder = Network::builder(id)
             .with_secret_key(self.key.clone())
             .with_relay_mode(RelayMode::Client)
+            .with_port_mapping(false)
             .with_tags(inspect::GUEST)
             .with_inspection(Inspection::nobody())
             .with_discovery(discovery)

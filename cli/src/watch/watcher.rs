@@ -111,7 +111,7 @@ impl Watcher {
             self.with(&peer, |node| {
                 let slow = round == 0 || asks && (node.refusal.is_some() || full && every > 1);
                 let patience = if slow { LONG_PATIENCE } else { PATIENCE };
-                node.due.get_or_insert(asked + patience + 2 * node.rtt.unwrap_or_default());
+                node.due.get_or_insert_with(|| asked + patience + 2 * node.rtt.unwrap_or_default());
             });
             if !asks {
                 self.ping(peer).await;
