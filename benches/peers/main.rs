@@ -1,145 +1,122 @@
-//! Functions beside tonic (gRPC) and NATS request/reply in one run, over loopback, all with bytes that come back as they are.
+//! mosaik beside the systems that its users know, in one run, over loopback.
 //!
-//! `cargo bench --manifest-path benches/peers/Cargo.toml [-- [--rounds N] [--seconds S]]`
+//! `cargo bench --manifest-path benches/peers/Cargo.toml [-- [--rounds N] [--seconds S] filter…]`
 //!
-//! | row | what is measured |
-//! |---|---|
-//! | `calls/1` | one call after the other: the median time; also of an item that is sent and answered on two streams |
-//! | `calls/64` | 64 calls under way at any time: calls per second |
+//! | rows | beside | described in |
+//! |---|---|---|
+//! | `peers/pubsub`, `peers/roundtrip` | iroh, zenoh, NATS | `pubsub.rs` |
+//! | `peers/groups` | openraft | `groups.rs` |
+//! | `calls` | tonic, NATS | `calls.rs` |
 //!
-//! Both ends are in this process, in one runtime; NATS has its server besides, a process that this program starts on a port of
-//! its own, and is left out where there is none. Ours are encrypted and proven, the others in the clear. Their order
-//! changes with each round.
+//! Systems take turns, in an order that changes with each round; a row shows the median of each. Versions are those of
+//! `Cargo.lock`. NATS is left out where `nats-server` is not on the path.
 
+mod calls;
+#[path = "../support/child.rs"]
+mod child;
+mod groups;
 mod grpc;
 mod nats;
+mod pubsub;
 
 use std::{
-    future::{Future, ready},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
-use anyhow::Context as _;
+use anyhow::Result;
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
-use mosaik::{
-    Network, NetworkId,
-    functions::Caller,
-    streams::{Consumer, Producer},
-};
-use tokio::sync::Mutex;
+use mosaik::{Network, NetworkId, discovery::Config};
 
-/// Something that can be called.
-trait Echo: Send + Sync {
-    fn call(&self, argument: Bytes) -> Answer<'_>;
+/// Any port of loopback.
+const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+struct Options {
+    rounds: usize,
+    time: Duration,
+    filters: Vec<String>,
 }
 
-type Answer<'a> = Pin<Box<dyn Future<Output = anyhow::Result<Bytes>> + Send + 'a>>;
-
-impl Echo for Caller<Bytes, Bytes, ()> {
-    fn call(&self, argument: Bytes) -> Answer<'_> {
-        let call = Self::call(self, argument);
-        Box::pin(async move { Ok(call.await?) })
+impl Options {
+    fn wants(&self, row: &str) -> bool {
+        self.filters.is_empty() || self.filters.iter().any(|filter| row.contains(filter))
     }
-}
 
-/// An item on one stream that is answered on another, one at a time.
-struct Streams {
-    ping: Producer<Bytes>,
-    pong: Mutex<Consumer<Bytes>>,
-}
-
-impl Streams {
-    async fn new(here: &Network, there: &Network) -> anyhow::Result<Self> {
-        let ping = here.streams().producer().with_stream_id("ping").build()?;
-        let pong = Mutex::new(here.streams().consumer().with_stream_id("pong").build());
-        let mut from = there.streams().consumer::<Bytes>().with_stream_id("ping").build();
-        let to = there.streams().producer::<Bytes>().with_stream_id("pong").build()?;
-        ping.when().subscribed().await;
-        to.when().subscribed().await;
-        tokio::spawn(async move {
-            while let Some(item) = from.next().await {
-                if to.send(item).await.is_err() {
-                    return;
-                }
+    /// Prints the rows that one measurement has a figure for each of. The first of `systems` is ours.
+    fn compare(
+        &self,
+        rows: &[String],
+        unit: &str,
+        systems: &[&str],
+        measure: impl Fn(&str) -> Result<Vec<f64>>,
+    ) -> Result<()> {
+        if !rows.iter().any(|row| self.wants(row)) {
+            return Ok(());
+        }
+        let mut figures = vec![Vec::new(); systems.len()];
+        for round in 0..self.rounds {
+            for place in 0..systems.len() {
+                let at = (round + place) % systems.len();
+                figures[at].push(measure(systems[at])?);
             }
-        });
-        Ok(Self { ping, pong })
+        }
+        let digits = usize::from(unit == "us");
+        for (at, row) in rows.iter().enumerate() {
+            let median = |rounds: &[Vec<f64>]| {
+                middle(rounds.iter().map(|round| round[at]).collect()).unwrap_or_default()
+            };
+            for (peer, rounds) in systems.iter().zip(&figures).skip(1) {
+                let (ours, theirs) = (median(&figures[0]), median(rounds));
+                println!(
+                    "RESULT name={row} ours={ours:.digits$} peer={peer} theirs={theirs:.digits$} ratio={:.3} unit={unit}",
+                    ours / theirs
+                );
+            }
+        }
+        Ok(())
     }
 }
 
-impl Echo for Streams {
-    fn call(&self, argument: Bytes) -> Answer<'_> {
-        Box::pin(async move {
-            let mut pong = self.pong.lock().await;
-            self.ping.send(argument).await?;
-            pong.next().await.context("the stream ended")
-        })
-    }
-}
-
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let (mut rounds, mut seconds) = (5, 1.0);
+fn main() -> Result<()> {
+    let mut options = Options { rounds: 3, time: Duration::from_secs(1), filters: Vec::new() };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
+        let mut value = || args.next().unwrap_or_default();
         match arg.as_str() {
-            "--rounds" => rounds = args.next().unwrap_or_default().parse()?,
-            "--seconds" => seconds = args.next().unwrap_or_default().parse()?,
-            _ => {}
-        }
-    }
-    let time = Duration::from_secs_f64(seconds);
-    let id = NetworkId::random();
-    let (here, there) = (Network::new(id).await?, Network::new(id).await?);
-    here.discovery().sync_with(there.local().addr()).await?;
-    let handler = there.functions().handler().with_function_id("echo");
-    let _handler = handler.serve(|argument: Bytes, _| async move { Ok::<_, ()>(argument) })?;
-    let ours: Caller<Bytes, Bytes, ()> = here.functions().caller().with_function_id("echo").build();
-    ours.when().online().await;
-
-    let mut all: Vec<(&str, Box<dyn Echo>)> = vec![
-        ("functions", Box::new(ours)),
-        ("streams", Box::new(Streams::new(&here, &there).await?)),
-        ("tonic", Box::new(grpc::start().await?)),
-    ];
-    let server = nats::Server::start();
-    match &server {
-        Ok(server) => all.push(("nats", Box::new(server.client().await?))),
-        Err(why) => println!("without NATS: {why}"),
-    }
-    let small = Bytes::from_static(&[7; 32]);
-    let mut figures = vec![(Vec::new(), Vec::new()); all.len()];
-    for round in 0..rounds {
-        for place in 0..all.len() {
-            let at = (round + place) % all.len();
-            let (name, echo) = &all[at];
-            figures[at].0.push(median(time, &**echo, &small).await?);
-            // Streams have no calls that could be told apart.
-            if *name != "streams" {
-                figures[at].1.push(rate(time, &**echo, &small, 64).await);
+            "--bench" => {}
+            "--rounds" => options.rounds = value().parse()?,
+            "--seconds" => options.time = Duration::try_from_secs_f64(value().parse()?)?,
+            pubsub::END => return pubsub::end(&args.collect::<Vec<_>>()),
+            flag if flag.starts_with("--") => {
+                anyhow::bail!(
+                    "{flag} is unknown; there are --rounds N, --seconds S and names of rows"
+                )
             }
+            _ => options.filters.push(arg),
         }
     }
-    let figures: Vec<_> =
-        figures.into_iter().map(|(one, many)| (middle(one), middle(many))).collect();
-    let (one, many) = (figures[0].0.unwrap_or_default(), figures[0].1.unwrap_or_default());
-    for ((name, _), (time, rate)) in all.iter().zip(&figures) {
-        if let Some(time) = time {
-            println!(
-                "RESULT name=calls/1 of={name} time={time:.1} unit=us functions/this={:.3}",
-                one / time
-            );
-        }
-        if let Some(rate) = rate {
-            println!(
-                "RESULT name=calls/64 of={name} rate={rate:.0} unit=calls/s functions/this={:.3}",
-                many / rate
-            );
-        }
+    pubsub::compare(&options)?;
+    groups::compare(&options)?;
+    if options.wants("calls/1") || options.wants("calls/64") {
+        calls::compare(&options)?;
     }
     Ok(())
+}
+
+/// A node on loopback that looks for nobody.
+async fn node() -> Result<Network> {
+    let builder =
+        Network::builder(NetworkId::from("mosaik.bench.peers")).with_addresses([LOOPBACK]);
+    Ok(builder
+        .with_mdns(false)
+        .with_discovery(Config::builder().no_auto_bootstrap())
+        .build()
+        .await?)
 }
 
 fn middle(mut all: Vec<f64>) -> Option<f64> {
@@ -147,23 +124,34 @@ fn middle(mut all: Vec<f64>) -> Option<f64> {
     all.get(all.len() / 2).copied()
 }
 
-/// The median time of calls that are made one after the other, in microseconds.
-async fn median(time: Duration, echo: &dyn Echo, argument: &Bytes) -> anyhow::Result<f64> {
-    let (begun, mut all) = (Instant::now(), Vec::new());
-    while begun.elapsed() < time {
-        let start = Instant::now();
-        anyhow::ensure!(echo.call(argument.clone()).await? == *argument, "another answer");
-        all.push(start.elapsed());
+/// The operations of one task, on a cache line of their own.
+#[derive(Default)]
+#[repr(align(64))]
+struct Count(AtomicU64);
+
+impl Count {
+    fn add(&self) {
+        self.0.store(self.0.load(Relaxed) + 1, Relaxed);
     }
-    all.sort();
-    Ok(all[all.len() / 2].as_secs_f64() * 1e6)
 }
 
-/// Calls per second with so many under way.
-async fn rate(time: Duration, echo: &dyn Echo, argument: &Bytes, under_way: usize) -> f64 {
+/// Operations per second of all tasks, once each has begun and they are warm.
+async fn rate(counts: &[Arc<Count>], time: Duration) -> Result<f64> {
+    let each = || counts.iter().map(|count| count.0.load(Relaxed));
     let begun = Instant::now();
-    let calls = stream::repeat(()).take_while(|()| ready(begun.elapsed() < time));
-    let calls = calls.map(|()| echo.call(argument.clone())).buffer_unordered(under_way);
-    let answered = calls.fold(0_u64, async |sum, answer| sum + u64::from(answer.is_ok())).await;
-    answered as f64 / begun.elapsed().as_secs_f64()
+    while each().any(|count| count == 0) {
+        anyhow::ensure!(begun.elapsed() < Duration::from_secs(20), "a task gets nothing done");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    tokio::time::sleep(time / 3).await;
+    let (start, before) = (Instant::now(), each().sum::<u64>());
+    tokio::time::sleep(time).await;
+    Ok((each().sum::<u64>() - before) as f64 / start.elapsed().as_secs_f64())
 }
+
+/// Something that can be called.
+trait Echo: Send + Sync {
+    fn call(&self, argument: Bytes) -> Answer<'_>;
+}
+
+type Answer<'a> = Pin<Box<dyn Future<Output = Result<Bytes>> + Send + 'a>>;

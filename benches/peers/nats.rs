@@ -17,7 +17,7 @@ use crate::{Answer, Echo};
 pub(crate) struct Server {
     process: Child,
     directory: PathBuf,
-    address: String,
+    pub(crate) address: String,
 }
 
 impl Server {
