@@ -19,7 +19,7 @@ use quinn::{
     udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
 };
 
-/// A socket that asks the reactor only after the system has said that it would block.
+/// A socket that asks the reactor only when the system would block.
 ///
 /// In `async-io` every wait for readiness is a system call, and one that begins while another
 /// thread waits in the reactor may have to be repeated. Most receives find a packet at once and
@@ -37,12 +37,8 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        Ok(Self {
-            io: Arc::new(Async::new(socket)?),
-            state,
-            full: AtomicBool::new(false),
-            emptied: AtomicBool::new(false),
-        })
+        let (full, emptied) = Default::default();
+        Ok(Self { io: Arc::new(Async::new(socket)?), state, full, emptied })
     }
 }
 
@@ -66,13 +62,11 @@ impl AsyncUdpSocket for Socket {
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
         if !self.emptied.swap(false, Ordering::Relaxed) {
-            match self.state.recv((&*self.io).into(), bufs, meta) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                result => {
-                    let lone = matches!(result, Ok(1)) && bufs.len().min(BATCH_SIZE) > 1;
-                    self.emptied.store(lone, Ordering::Relaxed);
-                    return Poll::Ready(result);
-                }
+            let result = self.state.recv((&*self.io).into(), bufs, meta);
+            if !result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+                let lone = matches!(result, Ok(1)) && bufs.len().min(BATCH_SIZE) > 1;
+                self.emptied.store(lone, Ordering::Relaxed);
+                return Poll::Ready(result);
             }
         }
         // Ready may still mean a packet that was just taken. Waiting again begins a new wait, which

@@ -48,7 +48,7 @@ struct Open {
 
 impl Open {
     /// Takes and counts the next item.
-    #[inline]
+    #[inline(always)]
     fn next(&mut self, stats: &Stats) -> Option<&[u8]> {
         if self.is_done() {
             return None;

@@ -5,7 +5,7 @@ use mosaik_proto::streams::item;
 
 /// Appends an item or command to a batch, with its length in the long form if `long`, else in the
 /// form that fits. On failure the batch is as it was. Returns the bytes without the length.
-#[inline]
+#[inline(always)]
 pub(crate) fn frame<E>(
     batch: &mut BytesMut,
     long: bool,
