@@ -2,6 +2,8 @@
 //!
 //! # Theory of operation
 //!
+//! Nodes on tokio and smol have their event loop drive QUIC (`polled.rs`, ADR 0012), under the same rules as below.
+//!
 //! A [`QuicTransport`] owns one UDP socket, and on it one quinn endpoint, per address that it was
 //! told to listen at. Clocks, timers, tasks and socket readiness come from the `quinn::Runtime`
 //! that it is given, so this module names no runtime.
