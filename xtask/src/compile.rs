@@ -32,11 +32,7 @@ pub(crate) fn fmt(root: &Path) -> Vec<Finding> {
 
 /// Checks that clippy has no warning.
 pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
-    let mut found = cargo(root, "clippy --locked --workspace --all-targets -- -D warnings");
-    found.extend(cargo(
-        root,
-        "clippy --locked -p mosaik --all-targets --features prometheus,smol,libtdx-attest,otel,dht,upnp -- -D warnings",
-    ));
+    let mut found = cargo(root, &format!("clippy {ALL} --all-targets -- -D warnings"));
     found.extend(cargo(
         root,
         "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
@@ -46,7 +42,7 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
 
 /// Runs all tests.
 pub(crate) fn test(root: &Path) -> Vec<Finding> {
-    cargo(root, &format!("test {ALL}"))
+    cargo(root, &format!("test {ALL} --no-fail-fast"))
 }
 
 /// Checks that every page of the documentation builds, with every link.
