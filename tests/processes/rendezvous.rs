@@ -292,7 +292,7 @@ mod dht {
     /// The DHT is away at first. Then it takes records but no announcements, so only the id leads to the peer.
     #[test]
     fn reach_23_a_peer_is_found_by_its_id() {
-        let Some(lab) = Lab::new(&[None; 3]) else { return };
+        let Some(lab) = Lab::new(&[None; 4]) else { return };
         let (_dht, dht) = twenty(&lab);
         let firewall = |rule: &str| {
             lab.nft(0, &format!("flush ruleset; table ip dht {{ chain own {{ type filter hook input priority 0; {rule}; }}; }}"))
@@ -302,7 +302,13 @@ mod dht {
         logs(&nodes[0], "the DHT cannot be used");
         // In `get_peers`, "9:info" stands behind the sender's id, 32 bytes into the packet.
         firewall("meta l4proto udp @th,320,48 0x393a696e666f counter drop");
+        // The two may meet before their next look-up, so a node that stays alone shows that the rule drops look-ups.
+        let _lonely = lab.start(3, &format!("{dht} network=theirs"));
         until(&nodes[1], "the peer", |state| state.links == [key(1).public()]);
-        assert!(!lab.nft(0, "list ruleset").contains("packets 0 "), "look-ups were dropped");
+        let limit = Instant::now() + PATIENCE;
+        while lab.nft(0, "list ruleset").contains("packets 0 ") {
+            assert!(Instant::now() < limit, "no look-up was dropped");
+            std::thread::sleep(Duration::from_millis(100));
+        }
     }
 }
