@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Print lines of JSON
     #[arg(long)]
     json: bool,
-    /// What is logged to standard error: error, warn, info, debug, or a filter as in RUST_LOG
+    /// The level of the log on standard error: error, warn, info, debug, or a filter as in RUST_LOG
     #[arg(long, env = "MOSAIK_LOG", value_name = "FILTER", default_value = "info")]
     log: String,
     #[command(flatten)]
@@ -89,11 +89,11 @@ struct Reach {
     relay_rate: Option<u64>,
 }
 
-/// Who may do what.
+/// The rights of peers.
 #[derive(Args)]
 #[command(next_help_heading = "Access")]
 struct Access {
-    /// Who may watch the node: anybody, nobody, or peer ids with commas between them
+    /// Peers that may watch the node: anybody, nobody, or peer ids with commas between them
     #[arg(long, env = "MOSAIK_INSPECTION", value_name = "WHO", default_value = "nobody")]
     inspection: Inspection,
     /// A peer that is never admitted; may be repeated

@@ -47,7 +47,7 @@ impl Picture {
                 picture.subjects_mut(key.kind).push(subject);
             }
         }
-        // What is wrong comes first, where a small window shows it.
+        // Troubles come first, where a small window shows them.
         picture.troubles.sort_by(|a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));
         picture.nodes.sort_unstable_by(|a, b| a.order().cmp(&b.order()));
         for kind in Kind::ALL {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// A change.
     type Command: Command;
-    /// What comes of one.
+    /// The outcome of a command.
     type Answer: Datum;
     /// A place in the content, as the machine has it, and for its users.
     type At: Clone + Send + Sync;

@@ -1,4 +1,4 @@
-//! What the link gives: one TCP connection without encryption or framing.
+//! The baseline of the link: one TCP connection without encryption or framing.
 //!
 //! A client begins with 8 bytes: the milliseconds for which the server is to count bytes, or 0 for an echo. After that
 //! time the server answers with the rate that it saw.

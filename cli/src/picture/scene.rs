@@ -43,7 +43,7 @@ pub(crate) enum Kind {
     Function,
 }
 
-/// What makes topics of different nodes the same.
+/// The key that makes topics of different nodes the same.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key<'a> {
     pub(super) kind: Kind,

@@ -256,7 +256,7 @@ impl Part {
         self.live && self.member.as_ref().map_or(connected, |member| member.blocked.is_none())
     }
 
-    /// What the node does, as the rest of a sentence.
+    /// The node's part, as the rest of a sentence.
     pub(crate) fn describe(&self) -> String {
         if !self.live {
             return "does not answer".into();

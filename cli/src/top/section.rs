@@ -106,7 +106,7 @@ pub(super) fn plain(picture: &Picture) -> String {
     sections.collect::<Vec<_>>().join("\n")
 }
 
-/// What the user should know if the picture lacks something. `nobody` is the text for no nodes at all.
+/// A hint for the user if the picture lacks something. `nobody` is the text for no nodes at all.
 pub(super) fn note(picture: &Picture, nobody: &str) -> Option<String> {
     match picture.nodes.iter().filter(|node| node.state == State::Private).count() {
         _ if picture.nodes.is_empty() && picture.troubles.is_empty() => Some(nobody.into()),

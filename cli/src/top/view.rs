@@ -10,7 +10,7 @@ use crate::{picture::Picture, words};
 /// A line of the screen.
 pub(super) type Line = (String, Tone);
 
-/// What the user has chosen to see.
+/// The view that the user has chosen to see.
 #[derive(Default)]
 pub(super) struct View {
     /// The text for a picture without nodes.

@@ -114,7 +114,7 @@ impl Guests {
         Ok(guests)
     }
 
-    /// What is known now.
+    /// The findings so far.
     pub(crate) fn surveys(&mut self) -> Result<Vec<Survey>, Box<dyn Error>> {
         if self.options.bootstrap.is_empty() && self.next_look <= Instant::now() {
             let begun = Instant::now();
@@ -127,7 +127,7 @@ impl Guests {
         Ok(surveys.filter(|survey| !survey.is_empty()).collect())
     }
 
-    /// What is known once all nodes have told enough for a single answer, or had their time.
+    /// The findings once all nodes have told enough for a single answer, or had their time.
     pub(crate) fn settled(&mut self) -> Result<Vec<Survey>, Box<dyn Error>> {
         let (begun, mut found) = (Instant::now(), None);
         loop {

@@ -61,19 +61,19 @@ pub(crate) struct Sighting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
-    /// It does not answer.
+    /// The node does not answer.
     Silent,
-    /// It did not answer, and was given up.
+    /// The node did not answer, and was given up.
     Lost,
-    /// It refuses this guest.
+    /// The node refuses this guest.
     Refuses,
-    /// It reports.
+    /// The node reports.
     Up,
-    /// It answers, and allows no inspection.
+    /// The node answers, and allows no inspection.
     Private,
-    /// It was not asked yet.
+    /// The node was not asked yet.
     New,
-    /// It has left the network.
+    /// The node has left the network.
     Left,
 }
 

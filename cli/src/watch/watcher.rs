@@ -49,7 +49,7 @@ pub(super) struct Watcher {
     survey: Mutex<Survey>,
 }
 
-/// Who is being asked, and who is next.
+/// The nodes that are being asked, and those that are next.
 #[derive(Default)]
 struct Schedule {
     followed: BTreeSet<PeerId>,
@@ -67,7 +67,7 @@ impl Watcher {
         Arc::new(Self { network: network.clone(), clock: Box::new(clock), survey })
     }
 
-    /// What is known now.
+    /// The findings so far.
     pub(super) fn survey(&self) -> Survey {
         Survey { now: self.now(), ..self.lock().clone() }
     }

@@ -1,4 +1,4 @@
-//! Who may inspect a node, and under which names it appears.
+//! The peers that may inspect a node, and the names under which it appears.
 
 use std::{collections::BTreeSet, env, fmt, path::Path, str::FromStr, sync::Arc};
 
@@ -9,7 +9,7 @@ use crate::one_or_many::OneOrMany;
 /// The variable that decides for programs that say nothing.
 const VARIABLE: &str = "MOSAIK_INSPECTION";
 
-/// Who gets reports of a node: what [`with_inspection`](crate::NetworkBuilder::with_inspection) takes.
+/// The peers that get reports of a node: what [`with_inspection`](crate::NetworkBuilder::with_inspection) takes.
 ///
 /// Parses from `anybody`, `nobody`, or peer ids with commas between them.
 #[derive(Clone)]
@@ -68,7 +68,7 @@ impl Inspection {
         self
     }
 
-    /// What the environment allows.
+    /// The setting of the environment.
     pub(crate) fn from_env() -> Self {
         let text = env::var_os(VARIABLE).unwrap_or_default();
         text.to_string_lossy().parse().unwrap_or_else(|error| {

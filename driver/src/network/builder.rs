@@ -127,9 +127,9 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// A peer to begin with, or several, besides those of earlier calls: by id, by id and address, or by the name and port
     /// of a host (`"seed.example:4400"`), behind which there may be many. They are tried from the first moment and never
-    /// forgotten; names are resolved again whenever the node is alone.
+    /// forgotten; names are resolved again while the node is alone, or knows nobody behind them.
     ///
-    /// Whoever answers behind a name proves its key, and has to be in the same network. `"<peer id>@seed.example:4400"` takes
+    /// The node that answers behind a name proves its key, and has to be in the same network. `"<peer id>@seed.example:4400"` takes
     /// only that peer.
     pub fn with_bootstrap<V>(mut self, peers: impl Seeds<V>) -> Self {
         self.config.besides.bootstrap.extend(peers.into_seeds());
@@ -159,7 +159,7 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Who may see inside the node with `mosaik top` and `mosaik why`. Default: whom `MOSAIK_INSPECTION` in the
+    /// The peers that may see inside the node with `mosaik top` and `mosaik why`. Default: whom `MOSAIK_INSPECTION` in the
     /// environment names (`anybody`, or peer ids), else nobody. It costs nothing while nobody looks.
     pub fn with_inspection(mut self, inspection: Inspection) -> Self {
         self.config.identity.inspection = Some(inspection);

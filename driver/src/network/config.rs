@@ -65,7 +65,7 @@ pub(crate) struct Identity {
     pub(super) data_dir: Option<PathBuf>,
     /// The data directory, once the node has it or waits for it.
     pub(crate) home: Option<Arc<Home>>,
-    /// Who may inspect the node, if the program says.
+    /// The peers that may inspect the node, if the program says.
     pub(crate) inspection: Option<Inspection>,
 }
 
