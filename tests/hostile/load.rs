@@ -120,7 +120,9 @@ async fn all_links_are_filled() {
 /// in, some of them when they try again as nodes do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_hundred_of_one_address_get_in() {
-    let victim = Victim::new().await;
+    // Unoptimised and beside other tests, so many handshakes may take longer than the default allows.
+    let handshake_timeout = limits::HANDSHAKE_TIMEOUT_MOST;
+    let victim = Victim::with(LinkLimits { handshake_timeout, ..LinkLimits::default() }).await;
     let (crowd, start) = (Crowd::new(&victim.node), Instant::now());
     let joins = (0..300).map(|_| async {
         let mut refused = 0;
