@@ -25,11 +25,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// A place in the content, as the machine has it, and for its users.
     type At: Clone + Send + Sync;
     type Key: Send;
-    /// What a place holds, as the machine has it, and for its users.
+    /// The value at a place, as the machine has it, and for its users.
     type Raw: Clone + Send + Sync;
     type Value: Send;
 
-    /// What a member keeps of it that does not know its types.
+    /// The form kept by a member that does not know the types.
     const KIND: Kind;
 
     /// Names the kind and its types.
@@ -69,7 +69,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// A place for users.
     fn key(at: &Self::At) -> Option<Self::Key>;
 
-    /// What a place holds, for users.
+    /// The value at a place, for users.
     fn value(raw: &Self::Raw) -> Option<Self::Value>;
 
     /// Bytes that it keeps in memory.
@@ -80,7 +80,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         false
     }
 
-    /// What is due though nobody called.
+    /// The work that is due though nobody called.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
     }

@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// A host of its own: a directory with an address book, in which the program runs.
 pub(crate) struct Host(pub(crate) PathBuf);
 
-/// What a run of the program left.
+/// The outcome of one run of the program.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: i32,

@@ -1,4 +1,4 @@
-//! Who may watch, what a watcher learns, and what the watched notice.
+//! Watching a network: who may, what a watcher learns, and what the watched notice.
 
 use std::fs;
 

@@ -11,7 +11,7 @@ use crate::one_or_many::{OneOrMany, Variant};
 pub enum Seed {
     /// A peer that is known by its key.
     Peer(EndpointAddr),
-    /// Whoever answers there, proves its key, and is of the same network.
+    /// Any node that answers at a name, proves its key, and is of the same network.
     Name(Name),
 }
 

@@ -11,7 +11,7 @@ use mosaik_proto::{
 use super::{metrics::CallerMetrics, when::Status};
 use crate::{sync::cell::Watched, trace::Tracer};
 
-/// What handles and the loop know of one caller.
+/// The state of one caller that handles and the loop share.
 #[derive(Debug)]
 pub(crate) struct CallerCell {
     id: CallerId,
