@@ -349,6 +349,10 @@ pub const APPEND_WINDOW: usize = 4 * 1024 * 1024;
 pub const APPENDS_IN_FLIGHT: usize = 64;
 /// How long a leader waits for an entry that tells a member of a commit, before it does so by itself.
 pub const COMMIT_WORD: Duration = Duration::from_millis(1);
+/// Time between two messages to a voter that commits do not need, while they are less than [`COMMIT_WORD`] apart.
+pub const SPARE_HOLD: Duration = Duration::from_millis(4);
+/// Quick commits in a row from which entries wait like that; a short burst reaches all voters at once.
+pub const SPARE_AFTER: u32 = 16;
 /// Bytes of entries that a leader keeps before it refuses more: a snapshot makes room.
 pub const LOG_BYTES: u64 = 256 * 1024 * 1024;
 /// Linearizable reads that wait at one member.
@@ -450,7 +454,7 @@ pub const BOND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for peers that say they are in a group to be linked before the group is founded without them: some round
 /// trips of a slow network, with a loss among them.
 pub const MEETING: Duration = Duration::from_secs(1);
-/// First wait before a bond that was refused or ended is tried again; doubles up to [`BOND_RETRY_MAX`].
+/// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].
 pub const BOND_RETRY_MIN: Duration = Duration::from_millis(50);
 /// Longest wait before a bond is tried again. One that lived as long begins with the first.
 pub const BOND_RETRY_MAX: Duration = Duration::from_secs(1);

@@ -56,6 +56,7 @@ mod progress;
 mod read;
 mod replication;
 mod store;
+mod thrift;
 mod vocabulary;
 mod voters;
 
@@ -136,6 +137,8 @@ pub struct Raft {
     beats: Duration,
     /// True while the host does not let this member lead (GRP-57).
     stands_back: bool,
+    /// True if spare voters get their entries together (RAFT-22).
+    thrifty: bool,
     peers: BTreeMap<Seat, Peer>,
     /// Seats under which peers can be reached, in whatever lineage.
     met: BTreeSet<Seat>,
@@ -180,6 +183,7 @@ impl Raft {
             election_at: now,
             beats: Duration::ZERO,
             stands_back: false,
+            thrifty: false,
             peers: BTreeMap::new(),
             met: BTreeSet::new(),
             store,

@@ -19,6 +19,10 @@ mod scenarios;
 mod schedules;
 #[path = "common/stored.rs"]
 mod stored;
+#[path = "raft/thrift.rs"]
+mod thrift;
+#[path = "raft/trio.rs"]
+mod trio;
 #[path = "raft/walks.rs"]
 mod walks;
 #[path = "raft/words.rs"]

@@ -29,6 +29,10 @@ pub(super) struct Progress {
     pub(super) voter: bool,
     /// True if the member's peer is present under another seat (RAFT-09).
     pub(super) superseded: bool,
+    /// True if the last of many quick commits did not need this voter (RAFT-22).
+    pub(super) spare: bool,
+    /// True if the last messages left no entry unsent: the member is not catching up.
+    pub(super) level: bool,
     pub(super) pace: Pace,
     /// The next entry to send.
     pub(super) next: LogIndex,
@@ -68,6 +72,8 @@ impl Progress {
             linked: false,
             voter: false,
             superseded: false,
+            spare: false,
+            level: false,
             pace: Pace::Probe { asked: None },
             next: last.next(),
             received: LogIndex(0),

@@ -8,6 +8,7 @@ use super::{
     Ack, Action, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Position,
     Raft, Refused, Run, Seat, State, Voters,
     progress::{Pace, Progress},
+    thrift::Streak,
     vocabulary::encode,
     voters::agreed,
 };
@@ -33,8 +34,9 @@ pub(super) struct Leader {
     pub(super) urgent: LogIndex,
     /// When the commit index rose last.
     advanced: Instant,
-    /// When to tell idle members of the commit index.
+    /// When to tell idle members of the commit index, or to send what is held for spare voters.
     word_at: Option<Instant>,
+    streak: Streak,
 }
 
 impl Leader {
@@ -50,6 +52,7 @@ impl Leader {
             urgent: LogIndex(0),
             advanced: now,
             word_at: None,
+            streak: Streak::default(),
         }
     }
 
@@ -235,6 +238,9 @@ impl Raft {
         if let State::Leader(leader) = &mut self.state {
             // A change that is committed may call for the next.
             leader.unsettled |= self.history.is_settled(agreed.0);
+            if self.thrifty {
+                leader.streak.on_commit(agreed, now.since(leader.advanced), &mut leader.members);
+            }
             leader.advanced = now;
         }
         true
@@ -246,10 +252,16 @@ impl Raft {
         let due = leader.word_is_due(now);
         let mut members = core::mem::take(&mut leader.members);
         let (round, urgent) = (leader.round, leader.urgent);
+        let may_hold = now < leader.advanced + limits::COMMIT_WORD && leader.transfer.is_none();
         let (me, mut owed) = (self.config.seat, false);
         for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
+            if may_hold && member.is_held(urgent, now) {
+                owed = true;
+                continue;
+            }
             self.feed(member, round, now, out);
             let idle = member.pace == Pace::Stream && member.next > self.limit_of(member);
+            member.level = idle;
             if !idle || member.told >= self.commit {
                 continue;
             }
@@ -351,6 +363,8 @@ impl Raft {
             if !all && now.since(member.sent) < self.config.heartbeat / 2 {
                 continue;
             }
+            // RAFT-22: a member that reads waits for its entries.
+            member.spare = false;
             // The log may have been compacted past the entry that the member needs next.
             if member.next <= self.log.base().index {
                 member.pace = Pace::Snapshot;

@@ -156,7 +156,7 @@ impl Membership {
     /// True if one of the sets lists the seat.
     #[must_use]
     pub fn lists(&self, seat: &Seat) -> bool {
-        self.sets().any(|set| set.contains(seat))
+        self.voters.contains(seat) || self.leaving.as_ref().is_some_and(|set| set.contains(seat))
     }
 
     /// The sets that must agree.

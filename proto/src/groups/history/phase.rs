@@ -69,7 +69,7 @@ impl Part {
     /// A part of which nothing is known but what Raft has.
     pub(super) fn new(raft: Raft, voters: Membership, committed: u64) -> Self {
         Self {
-            raft,
+            raft: raft.thrifty(),
             parent: None,
             established: false,
             founded: false,
@@ -261,6 +261,9 @@ impl Part {
     /// GRP-12: a lineage is established for ever once its log lists a second voter, or holds a command that
     /// `counts`: that the founder has on disk, or that founders were required for.
     pub(super) fn judge(&mut self, counts: bool) {
+        if self.established {
+            return;
+        }
         let raft = &self.raft;
         let crowd = raft.membership().sets().any(|set| set.len() > 1);
         let kept = counts && raft.holds() && raft.log().commands() > 0;
