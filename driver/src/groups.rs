@@ -43,6 +43,7 @@ mod callers;
 mod calling;
 mod cell;
 mod commands;
+mod crowd;
 mod encoding;
 mod error;
 mod executor;

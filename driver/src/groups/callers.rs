@@ -15,7 +15,7 @@ use mosaik_proto::{
 
 use super::{
     answers::Said,
-    commands::{Batch, CommandQueue, Word},
+    commands::{Again, Batch, CommandQueue, Word},
     metrics::GroupMetrics,
     outgoing::Outgoing,
     reads::Reads,
@@ -66,8 +66,13 @@ impl Callers {
             return Some(Input::Read(read));
         }
         let Batch { first, count, data } = self.commands.take(now)?;
-        self.metrics.taken(first, count, self.clock.mono());
+        self.metrics.taken(first, count, now);
         Some(Input::Execute { first, count, data })
+    }
+
+    /// The moment at which the loop is to look again at reads and commands that it did not take.
+    pub(super) fn again(&self) -> Option<Again> {
+        if self.reads.has_waiting() { Some(Again::NextTurn) } else { self.commands.again() }
     }
 
     /// Tells callers that the leader has their commands in its log.

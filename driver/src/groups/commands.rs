@@ -16,7 +16,10 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use super::answers::{Heard, Said};
+use super::{
+    answers::{Heard, Said},
+    crowd::Crowd,
+};
 use crate::sync::{answer::Answer, cell::lock};
 
 /// If the open batch has less room than this, it gets another buffer.
@@ -219,15 +222,12 @@ struct State {
     ended: bool,
 }
 
-/// The callers for whom the loop leaves the open batch to grow.
+/// The reasons for which the loop leaves the open batch to grow.
 #[derive(Debug, Default)]
 struct Growth {
-    /// Callers that were woken since the last batch and have not called again.
-    awaited: usize,
+    crowd: Crowd,
     /// True if the loop looked while some callers were awaited, and looks again.
     deferred: bool,
-    /// Commands that the loop saw in the open batch.
-    looked: u32,
     /// The moment until which the open batch is left at most.
     held: Option<Instant>,
 }
@@ -248,11 +248,8 @@ impl CommandQueue {
         let state = &mut *lock(&self.state);
         state.growth.deferred = false;
         if state.full.is_empty() && state.open.count > 0 {
-            // Callers that were woken together call again together, but the first of them comes
-            // before the others were even polled. Some turns later there is one batch instead of
-            // hundreds, and a caller that came late goes with the next ones, rather than alone for
-            // ever.
-            if state.defer() || state.hold(now) {
+            state.growth.deferred = state.growth.crowd.is_coming(state.open.count as usize);
+            if state.growth.deferred || state.hold(now) {
                 return None;
             }
             // The taker closes the batch: a lone command leaves at once, load makes batches.
@@ -338,7 +335,7 @@ impl CommandQueue {
             wakers.extend(call.note(part.count as usize, ending));
         }
         let state = &mut *lock(&self.state);
-        state.growth.awaited += wakers.len() - before;
+        state.growth.crowd.on_woken(wakers.len() - before);
         state.spare = parts;
         state.ripens()
     }
@@ -472,20 +469,9 @@ impl State {
         if let Some(part) = self.parts.back_mut().filter(same) {
             part.count += 1;
         } else {
-            self.growth.awaited = self.growth.awaited.saturating_sub(1);
+            self.growth.crowd.on_call();
             self.parts.push_back(Part { first: number, count: 1, call: Some(Arc::clone(call)) });
         }
-    }
-
-    /// True if callers are on their way: some are missing, and others came since the last look.
-    const fn defer(&mut self) -> bool {
-        self.growth.deferred = self.growth.awaited > 0 && self.open.count > self.growth.looked;
-        if self.growth.deferred {
-            self.growth.looked = self.open.count;
-        } else {
-            self.growth.awaited = 0;
-        }
-        self.growth.deferred
     }
 
     /// True if the open batch is to wait for more commands, or for an outcome of those under way.
@@ -507,7 +493,7 @@ impl State {
 
     fn close_batch(&mut self) {
         let count = std::mem::take(&mut self.open.count);
-        self.growth.looked = 0;
+        self.growth.crowd.on_batch();
         self.growth.held = None;
         if count > 0 {
             let data = self.open.data.split().freeze();

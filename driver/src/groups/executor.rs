@@ -16,6 +16,8 @@ use std::{
     time::Duration,
 };
 
+use mosaik_proto::time::Instant;
+
 use super::{
     jobs::{Job, Work},
     pace::Pace,
@@ -89,7 +91,10 @@ impl Executor {
                     Poll::Pending => return Rest::Idle,
                 }
             };
-            if self.is_misplaced(&job, on_thread) {
+            let timed = matches!(job, Job::Work(Work::Apply(_) | Work::Upkeep(_)))
+                && self.machines != Machines::InTasks;
+            let begun = timed.then(|| self.reach.site.now());
+            if self.is_misplaced(&job, on_thread, begun) {
                 self.next.push_front(job);
                 return Rest::Elsewhere;
             }
@@ -98,7 +103,7 @@ impl Executor {
                 // Callers whose commands ended must not wait for this slow job.
                 self.wake();
             }
-            match self.carry_out(job, on_thread) {
+            match self.carry_out(job, on_thread, begun) {
                 Carried::Out if last => {
                     self.wake();
                     return Rest::Over;
@@ -118,7 +123,8 @@ impl Executor {
         Rest::Turn
     }
 
-    fn carry_out(&mut self, job: Job, on_thread: bool) -> Carried {
+    /// Does a job; `begun` is the present moment if the job counts for the pace.
+    fn carry_out(&mut self, job: Job, on_thread: bool, begun: Option<Instant>) -> Carried {
         let Reach { store, site } = &self.reach;
         let callers = &site.callers;
         let work = match job {
@@ -142,25 +148,21 @@ impl Executor {
                 return Carried::Out;
             }
         };
-        let timed =
-            matches!(work, Work::Apply(_) | Work::Upkeep(_)) && self.machines != Machines::InTasks;
-        let begun = timed.then(|| site.now());
+        let commands = if let Work::Apply(run) = &work { run.count } else { 1 };
         let patient = on_thread || self.machines == Machines::InTasks;
         let carried = self.runner.carry_out(work, site, patient);
         if let Some(begun) = begun {
-            self.pace.note(begun, site.now());
+            self.pace.note_batch(commands, begun, site.now());
         }
         carried
     }
 
     /// True if a job is for a thread and this is a task, or the other way round.
-    fn is_misplaced(&mut self, job: &Job, on_thread: bool) -> bool {
-        let quick = match (self.machines, job) {
+    fn is_misplaced(&mut self, job: &Job, on_thread: bool, begun: Option<Instant>) -> bool {
+        let quick = match (self.machines, begun) {
             (Machines::InTasks, _) => true,
-            (Machines::WhereQuick, Job::Work(Work::Apply(_) | Work::Upkeep(_))) => {
-                self.pace.is_quick(self.reach.site.now())
-            }
-            (_, job) => !job.may_last(),
+            (Machines::WhereQuick, Some(now)) => self.pace.is_quick(now),
+            _ => !job.may_last(),
         };
         match (on_thread, job) {
             (false, _) => !quick,

@@ -16,6 +16,8 @@ const PROOF: u32 = 1_000;
 const PROOF_AGAIN: u32 = 50;
 /// Quick calls that are needed after one that took longer than [`SLOW`].
 const PROOF_SLOW: u32 = 20_000;
+/// Most calls that one batch of commands counts as: a few batches prove nothing, however large.
+const BATCH_COUNTS: u32 = 16;
 /// A call of this length may have been interrupted by other programs.
 const UNSURE: Duration = Duration::from_millis(10);
 /// A call of this length would be felt by everybody whose task waits.
@@ -48,13 +50,18 @@ impl Pace {
 
     /// Notes how long a call took.
     pub(crate) fn note(&self, begun: Instant, ended: Instant) {
+        self.note_batch(1, begun, ended);
+    }
+
+    /// Notes how long a call with this many commands took.
+    pub(crate) fn note_batch(&self, commands: u32, begun: Instant, ended: Instant) {
         let missing = self.missing.load(Relaxed);
         let paused = begun.since(self.last()) >= PAUSE;
         let before = if paused { missing.max(PROOF) } else { missing };
         let now = match ended.since(begun) {
             took if took >= SLOW => PROOF_SLOW,
             took if took >= UNSURE => before.max(PROOF_AGAIN),
-            _ => before.saturating_sub(1),
+            _ => before.saturating_sub(commands.min(BATCH_COUNTS)),
         };
         if now != missing {
             self.missing.store(now, Relaxed);
@@ -119,5 +126,15 @@ mod tests {
         *now = *now + PAUSE;
         assert!(!pace.is_quick(*now));
         assert!(!after(&pace, now, PROOF - 1, quick), "after a pause nothing is known");
+    }
+
+    #[test]
+    fn a_batch_counts_as_a_few_calls() {
+        let (pace, now) = (Pace::default(), Instant::ZERO);
+        for _ in 0..PROOF.div_ceil(BATCH_COUNTS) {
+            assert!(!pace.is_quick(now));
+            pace.note_batch(PROOF, now, now);
+        }
+        assert!(pace.is_quick(now));
     }
 }

@@ -8,6 +8,7 @@ use std::{
 
 use mosaik_proto::limits;
 
+use super::crowd::Crowd;
 use crate::sync::cell::lock;
 
 /// The answer to a question.
@@ -46,6 +47,7 @@ struct State {
     /// The batch that collects the reads of this turn.
     open: Option<Arc<Batch>>,
     opened: usize,
+    crowd: Crowd,
     /// Questions without an answer, with their number of reads. Bounded by [`limits::GROUP_READS`].
     asked: BTreeMap<u64, (Arc<Batch>, usize)>,
     waiting: usize,
@@ -76,19 +78,26 @@ impl Reads {
         }
         state.waiting += 1;
         state.opened += 1;
+        state.crowd.on_call();
         let first = state.open.is_none();
         let batch = Arc::clone(state.open.get_or_insert_default());
         Ok((Place { batch, waker: None }, first))
     }
 
-    /// Takes the question of this turn.
+    /// Takes the question of this turn, unless more readers are on their way.
     pub(crate) fn take(&self) -> Option<u64> {
         let state = &mut *lock(&self.0);
-        let batch = state.open.take()?;
+        let batch = state.open.take_if(|_| !state.crowd.is_coming(state.opened))?;
+        state.crowd.on_batch();
         state.next += 1;
         let reads = std::mem::take(&mut state.opened);
         state.asked.insert(state.next, (batch, reads));
         Some(state.next)
+    }
+
+    /// True if reads wait for the loop.
+    pub(crate) fn has_waiting(&self) -> bool {
+        lock(&self.0).open.is_some()
     }
 
     /// Takes in the answer to a question.
@@ -96,7 +105,9 @@ impl Reads {
         let asked = {
             let state = &mut *lock(&self.0);
             let asked = state.asked.remove(&read);
-            state.waiting -= asked.as_ref().map_or(0, |(_, reads)| *reads);
+            let reads = asked.as_ref().map_or(0, |(_, reads)| *reads);
+            state.waiting -= reads;
+            state.crowd.on_woken(reads);
             asked
         };
         if let Some((batch, _)) = asked {
@@ -174,6 +185,23 @@ mod tests {
         reads.end();
         assert_eq!(poll(&mut late), Some(Verdict::Ended));
         assert_eq!(reads.join().err(), Some(Refused::Ended));
+    }
+
+    #[test]
+    fn readers_that_were_answered_together_ask_together_again() {
+        let reads = Reads::default();
+        let join = || drop(reads.join().unwrap());
+        (0..3).for_each(|_| join());
+        reads.answer(reads.take().expect("nobody else is known"), Verdict::Ready);
+        for _ in 0..2 {
+            join();
+            assert!(reads.take().is_none() && reads.has_waiting(), "the third may still come");
+        }
+        join();
+        reads.answer(reads.take().expect("all are back"), Verdict::Ready);
+        join();
+        assert_eq!(reads.take(), None);
+        assert!(reads.take().is_some(), "nobody came since the last look");
     }
 
     #[test]

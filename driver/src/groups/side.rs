@@ -99,6 +99,7 @@ impl<R: Runtime> Side<R> {
         let cell = self.groups.get(&group)?;
         // A batch that is not full has emptied the lane; whoever fills it again announces it.
         if turn.emptied && !cell.out.has_mail() {
+            self.deferred.extend(cell.callers.reads.has_waiting().then_some(group));
             return None;
         }
         if turn.inputs == 0 {
@@ -107,7 +108,7 @@ impl<R: Runtime> Side<R> {
         }
         turn.inputs -= 1;
         let Some(input) = cell.take(now) else {
-            match cell.callers.commands.again() {
+            match cell.callers.again() {
                 Some(Again::NextTurn) => self.deferred.push(group),
                 Some(Again::At(moment)) => {
                     self.held.insert(group);
@@ -149,6 +150,9 @@ impl<R: Runtime> Side<R> {
     /// Looks again at the groups that made way for other tasks. True if there is something to look
     /// at.
     pub(crate) fn look_again(&mut self) -> bool {
+        if self.deferred.is_empty() {
+            return false;
+        }
         let mut deferred = std::mem::take(&mut self.deferred);
         let announced = deferred.drain(..).filter(|group| self.announce(group)).count();
         self.deferred = deferred;
