@@ -6,6 +6,7 @@ mod further;
 mod gate;
 pub(super) mod key;
 mod proof;
+mod retry;
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -21,6 +22,7 @@ use self::{
     gate::Gate,
     key::{End, Prover},
     proof::{seal, verify},
+    retry::Retry,
 };
 use super::{
     Counter, GroupConfig,
@@ -59,8 +61,7 @@ pub(super) enum BondEvent {
 #[derive(Debug, Default)]
 struct Peer {
     bond: Option<Bond>,
-    /// Attempts that failed in a row.
-    failures: u32,
+    retry: Retry,
 }
 
 /// The bonds of one group.
@@ -118,7 +119,7 @@ impl Bonds {
     pub(super) fn is_shaking(&self, all: bool, cx: &Cx<'_>) -> bool {
         self.peers.iter().any(|(id, peer)| {
             let up = peer.bond.as_ref().is_some_and(Bond::is_up);
-            !up && peer.failures == 0 && (all || cx.shared.links.contains_key(id))
+            !up && peer.retry.is_first() && (all || cx.shared.links.contains_key(id))
         })
     }
 
@@ -572,12 +573,11 @@ impl Bonds {
         let Some(bond) = kept.bond.take() else { return };
         let was_up = bond.is_up();
         if was_up && cx.now().since(bond.since) >= limits::BOND_RETRY_MAX {
-            kept.failures = 0;
+            kept.retry = Retry::default();
         }
         bond.close(code, cx);
-        let doubled = limits::BOND_RETRY_MIN.saturating_mul(1 << kept.failures.min(8));
-        let wait = cx.shared.rng.jittered(doubled.min(limits::BOND_RETRY_MAX), 4);
-        kept.failures = kept.failures.saturating_add(1);
+        let declined = !was_up && code == CloseCode::CANCELLED;
+        let wait = cx.shared.rng.jittered(kept.retry.after(declined), 4);
         cx.set_timer(Timer::Bond(self.group, *peer), Some(cx.now() + wait));
         if was_up {
             self.up -= 1;

@@ -1,0 +1,52 @@
+//! The wait before another attempt at a bond.
+
+use core::time::Duration;
+
+use crate::limits::{BOND_RETRY_MAX, BOND_RETRY_MIN};
+
+/// Attempts that follow sooner than [`BOND_RETRY_MIN`] if the peer declined: of members that join together, one mostly is
+/// still opening its store.
+const EARLY: u32 = 5;
+
+/// The attempts at a bond with one peer that failed in a row.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Retry {
+    early: u32,
+    failures: u32,
+}
+
+impl Retry {
+    /// True until an attempt has failed.
+    pub(super) fn is_first(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Counts a failure, and returns the wait until the next attempt.
+    pub(super) fn after(&mut self, declined: bool) -> Duration {
+        if declined && self.failures == 0 && self.early < EARLY {
+            self.early += 1;
+            return BOND_RETRY_MIN / (2 << (EARLY - self.early));
+        }
+        let doubled = BOND_RETRY_MIN.saturating_mul(1 << self.failures.min(8));
+        self.failures = self.failures.saturating_add(1);
+        doubled.min(BOND_RETRY_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_declined_attempts_are_repeated_early() {
+        let waits = |declined: [bool; 7]| {
+            let mut retry = Retry::default();
+            declined.map(|declined| retry.after(declined).as_millis())
+        };
+        assert_eq!(waits([true; 7]), [1, 3, 6, 12, 25, 50, 100]);
+        assert_eq!(
+            waits([true, true, false, true, true, true, false]),
+            [1, 3, 50, 100, 200, 400, 800]
+        );
+    }
+}
