@@ -3,6 +3,7 @@
 mod cbor;
 mod fields;
 mod ordered;
+mod staged;
 mod strict;
 
 use bytes::{Bytes, BytesMut};
@@ -13,7 +14,7 @@ use mosaik_proto::{
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::cbor::Cbor;
-use self::{fields::fields, strict::Strict};
+use self::fields::fields;
 
 /// A type whose values can travel.
 ///
@@ -149,8 +150,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     #[inline]
     fn encode_into(&self, into: &mut BytesMut) -> Result<(), postcard::Error> {
-        let mut serializer = postcard::Serializer { output: Tail(into) };
-        self.serialize(Strict(&mut serializer))
+        staged::encode(self, into)
     }
 
     fn encode_ordered(&self) -> Result<Bytes, postcard::Error> {
@@ -167,29 +167,6 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     const ADVICE: &'static str = "; nobody could read it back: types with `skip_serializing_if`, `flatten`, \
         `untagged` or `tag`, and values like those of `serde_json`, need an encoding with names, `Cbor<T>`";
-}
-
-/// postcard's output at the end of a buffer.
-struct Tail<'a>(&'a mut BytesMut);
-
-impl postcard::ser_flavors::Flavor for Tail<'_> {
-    type Output = ();
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.extend_from_slice(&[byte]);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }
 
 #[cfg(test)]

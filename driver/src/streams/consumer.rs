@@ -192,14 +192,17 @@ impl<D: Datum> Consumer<D> {
     }
 
     /// The next item; `None` once the network has shut down and everything was taken. Cancel safe.
-    pub async fn recv(&mut self) -> Option<D> {
-        std::future::poll_fn(|cx| self.poll_recv(Some(cx))).await
+    #[inline]
+    pub fn recv(&mut self) -> impl Future<Output = Option<D>> {
+        Next(self)
     }
 
     /// The next item, as [`recv`](Self::recv) returns it. A method of its own, so that no extension
     /// trait is needed.
-    pub async fn next(&mut self) -> Option<D> {
-        std::future::poll_fn(|cx| self.poll_recv(Some(cx))).await
+    #[inline]
+    #[allow(clippy::should_implement_trait, reason = "`Stream` is implemented")]
+    pub fn next(&mut self) -> impl Future<Output = Option<D>> {
+        Next(self)
     }
 
     /// The next item, as [`recv`](Self::recv) returns it, with its sender.
@@ -247,7 +250,7 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn poll_recv(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<D>> {
         loop {
             let Some(open) = &mut self.open else {
@@ -324,6 +327,18 @@ impl<D: Datum> Consumer<D> {
                 self.cell.announce();
             }
         }
+    }
+}
+
+/// The future of the next item. Unlike that of an `async fn` it can be inlined, so the item is decoded where it is used.
+struct Next<'a, D: Datum>(&'a mut Consumer<D>);
+
+impl<D: Datum> Future for Next<'_, D> {
+    type Output = Option<D>;
+
+    #[inline(always)]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<D>> {
+        self.0.poll_recv(Some(cx))
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod builder;
 pub(crate) mod cell;
+mod sending;
 
 use std::{
     fmt,
@@ -15,7 +16,10 @@ use event_listener::EventListener;
 use futures_util::Sink;
 use mosaik_proto::ids::StreamId;
 
-use self::cell::{ProducerCell, Refusal, error};
+use self::{
+    cell::{ProducerCell, Refusal, error},
+    sending::Sending,
+};
 use super::{
     registry::Registry,
     subscriptions::{ChannelInfo, StreamEvent},
@@ -112,11 +116,9 @@ impl<D: Datum> Producer<D> {
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Encoding`], [`Error::TooLarge`]; each gives the item back.
-    pub async fn send(&self, item: D) -> Result<(), Error<D>> {
-        // The usual case costs one lock and no look at the state. It moves neither the item nor an error that could hold it:
-        // such copies take longer than encoding a small item.
-        let Err(refusal) = self.offer(&item, false) else { return Ok(()) };
-        out_of_line(|| self.send_later(item, refusal)).await
+    #[inline]
+    pub fn send(&self, item: D) -> impl Future<Output = Result<(), Error<D>>> {
+        Sending::new(self, item, Self::send_later)
     }
 
     /// Sends an item that was refused, if waiting helps.
@@ -213,17 +215,6 @@ impl<D: Datum> Producer<D> {
             other => other,
         }
     }
-}
-
-/// Keeps the code and the state of a future that is seldom needed out of the one that awaits it.
-#[cold]
-#[inline(never)]
-fn out_of_line<F: Future>(make: impl FnOnce() -> F) -> impl Future<Output = F::Output> {
-    let mut future = Box::pin(make());
-    std::future::poll_fn(
-        #[inline(never)]
-        move |cx| future.as_mut().poll(cx),
-    )
 }
 
 impl<D: Datum> Clone for Producer<D> {
