@@ -1,11 +1,10 @@
 //! mosaik on smol: the runtime adapter and the constructors. Everything else is in
 //! `mosaik-driver`.
 //!
-//! Sockets and timers are those of `async-io`, as everywhere in the world of smol. Tasks run on a
-//! pool of a few threads that all nodes of the process share, or where [`Smol`] is told; so a node
+//! Timers are those of `async-io`. Tasks run on a pool of a few threads that all nodes of the process share and that waits
+//! for their sockets, or with sockets of `async-io` where [`Smol`] is told; so a node
 //! starts anywhere: in `smol::block_on`, in a task of `smol::spawn`, in any other executor.
 
-mod pool;
 mod runtime;
 mod socket;
 mod tasks;

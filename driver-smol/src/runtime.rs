@@ -11,7 +11,10 @@ use std::{
     time::{Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
-use mosaik_driver::runtime::{Runtime, Timer};
+use mosaik_driver::{
+    quic::udp::Udp,
+    runtime::{Runtime, Timer},
+};
 use mosaik_proto::time::{Instant, Now, UnixMillis};
 use quinn::{AsyncTimer, AsyncUdpSocket};
 
@@ -70,7 +73,10 @@ impl quinn::Runtime for SmolRuntime {
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        Ok(Arc::new(Socket::new(socket)?))
+        match self.tasks {
+            Tasks::Pool => Udp::wrap(socket, mosaik_smol_pool::register),
+            Tasks::Executor(_) | Tasks::Function(_) => Udp::wrap(socket, Socket::new),
+        }
     }
 }
 

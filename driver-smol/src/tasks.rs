@@ -4,8 +4,6 @@ use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
 use async_executor::Executor;
 
-use crate::pool;
-
 /// A boxed task.
 pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -25,7 +23,7 @@ impl Tasks {
     /// Runs a task to its end. A panic ends this task only.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match self {
-            Self::Pool => pool::executor().spawn(task).detach(),
+            Self::Pool => mosaik_smol_pool::executor().spawn(task).detach(),
             Self::Executor(executor) => executor.spawn(task).detach(),
             Self::Function(spawn) => spawn(Box::pin(task)),
         }

@@ -76,7 +76,7 @@ fn no_tokio_runtime_and_no_reactor_of_tokio_exists() {
         let ours = |name: &String| name.starts_with("mosaik-smol");
         assert!(names.iter().any(ours), "{names:?}");
         assert!(!names.iter().any(|name| name.starts_with("tokio")), "{names:?}");
-        assert_eq!(reactors(), 1, "that of async-io");
+        assert_eq!(reactors(), 3, "that of async-io, and two descriptors of the pool's");
         a.shutdown().await;
         b.shutdown().await;
     });

@@ -11,7 +11,10 @@ use std::{
     time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
-use mosaik_driver::runtime::{Machines, Runtime, Timer};
+use mosaik_driver::{
+    quic::udp::Udp,
+    runtime::{Machines, Runtime, Timer},
+};
 use mosaik_proto::time::{Instant, Now, UnixMillis};
 use quinn::{AsyncTimer, AsyncUdpSocket};
 use tokio::{
@@ -19,7 +22,7 @@ use tokio::{
     time::{Sleep, sleep_until},
 };
 
-use crate::socket::Socket;
+use crate::socket::Registered;
 
 /// A moment further away than any timer that matters; tokio's own limit is about two years.
 const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -121,7 +124,7 @@ impl fmt::Debug for TokioTimer {
     }
 }
 
-/// quinn's own runtime for tokio, entered before every use, with a [`Socket`] of ours.
+/// quinn's own runtime for tokio, entered before every use, with a socket of ours.
 #[derive(Debug)]
 struct QuinnRuntime {
     handle: Handle,
@@ -139,7 +142,7 @@ impl quinn::Runtime for QuinnRuntime {
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let _entered = self.handle.enter();
-        Ok(Arc::new(Socket::new(socket)?))
+        Udp::wrap(socket, Registered::new)
     }
 
     fn now(&self) -> StdInstant {

@@ -71,6 +71,8 @@ mod timer;
 mod tls;
 mod transport;
 mod tunnel;
+#[doc(hidden)]
+pub mod udp;
 
 #[cfg(feature = "conformance")]
 pub(crate) use self::polled::Hand;

@@ -16,6 +16,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-proto", &[]),
     ("mosaik-macros", &[]),
     ("mosaik-driver", &["mosaik-proto"]),
+    ("mosaik-smol-pool", &["mosaik-driver"]),
+    ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-collections", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-tickets", &["mosaik-proto"]),
@@ -109,7 +111,8 @@ pub(crate) fn deps(root: &Path) -> Vec<Finding> {
     if graph.ours().any(|package| package.name == SMOL) {
         let features = ["--all-features"];
         found.extend(below(root, SMOL, &features, &["tokio", "smol"], &SHELTERS));
-        found.extend(below(root, SMOL, &features, &["mio", "tokio-macros"], &["mdns-sd"]));
+        let own_reactors = ["mdns-sd", "mosaik-smol-pool"];
+        found.extend(below(root, SMOL, &features, &["mio", "tokio-macros"], &own_reactors));
     }
     found
 }

@@ -8,14 +8,14 @@ use std::{
 use tokio::{io::Interest, net::UdpSocket};
 
 #[derive(Debug)]
-pub(super) struct Registered(UdpSocket);
+pub(crate) struct Registered(UdpSocket);
 
 impl Registered {
-    pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
+    pub(crate) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         UdpSocket::from_std(socket).map(Self)
     }
 
-    pub(super) fn socket(&self) -> &UdpSocket {
+    pub(super) fn inner(&self) -> &UdpSocket {
         &self.0
     }
 
@@ -27,11 +27,7 @@ impl Registered {
         self.0.try_io(Interest::READABLE, read)
     }
 
-    pub(super) fn try_write(&self, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.0.try_io(Interest::WRITABLE, write)
-    }
-
-    pub(super) async fn writable(&self) -> io::Result<()> {
+    pub(super) async fn room(&self) -> io::Result<()> {
         self.0.writable().await
     }
 }

@@ -15,17 +15,17 @@ use tokio::{
 };
 
 #[derive(Debug)]
-pub(super) struct Registered {
+pub(crate) struct Registered {
     readable: AsyncFd<UdpSocket>,
     runtime: Handle,
 }
 
 impl Registered {
-    pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
+    pub(crate) fn new(socket: UdpSocket) -> io::Result<Self> {
         Ok(Self { readable: register(socket, Interest::READABLE)?, runtime: Handle::current() })
     }
 
-    pub(super) fn socket(&self) -> &UdpSocket {
+    pub(super) fn inner(&self) -> &UdpSocket {
         self.readable.get_ref()
     }
 
@@ -37,16 +37,12 @@ impl Registered {
         self.readable.try_io(Interest::READABLE, |_| read())
     }
 
-    pub(super) fn try_write(&self, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        write()
-    }
-
     /// Waits for room, with a second descriptor. A process that has none left waits for a moment instead.
-    pub(super) async fn writable(&self) -> io::Result<()> {
+    pub(super) async fn room(&self) -> io::Result<()> {
         let second = {
             let _entered = self.runtime.enter();
             let second =
-                self.socket().try_clone().and_then(|socket| register(socket, Interest::WRITABLE));
+                self.inner().try_clone().and_then(|socket| register(socket, Interest::WRITABLE));
             second.map_err(|_| tokio::time::sleep(std::time::Duration::from_millis(1)))
         };
         match second {
