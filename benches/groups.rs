@@ -91,6 +91,15 @@ fn home(runtime: &str) -> Home {
     }
 }
 
+/// The calls of a loop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Commands,
+    /// Commands beside bare appends, which do not read the clock and keep a time for each command either.
+    UntimedCommands,
+    Reads,
+}
+
 /// Three members of one group.
 struct Trio {
     home: Home,
@@ -143,7 +152,7 @@ impl Trio {
         member: usize,
         tasks: usize,
         time: Duration,
-        read: bool,
+        work: Work,
     ) -> (f64, Vec<Duration>) {
         let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut loops = Vec::new();
@@ -153,14 +162,14 @@ impl Trio {
             loops.push(self.home.spawn(async move {
                 let mut trips = Vec::new();
                 while !stop.load(Relaxed) {
-                    let start = Instant::now();
-                    if read {
+                    let start = (work != Work::UntimedCommands).then(Instant::now);
+                    if work == Work::Reads {
                         group.query((), Strong).await.expect("read");
                     } else {
                         group.execute([7; 16]).await.expect("executed");
                     }
                     done.fetch_add(1, Relaxed);
-                    trips.push(start.elapsed());
+                    trips.extend(start.map(|start| start.elapsed()));
                 }
                 trips
             }));
@@ -218,7 +227,7 @@ async fn memory(options: &Options, runtime: &str) {
             let mut quinn = if beside { Some(raw::PingPong::to(raw::echo()).await) } else { None };
             let (mut rates, mut raws, mut p50s, mut raw_p50s) = (vec![], vec![], vec![], vec![]);
             for _ in 0..options.rounds {
-                let (rate, trips) = trio.load(member, tasks, options.time, false).await;
+                let (rate, trips) = trio.load(member, tasks, options.time, Work::Commands).await;
                 rates.push(rate);
                 p50s.push(middle(trips));
                 if let Some(quinn) = &mut quinn {
@@ -252,7 +261,7 @@ async fn memory(options: &Options, runtime: &str) {
         if options.wants(&name) {
             let mut rates = vec![];
             for _ in 0..options.rounds {
-                rates.push(trio.load(member, 256, options.time, true).await.0);
+                rates.push(trio.load(member, 256, options.time, Work::Reads).await.0);
             }
             println!("RESULT name={name} ours={:.0} unit=reads/s", median(rates));
         }
@@ -275,7 +284,7 @@ async fn disk(options: &Options, runtime: &str) {
         let (mut rates, mut bare) = (vec![], vec![]);
         let before = counts.so_far();
         for _ in 0..options.rounds {
-            rates.push(trio.load(trio.leader, tasks, options.time, false).await.0);
+            rates.push(trio.load(trio.leader, tasks, options.time, Work::UntimedCommands).await.0);
             bare.push(append(&place.join("bare"), tasks, options.time));
         }
         let (ours, theirs) = (median(rates), median(bare));
@@ -314,7 +323,7 @@ async fn lives(options: &Options, runtime: &str) {
                 tokio::time::sleep(options.time / 2).await;
                 drop(leaves);
             };
-            let load = trio.load(trio.follower, 1, options.time, false);
+            let load = trio.load(trio.follower, 1, options.time, Work::Commands);
             let ((_, trips), ()) = futures::future::join(load, leave).await;
             worst = worst.max(trips.into_iter().max().unwrap_or_default());
             trio.end().await;
