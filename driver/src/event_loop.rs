@@ -35,6 +35,7 @@ use std::{
 use mosaik_proto::{
     Core, Outbox,
     node::{self, Node},
+    time::earliest,
 };
 
 pub use self::start::start;
@@ -201,7 +202,9 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     /// at once.
     fn round(&mut self) -> bool {
         self.clock.look();
-        self.on_clock();
+        if self.clock.may_be_due() {
+            self.on_clock();
+        }
         let mut more = self.receive() | self.on_transport();
         let mut turns = 0;
         while turns < TURNS
@@ -247,8 +250,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         let polled = self.links.polled().and_then(|polled| polled.deadline());
         let all =
             [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];
-        let next = Some(all.into_iter().flatten().fold(self.reach.deadline(), Ord::min));
-        self.clock.poll(next, cx)
+        self.clock.poll(earliest([earliest(all), Some(self.reach.deadline())]), cx)
     }
 }
 

@@ -108,7 +108,7 @@ use crate::{
     limits,
     refusals::By,
     rng::Rng,
-    time::Instant,
+    time::{Instant, earliest},
     wire::CloseCode,
 };
 
@@ -417,7 +417,7 @@ impl Core for Groups {
 
     fn deadline(&self) -> Option<Instant> {
         let all = [self.shared.timers.next(), self.shared.channels.deadline()];
-        all.into_iter().flatten().min()
+        earliest(all)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod digest;
 mod hex;
+mod order;
 mod peer;
 mod type_mark;
 

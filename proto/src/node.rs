@@ -50,7 +50,7 @@ use crate::{
     reach::{self, Reach},
     rng::Rng,
     streams::{self, Streams},
-    time::{Instant, Now},
+    time::{Instant, Now, earliest},
     why::{Findings, Question, Reason, What, Why},
 };
 
@@ -250,7 +250,7 @@ impl Core for Node {
     fn deadline(&self) -> Option<Instant> {
         let below = [self.links.deadline(), self.reach.deadline(), self.discovery.deadline()];
         let above = [self.streams.deadline(), self.functions.deadline(), self.groups.deadline()];
-        below.into_iter().chain(above).flatten().min()
+        earliest([earliest(below), earliest(above)])
     }
 }
 

@@ -42,6 +42,7 @@ mod bucket;
 mod calls;
 mod checks;
 mod context;
+pub mod flow;
 pub(crate) mod frames;
 mod legs;
 mod moves;

@@ -109,7 +109,7 @@ use crate::{
     paths::DownReason,
     refusals::By,
     rng::Rng,
-    time::Instant,
+    time::{Instant, earliest},
     wire::CloseCode,
 };
 
@@ -593,6 +593,6 @@ impl Core for Streams {
 
     fn deadline(&self) -> Option<Instant> {
         let all = [self.shared.timers.next(), self.shared.channels.deadline()];
-        all.into_iter().flatten().min()
+        earliest(all)
     }
 }

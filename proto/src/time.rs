@@ -52,9 +52,22 @@ impl Instant {
     }
 }
 
+/// The first of these deadlines. Loops ask after every step, and iterators would not compile to a few comparisons.
+#[inline(always)]
+#[must_use]
+pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {
+    let (mut first, mut any) = (u64::MAX, false);
+    for deadline in &deadlines {
+        first = first.min(deadline.map_or(u64::MAX, Instant::as_nanos));
+        any |= deadline.is_some();
+    }
+    any.then_some(Instant(first))
+}
+
 impl Add<Duration> for Instant {
     type Output = Self;
     /// Saturates at the end of time (584 years).
+    #[inline]
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
     }
@@ -155,10 +168,12 @@ impl<K: Ord + Clone> TimerQueue<K> {
     }
 
     /// Removes and returns the earliest timer that is due at `now`.
+    #[inline]
     pub fn pop_due(&mut self, now: Instant) -> Option<K> {
-        if self.first? > now {
-            return None;
-        }
+        if self.first? > now { None } else { self.pop_first() }
+    }
+
+    fn pop_first(&mut self) -> Option<K> {
         let (_, key) = self.by_time.pop_first()?;
         self.by_key.remove(&key);
         self.find_first();
@@ -221,6 +236,14 @@ mod tests {
             expected.sort_unstable();
             prop_assert_eq!(popped, expected);
         }
+    }
+
+    #[test]
+    fn the_earliest_deadline_may_be_the_last_moment() {
+        let [one, last] = [1, u64::MAX].map(|nanos| Some(Instant::from_nanos(nanos)));
+        assert_eq!(earliest([None, None]), None);
+        assert_eq!(earliest([None, last]), last);
+        assert_eq!(earliest([last, one, None]), one);
     }
 
     #[test]

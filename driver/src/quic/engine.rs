@@ -347,7 +347,7 @@ impl Engine {
     pub(super) fn flush(&mut self, now: Instant) -> bool {
         let now = self.std(now);
         for port in &mut self.ports {
-            if port.has_room() {
+            if (port.is_full() || !port.waiting.is_empty()) && port.has_room() {
                 self.unsent.extend(port.waiting.drain(..));
             }
         }
@@ -461,11 +461,13 @@ impl Engine {
             }
         }
         let due = conn.deadline(self.origin);
-        let armed = self.timers.at(&id);
+        let (armed, drained) = (self.timers.at(&id), conn.drained);
         if due.is_some_and(|due| armed.is_none_or(|armed| due < armed)) {
             self.timers.set(id, due);
         }
-        self.forget_drained(id);
+        if drained {
+            self.forget_drained(id);
+        }
     }
 
     /// Forgets a connection that has ended and has told everything.

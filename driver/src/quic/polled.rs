@@ -26,7 +26,6 @@ mod actions;
 mod channel;
 mod dials;
 mod farewell;
-mod flow;
 mod held;
 mod link;
 mod orders;
@@ -48,7 +47,7 @@ use mosaik_proto::{
     links::{DialError, DownReason},
     node::Event,
     reach::Request,
-    time::Instant,
+    time::{Instant, earliest},
     wire::CloseCode,
 };
 use quinn::{ConnectionError, Dir, StreamId};
@@ -178,7 +177,7 @@ impl Polled {
             self.ports.deadline(),
             self.paths.lulls.next(),
         ];
-        all.into_iter().flatten().min()
+        earliest(all)
     }
 
     /// Carries out the end that an event reports. False if the node ended the same thing before.

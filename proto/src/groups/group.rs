@@ -37,7 +37,7 @@ use crate::{
     ids::{GroupId, PeerId},
     raft::{self, Kind, Lineage, LogIndex, Message, Role, Run, Seat, Ticket},
     rng::Rng,
-    time::Instant,
+    time::{Instant, earliest},
     trace::Spans,
     wire::CloseCode,
 };
@@ -122,7 +122,7 @@ impl Group {
             self.leaving.deadline(),
             self.published.deadline(),
         ];
-        parts.into_iter().flatten().min()
+        earliest(parts)
     }
 
     // --- from outside ----------------------------------------------------------------------

@@ -51,7 +51,7 @@ use crate::{
     limits,
     raft::{Founders, Lineage, Raft, Role, Seat, SeatId},
     rng::Rng,
-    time::Instant,
+    time::{Instant, earliest},
 };
 
 /// An entry of this seat among the starts that a store remembers says that the store took the place
@@ -136,7 +136,7 @@ impl History {
             Founding::Idle | Founding::Due => None,
         };
         let own = [self.raft().and_then(Raft::deadline), founding, self.company.deadline(timing)];
-        own.into_iter().flatten().min()
+        earliest(own)
     }
 
     // --- views -----------------------------------------------------------------------------

@@ -13,7 +13,7 @@ use super::hex::{Hex, bare, decode32};
 /// are around them; any other text is hashed as it is. Text that is nearly an id, say of 63 digits, is
 /// an error of [`parse`](Self::parse) and a warning where nothing can fail.
 /// Numbers (`from_u64` and its kin) are stored, not hashed: little-endian in the last bytes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest([u8; 32]);
 
 impl Digest {

@@ -10,7 +10,7 @@ use super::hex::{Hex, bare, decode32};
 ///
 /// Displayed as 64 lower-case hexadecimal digits. Any 32 bytes can be held; whether they are a
 /// point on the curve shows when a signature is verified or a link is dialled.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PeerId([u8; 32]);
 
 impl PeerId {

@@ -6,7 +6,7 @@ use mosaik_proto::{
     limits,
     links::DownReason,
     node::Event,
-    reach::{Request, Route},
+    reach::{Request, Route, flow::Flow},
     wire::{CloseCode, Head},
 };
 use quinn::Dir;
@@ -14,7 +14,6 @@ use quinn::Dir;
 use super::{
     Polled,
     channel::{Channel, Phase},
-    flow::Flow,
     link::{Link, Proof},
     reach::route,
 };

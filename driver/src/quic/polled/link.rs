@@ -5,11 +5,10 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{PeerId, ids::ChannelId, time::Instant};
+use mosaik_proto::{PeerId, ids::ChannelId, reach::flow::Flow, time::Instant};
 use quinn::{Dir, StreamId, VarInt};
 use quinn_proto::Connection;
 
-use super::flow::Flow;
 use crate::quic::{
     allowance::Count, config::LINK_WINDOW, handshakes::HandshakePermit, link::EXPORTER, tls,
 };

@@ -17,6 +17,13 @@ pub(super) struct Ports(TimerQueue<usize>);
 impl Ports {
     /// Replaces sockets that died, and has others return.
     pub(super) fn mend(&mut self, engine: &mut Engine, place: &Place, now: Instant) {
+        if !self.0.is_empty() || engine.dead_port().is_some() {
+            self.rebind(engine, place, now);
+        }
+    }
+
+    #[cold]
+    fn rebind(&mut self, engine: &mut Engine, place: &Place, now: Instant) {
         if let Some(port) = engine.dead_port().filter(|port| place.listens_at(*port))
             && self.0.at(&port).is_none_or(|at| at <= now)
         {

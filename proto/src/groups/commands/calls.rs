@@ -22,7 +22,7 @@ use crate::{
     ids::PeerId,
     raft::{Kind, Log, LogIndex, Origin, Run, Term},
     streams::item,
-    time::Instant,
+    time::{Instant, earliest},
 };
 
 /// Entries that a leader proposes to Raft.
@@ -224,7 +224,7 @@ impl Calls {
 
     /// The next deadline.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        [self.client.deadline(), self.reads.deadline()].into_iter().flatten().min()
+        earliest([self.client.deadline(), self.reads.deadline()])
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::Term,
-    time::Instant,
+    time::{Instant, earliest},
 };
 
 /// The session in the present lineage.
@@ -428,7 +428,7 @@ impl Client {
         let word = self.way.waiting.map(|since| since + self.forward_timeout);
         let unsent = self.leader.is_some() && self.way.sent < self.batches.len();
         let retry = self.way.retry_at.filter(|_| unsent);
-        [end, word, retry].into_iter().flatten().min()
+        earliest([end, word, retry])
     }
 
     /// Tells the host how a batch ended.
