@@ -227,7 +227,9 @@ fn grp_03_who_was_bonded_for_a_while_begins_anew() {
     for (lived, most) in [(1_000, 70), (100, 1_300)] {
         let mut world = World::bonded();
         let second = world.sides[1].me;
-        world.sides[0].bonds.peers.get_mut(&second).expect("a bond").failures = 9;
+        for _ in 0..9 {
+            world.sides[0].bonds.peers.get_mut(&second).expect("a bond").retry.after(false);
+        }
         world.advance(lived);
         world.sides[0].act(|bonds, cx| bonds.refuse(&second, CloseCode::CANCELLED, cx));
         world.run();
