@@ -151,18 +151,24 @@ pub(crate) fn one_of_three_loses_its_store_and_is_refilled() {
 
 #[test]
 pub(crate) fn grp_28_who_votes_under_a_new_seat_is_not_to_be_called_gone() {
-    // Simulator, seeds 1385 and 1615: a second store is lost while the first is being replaced, and
-    // `recover` refused what the status said.
+    // A second store is lost while the first is being replaced: `recover` has to take what the status says.
     let mut stopped = 0;
     for seed in 0..30 {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let leader = cluster.leader().expect("one leads");
         let (back, lost) = ((leader + 1) % 3, (leader + 2) % 3);
+        let old = cluster.hosts[back].status().seat.expect("it votes");
         cluster.crash(back);
         cluster.wipe(back);
         cluster.start(back);
-        let changes = |c: &Cluster| c.hosts[leader].status().voters.len() == 4;
-        cluster.until("both seats are listed", 10 * SECOND, changes);
+        let changes = |c: &Cluster| {
+            c.hosts[leader]
+                .status()
+                .voters
+                .iter()
+                .any(|it| it.seat.peer == old.peer && it.seat != old)
+        };
+        cluster.until("the new seat is listed", 10 * SECOND, changes);
         cluster.crash(lost);
         cluster.wipe(lost);
         cluster.start(lost);

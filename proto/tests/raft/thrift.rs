@@ -36,7 +36,7 @@ fn busy() -> (Trio, usize) {
 fn raft_22_a_spare_voter_gets_few_messages_and_lags_little() {
     let (mut trio, spare) = busy();
     trio.appends = [0; 3];
-    let together = SPARE_HOLD.div_duration_f32(QUICK) as u32;
+    let together = (SPARE_HOLD.as_micros() / QUICK.as_micros()) as u32;
     for _ in 0..10 * together {
         commit(&mut trio, 1, QUICK);
         assert!(lacks(&trio, spare) < u64::from(together));

@@ -209,7 +209,7 @@ fn grp_03_a_refused_bond_is_tried_again() {
             waited = 0;
         }
     }
-    let expected = [50, 100, 200, 400, 800, 1_000, 1_000];
+    let expected = [2, 3, 6, 13, 25, 50, 100, 200, 400, 800, 1_000, 1_000];
     for (wait, expected) in waits[1..].iter().zip(expected) {
         assert!((expected * 3 / 4..=expected * 5 / 4 + 1).contains(wait), "{waits:?}");
     }
