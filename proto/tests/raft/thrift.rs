@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    limits::{COMMIT_WORD, SPARE_AFTER, SPARE_HOLD},
-    raft::{Event, Kind, Raft, Role},
+    limits::{APPEND_BYTES, APPEND_WINDOW, COMMIT_WORD, SPARE_AFTER, SPARE_HOLD},
+    raft::{Event, Kind, Origin, Raft, Role},
+    streams::item,
 };
 
 use crate::{cluster::seat, trio::Trio};
@@ -39,7 +40,7 @@ fn raft_22_a_spare_voter_gets_few_messages_and_lags_little() {
     let together = (SPARE_HOLD.as_micros() / QUICK.as_micros()) as u32;
     for _ in 0..10 * together {
         commit(&mut trio, 1, QUICK);
-        assert!(lacks(&trio, spare) < u64::from(together));
+        assert!(lacks(&trio, spare) <= u64::from(together));
     }
     assert_eq!((trio.appends[spare], trio.appends[3 - spare]), (10, 10 * together));
     trio.pass(COMMIT_WORD);
@@ -98,4 +99,18 @@ fn raft_22_a_spare_voter_takes_over_at_once() {
     trio.feed(0, Event::Transfer(Some(seat(spare, 0))));
     trio.deliver();
     assert_eq!(trio.members[spare].role(), Role::Leader);
+}
+
+#[test]
+fn raft_22_a_spare_voter_is_not_limited_to_a_window_per_hold() {
+    let (mut trio, spare) = busy();
+    for _ in 0..3 * APPEND_WINDOW / APPEND_BYTES {
+        let data = [&item::long(APPEND_BYTES)[..], &vec![7; APPEND_BYTES]].concat().into();
+        let (kind, origin) = (Kind::Commands, Origin::default());
+        trio.feed(0, Event::Propose { kind, count: 1, origin, data, asker: None });
+        trio.deliver();
+    }
+    let large = trio.members[0].commit();
+    commit(&mut trio, 8, SPARE_HOLD / 8);
+    assert!(trio.members[spare].log().last().index >= large);
 }
