@@ -20,7 +20,7 @@ use std::{
 
 use mosaik::{
     discovery::EndpointAddr,
-    driver::quic::IDLE_MAX,
+    driver::quic::{IDLE_MAX, KEEP_ALIVE},
     proto::{limits::SILENCE_MAX, rng::Rng},
     *,
 };
@@ -67,7 +67,7 @@ enum Side {
 enum Cut {
     /// QUIC survives the cut.
     Short,
-    /// The link ends: the cut is longer than its idle time.
+    /// The link ends: the cut is longer than its idle time, which QUIC counts from its own next keep-alive.
     Link,
     /// The peer is given up, too.
     Peer,
@@ -77,7 +77,7 @@ impl Cut {
     fn time(self, rng: &mut Rng) -> Duration {
         match self {
             Self::Short => Duration::from_millis(50 + rng.below(350)),
-            Self::Link => IDLE_MAX + Duration::from_millis(1_000 + rng.below(1_500)),
+            Self::Link => IDLE_MAX + KEEP_ALIVE + Duration::from_millis(500 + rng.below(1_500)),
             Self::Peer => IDLE_MAX + SILENCE_MAX + Duration::from_millis(3_000 + rng.below(2_000)),
         }
     }

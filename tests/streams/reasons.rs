@@ -63,6 +63,8 @@ async fn too_slow() -> anyhow::Result<()> {
     for n in 8..100 {
         soon(producer.send(Data2(n))).await?;
     }
+    // The items have to be out of the lane before the consumer comes back.
+    soon(producer.flush()).await?;
     let (mut next, mut missed) = (0, Vec::new());
     while next < 100 {
         let Data2(n) = soon(consumer.next()).await.expect("an item");
