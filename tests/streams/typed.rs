@@ -117,6 +117,8 @@ async fn an_eager_producer_and_a_full_buffer() -> anyhow::Result<()> {
     assert_eq!(refused, Some((3, producer::Error::Full(text(3)))));
     soon(producer.send(text(3))).await?;
     eventually(|| is_ready(producer.send(text(4)))).await;
+    // Items that are still in the lane would go to the consumer.
+    soon(producer.flush()).await?;
     let mut consumer = n1.streams().consume::<Data1>();
     soon(producer.when().subscribed()).await;
     soon(producer.send(text(5))).await?;

@@ -1,6 +1,6 @@
 //! The future of [`Producer::send`].
 //!
-//! That of an `async fn` cannot be inlined, and copies the item and a result that could hold it. Those copies take longer than
+//! The body of an `async fn` cannot be inlined, and copies the item and a result that could hold it. Those copies take longer than
 //! encoding a small item.
 
 use std::{
