@@ -87,18 +87,19 @@ use self::{
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     config::{ConsensusConfig, GroupConfig, InvalidTiming},
-    facts::{Fact, Report, SetAside},
+    facts::{CommitPoint, Fact, MemberOptions, MissingSeeds, Report, SetAside},
     health::{Blocked, Member, Status},
     history::LOST_STORE,
     index::{Cursor, Index, IndexRange},
+    notice::Notice,
     snapshots::{
         head::head_length,
         loaded::{FrozenHead, Loaded, StoreFault},
         snapshot_digest::SnapshotDigest,
     },
     vocabulary::{
-        Action, Applying, Counter, Env, Event, Input, InstallFault, Notice, OperatorError, Outcome,
-        Output, Rejection,
+        Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
+        Rejection,
     },
 };
 use crate::{
@@ -227,6 +228,10 @@ impl Groups {
                 self.former.insert(former, group);
             }
             Fact::FormerId { .. } => {}
+            Fact::AwaitingSeeds(_)
+            | Fact::Options { .. }
+            | Fact::Committed { .. }
+            | Fact::RemoveVoter { .. } => {}
             Fact::Spans { group, spans } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.trace(spans);

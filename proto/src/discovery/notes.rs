@@ -71,6 +71,8 @@ abilities! {
     SHARED_STREAMS = 6,
     /// Reads and answers calls with streams (FUN-08).
     CALL_STREAMS = 7,
+    /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
+    LIFECYCLE = 9,
 }
 
 /// Abilities of a peer's program beyond the first release of its wire version.

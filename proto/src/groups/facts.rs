@@ -2,19 +2,50 @@
 //!
 //! A host need not tell any, so this vocabulary may grow, which the one of inputs may not.
 
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
 
 use super::Index;
-use crate::{ids::GroupId, trace::Spans};
+use crate::{
+    ids::{GroupId, PeerId, RequestId},
+    raft::{Lineage, Position},
+    trace::Spans,
+};
 
 /// Something that a host knows and groups should.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fact {
-    /// The host looks through its address books for the first time (true), or has seen all of them
-    /// (false). Meanwhile no member with a store founds a history (GRP-56). A host that never says so has
-    /// no books.
+    /// The node is searching its address sources (true), or has finished and has heard from the peers
+    /// that it found (false). No group bootstraps during the search (GRP-56). A host that never reports
+    /// this has no address sources, and its groups wait for the full bootstrap delay.
     Looking(bool),
+    /// The node has not reached enough of its configured seeds, or has done so (`None`). No group
+    /// bootstraps while seeds are missing (GRP-56).
+    AwaitingSeeds(Option<MissingSeeds>),
+    /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
+    Options {
+        /// The group.
+        group: GroupId,
+        /// The new options.
+        options: MemberOptions,
+    },
+    /// The last [`Report::Committed`] that the host stored, passed back after
+    /// [`Input::Loaded`](super::Input::Loaded). Ignored unless the log contains that entry (GRP-64).
+    Committed {
+        /// The group.
+        group: GroupId,
+        /// The stored commit point.
+        point: CommitPoint,
+    },
+    /// The operator removes an unreachable voter. Works on any member, and needs a quorum (GRP-63).
+    RemoveVoter {
+        /// The group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+        /// The voter to remove.
+        peer: PeerId,
+    },
     /// The files of an earlier store of this member were set aside, because they were damaged or older
     /// than what others had seen of them. Said before each [`Input::Loaded`](super::Input::Loaded) for as
     /// long as the files are there: the member founds no history then (GRP-55).
@@ -53,6 +84,44 @@ pub enum Report {
         /// The spans, by the places of their commands.
         spans: Spans,
     },
+    /// The commit index of a durable member advanced. A host that stores it, which needs no fsync, can
+    /// serve local reads after a restart without a quorum (GRP-64). Reports are rate-limited.
+    Committed {
+        /// The group.
+        group: GroupId,
+        /// The commit point to store.
+        point: CommitPoint,
+    },
+}
+
+/// A log entry that is committed, and durable on this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommitPoint {
+    /// The lineage of the log.
+    pub lineage: Lineage,
+    /// The term and log index of the entry.
+    pub position: Position,
+}
+
+/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). All are off by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberOptions {
+    /// The member may write even while it cannot vote (GRP-62).
+    pub writes_without_vote: bool,
+    /// A durable member gives up its vote whenever it leaves, as an in-memory member does (GRP-24).
+    pub retires_on_leave: bool,
+}
+
+/// The configured seeds that a node has not reached yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingSeeds {
+    /// Seeds that have admitted this node, including the node itself if it is a seed.
+    pub reached: usize,
+    /// Seeds that it has to reach.
+    pub needed: usize,
+    /// The other seeds, as they were configured.
+    pub missing: Vec<String>,
 }
 
 /// A store that cannot be used and was not deleted either.

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::fmt::Write as _;
 
-use super::{Cursor, Index, InvalidTiming, SetAside, StoreFault};
+use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
     ids::PeerId,
     raft::{Lag, Lineage, Role, Seat, Term},
@@ -156,6 +156,24 @@ pub enum Blocked {
     /// This member was joined with a timing that cannot work, and takes no part: join again with another.
     #[error("this member takes no part, because its timing cannot work: {0}")]
     Timing(InvalidTiming),
+    /// The group does not bootstrap before the node has reached its configured seeds.
+    #[error(
+        "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or allow \
+         starting alone with `with_solo_bootstrap(true)`",
+        .0.reached, .0.needed, .0.missing.join(", ")
+    )]
+    AwaitingSeeds(MissingSeeds),
+    /// The group does not bootstrap while peers that advertised it have not responded: they may have its data.
+    #[error(
+        "waiting for known members before bootstrapping: {}; if they are permanently gone, call `recover` \
+         to start without their data",
+        list(.0)
+    )]
+    AwaitingMembers(Vec<PeerId>),
+}
+
+fn list(peers: &[PeerId]) -> String {
+    peers.iter().map(|peer| format!("{peer}")).collect::<Vec<_>>().join(", ")
 }
 
 /// Says in words what is missing, and what helps.

@@ -28,13 +28,14 @@ use self::{
     serving::Question,
 };
 use super::{
+    Notice,
     bonds::{
         BondEvent,
         frames::{Class, Frame, Told},
     },
     config::GroupConfig,
     step::Step,
-    vocabulary::{Counter, InstallFault, Notice, Output},
+    vocabulary::{Counter, InstallFault, Output},
 };
 use crate::{
     Digest,

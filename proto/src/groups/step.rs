@@ -1,10 +1,6 @@
 //! The context of a group's parts in a step: bonds, Raft, and what all groups share.
 
-use super::{
-    bonds::Bonds,
-    context::Cx,
-    vocabulary::{Notice, Output},
-};
+use super::{Notice, Output, bonds::Bonds, context::Cx};
 use crate::{
     ids::{GroupId, PeerId},
     raft::{Lineage, Raft, Role},

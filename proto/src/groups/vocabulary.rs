@@ -4,7 +4,7 @@ use alloc::{boxed::Box, collections::BTreeSet, string::String};
 
 use bytes::Bytes;
 
-use super::{Cursor, GroupConfig, Index, Loaded, Status, StoreFault};
+use super::{Cursor, GroupConfig, Index, Loaded, Notice, Status, StoreFault};
 use crate::{
     Digest,
     channels::News,
@@ -525,36 +525,6 @@ pub enum OperatorError {
     /// The group was left.
     #[error("the group was left")]
     Closed,
-}
-
-/// Something that happened to a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Notice {
-    /// The history that this member had was left for another.
-    Superseded {
-        /// The history that was left.
-        lineage: Lineage,
-        /// Commands that this member had of it. They are not in force, unless the other history was made
-        /// from this one: then those up to that place ([`Status::forked_from`]) are.
-        lost: u64,
-    },
-    /// Another lineage that will never yield was met.
-    Conflict(Lineage),
-    /// The lineage named here goes on, and that of this member takes no commands any more.
-    Stopped(Lineage),
-    /// The state of this member's machine is not that of the others.
-    Diverged {
-        /// The entry behind which it differs.
-        at: LogIndex,
-    },
-    /// A member broke the protocol, or lost what it had acknowledged.
-    Faulty(PeerId),
-    /// The store cannot be used. If it is damaged, this member begins as an empty one; if it failed, nothing
-    /// is lost, and it goes on when the store works again.
-    StoreLost(StoreFault),
-    /// A member was started from an older copy of its store.
-    RolledBack(PeerId),
 }
 
 /// A number that groups count.

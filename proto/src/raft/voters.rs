@@ -5,7 +5,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::PeerId, limits};
+use crate::{ids::PeerId, limits, time::UnixMillis};
 
 /// One store of one peer. An empty store is a new seat, so a peer that lost its disk is never taken
 /// for the voter that it was.
@@ -33,10 +33,37 @@ impl fmt::Debug for Seat {
     }
 }
 
-/// Names one history of a group, from its founding on: 128 random bits. Members of different lineages
-/// never count each other's votes or entries.
+/// Marks an id that contains its creation time. Ids of released versions are entirely random.
+const DATED: [u8; 3] = *b"age";
+
+/// Identifies one Raft cluster of a group, from its bootstrap on. Members of different lineages never count
+/// each other's votes or entries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub [u8; 16]);
+
+impl Lineage {
+    /// The latest creation time that fits into an id.
+    pub(crate) const LATEST: UnixMillis = UnixMillis((1 << 48) - 1);
+
+    /// A new id: the first seven bytes of `random`, a marker, and the creation time. The time decides
+    /// which of two equally large clusters continues when they meet (GRP-14).
+    #[must_use]
+    pub fn new(mut random: [u8; 16], created: UnixMillis) -> Self {
+        random[7..10].copy_from_slice(&DATED);
+        random[10..].copy_from_slice(&created.min(Self::LATEST).0.to_be_bytes()[2..]);
+        Self(random)
+    }
+
+    /// The creation time by the founder's clock; the Unix epoch for ids without one, which count as oldest.
+    #[must_use]
+    pub fn created(&self) -> UnixMillis {
+        let mut millis = [0; 8];
+        if self.0[7..10] == DATED {
+            millis[2..].copy_from_slice(&self.0[10..]);
+        }
+        UnixMillis(u64::from_be_bytes(millis))
+    }
+}
 
 impl fmt::Debug for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
