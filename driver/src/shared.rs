@@ -19,6 +19,7 @@ use mosaik_proto::{
     ids::{RequestId, StreamId, TypeMark},
     links::{LinkLimits, Policy},
     node::{self, Node},
+    raft::Founders,
     tickets::Zone,
     time::{Instant, Now},
 };
@@ -107,6 +108,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: NodeMetrics,
     /// The data directory, if the node has one.
     pub(crate) home: Option<Arc<Home>>,
+    /// The founders of groups that name none.
+    pub(crate) founders: Founders,
     said: Said,
     desk: Desk,
 }
@@ -136,6 +139,7 @@ impl Shared {
         (clock, machines, background): (Clock, Machines, Background),
         catalog: CatalogMirror,
         home: Option<Arc<Home>>,
+        founders: Founders,
     ) -> Self {
         Self {
             network,
@@ -148,6 +152,7 @@ impl Shared {
             life: Watched::new(Life::Running),
             metrics: NodeMetrics::new(&network),
             home,
+            founders,
             desk: Desk {
                 host: Mutex::new(Host {
                     entry_changed: true,

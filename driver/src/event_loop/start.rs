@@ -106,6 +106,7 @@ pub fn start<R: Runtime, T: Transport>(
         host,
         catalog,
         config.identity.home,
+        config.founders,
     ));
     shared.change_limits(config.limits);
     guard_tickets(&shared);

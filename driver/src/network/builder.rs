@@ -136,6 +136,16 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Allows new groups and collections to bootstrap while the [seeds](Self::with_bootstrap) are
+    /// unreachable. Default: `false`.
+    ///
+    /// If the group already exists behind the seeds, this creates a second cluster, and the writes
+    /// of one of the two are lost when they meet.
+    pub fn with_solo_bootstrap(mut self, allowed: bool) -> Self {
+        self.config.rendezvous.solo = allowed;
+        self
+    }
+
     /// A label that the node gives itself, or several, besides those of earlier calls.
     pub fn with_tags<V>(mut self, tags: impl OneOrMany<Tag, V>) -> Self {
         self.config.besides.tags.extend(tags.into_items());

@@ -7,6 +7,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     ids::Tag,
     links::{LinkLimits, Policy},
+    raft::Founders,
     reach,
 };
 
@@ -34,6 +35,7 @@ pub struct Config {
     pub(crate) rendezvous: Rendezvous,
     pub(crate) policy: Policy,
     pub(crate) limits: LinkLimits,
+    pub(crate) founders: Founders,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus: Option<SocketAddr>,
     #[cfg(feature = "conformance")]
@@ -47,6 +49,8 @@ pub struct Config {
 pub(crate) struct Rendezvous {
     /// Peers to begin with that are known by name.
     pub(crate) names: Vec<Name>,
+    /// True if groups may bootstrap before any seed is reached.
+    pub(crate) solo: bool,
     pub(crate) books: Option<Books>,
     /// True if the standard books include that of the local network.
     pub(crate) mdns: bool,
@@ -96,6 +100,7 @@ impl Config {
             rendezvous: Rendezvous { mdns: true, ..Rendezvous::default() },
             policy: Policy::everybody(),
             limits: LinkLimits::default(),
+            founders: Founders::Anybody,
             #[cfg(feature = "prometheus")]
             prometheus: None,
             #[cfg(feature = "conformance")]
