@@ -31,3 +31,16 @@ pub const STORE_RETRY_MAX: Duration = Duration::from_secs(5);
 pub const STORES_SET_ASIDE: usize = 2;
 /// How long the end of a handle waits for a disk that does not answer.
 pub const STORE_CLOSE: Duration = Duration::from_secs(5);
+/// How long after a store was found to be a copy its versions count as ambiguous; checked at each start.
+pub const COPY_AMBIGUITY: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// Bytes of one frame of a backup file, which bounds the memory needed to read it.
+pub const BACKUP_FRAME: usize = 64 * 1024 * 1024;
+/// Attempts to read a store whose files are changing before it counts as damaged.
+pub const BACKUP_ATTEMPTS: usize = 8;
+/// How long a backup waits for a quorum and the local disk to confirm that a group is up to date.
+pub const BACKUP_BARRIER: Duration = Duration::from_secs(10);
+/// Command indexes that a restore skips if the clock is implausible.
+pub const RESTORE_GAP: u64 = 1 << 40;
+/// The highest command index that a restore derives from the clock. Leaves room below 2^53, up to which
+/// JSON numbers are exact.
+pub const RESTORE_INDEX: u64 = 1 << 52;

@@ -1,0 +1,134 @@
+//! Rewrites a stored log into the log of a new single-voter cluster (STORE-26, STORE-27).
+//!
+//! Entries keep their log indexes and commands keep their command indexes, because sessions and
+//! leases refer to both. Only commands that follow the restore get much higher indexes.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{
+    commands::{control::Control, without_stance},
+    snapshots::head,
+};
+use crate::{
+    limits,
+    raft::{HardState, Kind, Lineage, Origin, Position, Run, Seat, Snapshot, Term, Write, sole},
+    time::UnixMillis,
+    wire,
+};
+
+/// Converts a snapshot and the entries after it, in order, for a new cluster.
+#[derive(Debug)]
+pub struct Restore {
+    parent: Lineage,
+    base: Snapshot,
+    last: Position,
+    commands: u64,
+}
+
+impl Restore {
+    /// Starts with a log that follows `old`. `seat` becomes the only voter of `lineage`.
+    #[must_use]
+    pub fn new(old: &Snapshot, seat: Seat, lineage: Lineage) -> Self {
+        let Snapshot { last, commands, .. } = *old;
+        let base = Snapshot { lineage, last, membership: sole(seat), commands };
+        Self { parent: old.lineage, base, last, commands }
+    }
+
+    /// The base of the new log.
+    #[must_use]
+    pub const fn base(&self) -> &Snapshot {
+        &self.base
+    }
+
+    /// Converts the [head](super::head_length) of the snapshot; `None` if it is malformed. Sessions
+    /// stay until the end of the old log, whose commands would be void without them.
+    #[must_use]
+    pub fn head(&self, old: &Bytes) -> Option<Bytes> {
+        let (_, sessions) = head::decode(old)?;
+        head::encode(&self.base, &without_stance(&sessions, self.base.last.index)?)
+    }
+
+    /// Converts the next run. Entries that do not affect the state machine become no-ops.
+    pub fn entry(&mut self, run: Run) -> Run {
+        self.last = run.end();
+        self.commands += run.commands();
+        let affects_sessions = || {
+            use Control::{Fork, OpenSession, Skip};
+            matches!(
+                Control::decode(&run.data),
+                Some(OpenSession { .. } | Skip { .. } | Fork { .. })
+            )
+        };
+        if run.commands() > 0 || run.kind == Kind::Control && affects_sessions() {
+            run
+        } else {
+            Run::empty(run.term, run.first, Kind::Noop)
+        }
+    }
+
+    /// The write that completes the new log. `term` is the current term of the old member.
+    #[must_use]
+    pub fn finish(&self, term: Term, now: UnixMillis) -> Write {
+        let term = term.max(self.last.term).max(Term(1));
+        let skipping = |number| Origin { session: Origin::RESTORE, number };
+        let gap = next_index(self.commands, now) - self.commands;
+        let entries = [
+            (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
+            (Kind::Control, skipping(gap), Bytes::new()),
+            // Released versions do not know the gap, so they have to join from a later snapshot.
+            (Kind::Control, Origin::default(), Control::Mark.encode()),
+            (Kind::Control, skipping(0), Control::Fork { from: self.parent }.encode()),
+        ];
+        let mut index = self.last.index;
+        let runs = entries.map(|(kind, origin, data)| {
+            index = index.next();
+            Run { origin, data, ..Run::empty(term, index, kind) }
+        });
+        let hard = Some(HardState { term, vote: None });
+        Write { runs: Vec::from(runs), hard, ..Write::default() }
+    }
+}
+
+/// The command index at which a restored log continues. The time in microseconds also exceeds the
+/// indexes of earlier restores, of which the log knows nothing.
+fn next_index(last: u64, now: UnixMillis) -> u64 {
+    let clock = now.0.saturating_mul(1_000);
+    let plausible = last < clock && (limits::RESTORE_GAP..limits::RESTORE_INDEX).contains(&clock);
+    if plausible { clock } else { last.saturating_add(limits::RESTORE_GAP) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        ids::PeerId,
+        raft::{LogIndex, SeatId},
+    };
+
+    const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
+
+    #[test]
+    fn store_27_the_index_rises_with_any_clock() {
+        let first = next_index(7, NOW);
+        assert!(next_index(7, UnixMillis(NOW.0 + 1_000)) >= first + 1_000_000);
+        for now in [UnixMillis(0), UnixMillis(9), NOW, UnixMillis(u64::MAX)] {
+            for last in [0, 7, first + 7] {
+                assert!((last + limits::RESTORE_GAP..1 << 53).contains(&next_index(last, now)));
+            }
+        }
+    }
+
+    #[test]
+    fn store_26_old_voters_and_decisions_are_dropped() {
+        let seat = Seat { peer: PeerId::from_bytes([1; 32]), id: SeatId([1; 16]) };
+        let mut restore = Restore::new(&Snapshot::default(), seat, Lineage([2; 16]));
+        let mut convert =
+            |kind, data| restore.entry(Run { data, ..Run::empty(Term(1), LogIndex(1), kind) }).kind;
+        let give_up = Control::Yield { to: Lineage([3; 16]) };
+        assert_eq!(convert(Kind::Membership, wire::encode(&sole(seat))), Kind::Noop);
+        assert_eq!(convert(Kind::Control, give_up.encode()), Kind::Noop);
+        assert_eq!(convert(Kind::Control, Control::Skip { count: 1 }.encode()), Kind::Control);
+    }
+}
