@@ -183,7 +183,7 @@ pub mod functions {
     };
 }
 
-/// Groups: members that agree on one order of commands, and never lose one that was acknowledged.
+/// Groups: members that agree on one order of commands (Raft).
 ///
 /// ```
 /// use mosaik::{groups::{ApplyContext, LogReplaySync, StateMachine}, *};
@@ -216,7 +216,7 @@ pub mod functions {
 /// let network = Network::new("my-app").await?;
 /// let key = GroupKey::from_secret("the counter of my app");
 /// let group = network.groups().with_key(key).with_state_machine(Counter::default()).join();
-/// # if false { // a lone member waits five seconds for others
+/// # if false { // a doc test must not join other processes on this host
 /// group.when().online().await;
 /// group.execute(42).await?;
 /// assert_eq!(group.query((), Strong).await?, 42);
@@ -420,8 +420,15 @@ macro_rules! function {
 /// Declares a collection once, for the nodes that read it and for those that write it.
 ///
 /// ```text
-/// collection!( attributes visibility [reader | writer] Name = Collection, id [, require_ticket: validator]* );
+/// collection!( attributes visibility [reader | writer] Name = Collection, id [, key: value]* );
 /// ```
+///
+/// | key | value | see |
+/// |---|---|---|
+/// | `require_ticket` | a validator; may be repeated | [`CollectionConfig::require_ticket`] |
+/// | `founders` | a number, or peer ids | [`CollectionConfig::with_founders`] |
+/// | `non_voting` | a `bool` | [`CollectionConfig::non_voting`] |
+/// | `name` | a string; defaults to the id if that is a string | [`CollectionConfig::with_name`] |
 ///
 /// The result is a type `Name` that implements [`CollectionReader`] and [`CollectionWriter`]. With `reader` or
 /// `writer` before the name only that one is for other crates; the functions of the other are `pub(crate)`.

@@ -2,16 +2,61 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use mosaik_proto::tickets::{TicketValidator, Zone};
+use mosaik_driver::groups::FoundersArg;
+use mosaik_proto::{
+    ids::StoreId,
+    tickets::{TicketValidator, Zone},
+};
+
+use crate::name::text_of;
 
 /// How a node takes part in a collection.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) zone: Option<Zone>,
+    pub(crate) founders: Option<FoundersArg>,
+    pub(crate) non_voting: bool,
+    pub(crate) name: Option<String>,
 }
 
 impl CollectionConfig {
+    /// Refuses the first write until this many voting writers, or these peers, have joined. Use a majority
+    /// of the cluster to prevent split brain. Default: the founders that the node was built with.
+    #[must_use]
+    pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
+        self.founders = Some(founders.into());
+        self
+    }
+
+    /// Opens a writer that never votes, leads or bootstraps the collection, so that stopping or killing it
+    /// cannot affect the quorum. For tools and short jobs.
+    #[must_use]
+    pub const fn non_voting(mut self) -> Self {
+        self.non_voting = true;
+        self
+    }
+
+    /// Sets the name that logs, the data directory and the CLI show. It is not part of the collection's id.
+    ///
+    /// The default is the string that the collection is opened with. That string is also its key, so set
+    /// a name if it is a secret. A collection that is opened by id has no default name.
+    #[must_use]
+    pub fn with_name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Converts `store` to an id and keeps its text as the default name. Used by `collection!`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resolve(mut self, store: impl Into<StoreId>) -> (StoreId, Self) {
+        // An id in hexadecimal, even a mistyped one, is the key itself and not a name.
+        let is_name = |text: &&str| StoreId::parse(text) == Ok(StoreId::hash(text.as_bytes()));
+        self.name = self.name.or_else(|| text_of(&store).filter(is_name).map(str::to_owned));
+        (store.into(), self)
+    }
+
     /// Kept for programs written for mosaik 0.4: see [`SyncConfig`].
     #[must_use]
     pub fn with_sync(self, sync: SyncConfig) -> Self {
@@ -40,6 +85,9 @@ impl fmt::Debug for CollectionConfig {
         f.debug_struct("CollectionConfig")
             .field("tickets", &self.validators.len())
             .field("zone", &self.zone)
+            .field("founders", &self.founders)
+            .field("non_voting", &self.non_voting)
+            .field("name", &self.name)
             .finish()
     }
 }

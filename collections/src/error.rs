@@ -12,7 +12,7 @@ use crate::{Version, key::EncodeError};
 /// changed, and will not change later.
 #[non_exhaustive]
 pub enum Error<T> {
-    /// No writers were found in time that could decide. Try again.
+    /// The collection had no quorum before the timeout. [`Admin::status`](crate::Admin::status) has the reason.
     Offline(T),
     /// The collection refused the write. Trying again helps if the reason goes.
     Refused(T, Rejection),
@@ -28,7 +28,7 @@ pub enum Error<T> {
     /// **It is in force**, but what came of it is not known here: this member lost the collection's state, or
     /// was far behind.
     Unheard(Option<Version>),
-    /// The node ended.
+    /// The node has shut down or retired from the collection.
     NetworkDown,
 }
 
@@ -87,8 +87,13 @@ impl<T> fmt::Display for Error<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Offline(_) => {
-                f.write_str("no writers of the collection were found in time; nothing changed")
+                f.write_str("no quorum: the write timed out without reaching a leader; nothing changed. \
+                 `admin().status()` shows the reason and the unreachable voters")
             }
+            Self::Refused(_, Rejection::Conflict) => f.write_str(
+                "split brain: this replica is read-only because another cluster has the same collection; \
+                 nothing changed. Resolve it with `admin().yield_to` or `admin().recover`",
+            ),
             Self::Refused(_, why) => write!(f, "the write was refused: {why}; nothing changed"),
             Self::Encoding(_, why) => write!(f, "it cannot be written: {why}; nothing changed"),
             Self::TooLarge(_, bytes) => {
@@ -99,10 +104,11 @@ impl<T> fmt::Display for Error<T> {
                 f.write_str("the collection has no such place; nothing changed")
             }
             Self::Unknown(_) => f.write_str(
-                "a writer was lost before it could say whether this is in force: look before trying again",
+                "the leader or the quorum was lost, and the write may have been committed; call `sync()` \
+                 and read the value before retrying",
             ),
-            Self::Unheard(_) => f.write_str("it is in force, but what came of it is not known here"),
-            Self::NetworkDown => f.write_str("the node ended"),
+            Self::Unheard(_) => f.write_str("the write was committed, but its result is unknown on this node"),
+            Self::NetworkDown => f.write_str("this node has shut down or retired from the collection"),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::{future::ready, pin::Pin};
 use mosaik_driver::{
     Datum, Network,
     groups::{
-        self, Answering, CallFuture, Consistency, ExecuteFuture, Group, GroupKey, Index,
-        StateMachine,
+        self, Admin, Answering, CallFuture, ExecuteFuture, Group, GroupBuilder, GroupFuture,
+        GroupKey, Index, StateMachine, SyncError,
     },
 };
 use mosaik_proto::{
@@ -69,7 +69,15 @@ pub(crate) fn join<M: StateMachine>(
     let builder =
         config.validators.into_iter().fold(builder, |it, tickets| it.require_ticket(tickets));
     let builder = config.zone.iter().fold(builder, |it, zone| it.in_zone(zone));
-    builder.join()
+    let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);
+    let builder = config.name.into_iter().fold(builder, GroupBuilder::with_name);
+    if config.non_voting { builder.non_voting().join() } else { builder.join() }
+}
+
+/// The read barrier of a collection or a store.
+pub(crate) fn sync(admin: &Admin) -> GroupFuture<Result<Version, SyncError>> {
+    let synced = admin.sync();
+    Box::pin(async move { synced.await.map(Version) })
 }
 
 /// A number for this node's part in one more collection.
@@ -149,9 +157,13 @@ impl<C: Content> Handle<C> {
 
     /// Waits until everything that is in force now is applied here. False if that is not known.
     pub(crate) async fn catch_up(&self) -> bool {
+        self.admin().sync().await.is_ok()
+    }
+
+    pub(crate) fn admin(&self) -> Admin {
         match &self.home {
-            Home::Own(group) => group.query((), Consistency::Strong).await.is_ok(),
-            Home::Store(group, _) => group.query((), Consistency::Strong).await.is_ok(),
+            Home::Own(group) => group.admin(),
+            Home::Store(group, _) => group.admin(),
         }
     }
 

@@ -1,12 +1,12 @@
 //! Collections that many nodes share: like those of the standard library, but all members of a network that
 //! open one under the same name have the same content.
 //!
-//! Each collection is a group (see [`mosaik_driver::groups`]): a write that returned is in force for ever, all
-//! members see all writes in one order, and a member that was away catches up. Reads are local, at once, and
-//! may be a moment old; [`When::reaches`] waits for what another node wrote.
+//! Each collection is a group (see [`mosaik_driver::groups`]): a write that returned `Ok` is committed, all
+//! members see all writes in one order, and a member that was away catches up. Reads are local and may be stale;
+//! a read after [`sync`](Map::sync) is linearizable. `docs/guarantees.md` states the conditions for durability.
 //!
-//! A *writer* changes the collection and keeps it alive: its word counts for what is in force. A *reader*
-//! copies it, never votes and cannot write.
+//! A *writer* changes the collection and votes, unless it is [non-voting](CollectionConfig::non_voting). A
+//! *reader* replicates it, never votes and cannot write. [`Admin`] changes the membership.
 
 mod cell;
 mod change;
@@ -18,6 +18,7 @@ mod error;
 mod handle;
 mod key;
 mod map;
+mod name;
 mod once;
 mod opened;
 mod outcome;
@@ -30,6 +31,7 @@ mod transaction;
 mod vec;
 mod when;
 
+pub use mosaik_driver::groups::{Admin, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
 
 #[doc(hidden)]

@@ -35,7 +35,8 @@ macro_rules! collection {
                 store: impl Into<StoreId>,
                 config: impl Into<CollectionConfig>,
             ) -> $writer {
-                Self::open_writer(network, store.into(), config.into())
+                let (id, config) = config.into().resolve(store);
+                Self::open_writer(network, id, config)
             }
 
             /// Opens the collection of this name to read.
@@ -49,7 +50,8 @@ macro_rules! collection {
                 store: impl Into<StoreId>,
                 config: impl Into<CollectionConfig>,
             ) -> $reader {
-                Self::open_reader(network, store.into(), config.into())
+                let (id, config) = config.into().resolve(store);
+                Self::open_reader(network, id, config)
             }
 
             /// Futures for what becomes of the collection.
@@ -62,6 +64,24 @@ macro_rules! collection {
             #[must_use]
             pub fn version(&self) -> Version {
                 self.0.version()
+            }
+
+            /// Waits until this node has applied every write that was committed before the call, so that
+            /// the next read is linearizable. Returns the local version. Cancel safe.
+            ///
+            /// # Errors
+            /// [`SyncError`](crate::SyncError) if no quorum responds in time.
+            pub fn sync(
+                &self,
+            ) -> mosaik_driver::groups::GroupFuture<Result<Version, $crate::SyncError>> {
+                $crate::handle::sync(&self.admin())
+            }
+
+            /// The handle for status, membership changes and recovery. For a collection in a
+            /// [`Store`](crate::Store), it acts on the whole store.
+            #[must_use]
+            pub fn admin(&self) -> $crate::Admin {
+                self.0.admin()
             }
 
             /// What changes from now on.

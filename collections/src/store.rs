@@ -3,7 +3,10 @@
 use std::{fmt, future::IntoFuture, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_driver::{Datum, Network, groups::Group};
+use mosaik_driver::{
+    Datum, Network,
+    groups::{Admin, Group, GroupFuture, SyncError},
+};
 use mosaik_proto::{
     PeerId,
     collections::{Exchanged, register, sequence, table},
@@ -14,7 +17,7 @@ use crate::{
     Cell, CollectionConfig, CollectionFromDef, Condition, Counter, Error, Exchange, Key, Map, Once,
     OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
     content::Content,
-    handle::{Handle, WriteFuture, answered, join, session},
+    handle::{Handle, WriteFuture, answered, join, session, sync},
     key::EncodeError,
     shelves::{Command, Part, Shelves},
 };
@@ -93,7 +96,8 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         store: impl Into<StoreId>,
         config: impl Into<CollectionConfig>,
     ) -> StoreWriter {
-        Self::open_writer(network, store.into(), config.into())
+        let (id, config) = config.into().resolve(store);
+        Self::open_writer(network, id, config)
     }
 
     /// Opens the store of this name to read.
@@ -107,7 +111,8 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         store: impl Into<StoreId>,
         config: impl Into<CollectionConfig>,
     ) -> StoreReader {
-        Self::open_reader(network, store.into(), config.into())
+        let (id, config) = config.into().resolve(store);
+        Self::open_reader(network, id, config)
     }
 
     /// The map of this name. Maps of other types are others.
@@ -162,6 +167,21 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     #[must_use]
     pub fn version(&self) -> Version {
         Version(self.group.committed())
+    }
+
+    /// Waits until this node has applied every write that was committed before the call, so that the next
+    /// read of any collection in the store is linearizable. Returns the local version. Cancel safe.
+    ///
+    /// # Errors
+    /// [`SyncError`] if no quorum responds in time.
+    pub fn sync(&self) -> GroupFuture<Result<Version, SyncError>> {
+        sync(&self.admin())
+    }
+
+    /// The handle for status, membership changes and recovery.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        self.group.admin()
     }
 
     /// The group that has the store.

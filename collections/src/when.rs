@@ -14,8 +14,14 @@ impl When {
         Self(when.clone())
     }
 
-    /// Resolves when the collection is complete here and its writers are in reach, at once if so. One that nobody has yet
-    /// begins some seconds after its first writer opened it, so that others can come: open several, and then wait.
+    /// Resolves when reads return a committed state, which may be stale. Until then the collection may look
+    /// empty or incomplete. A node that restarts from its data directory needs no quorum for this; a node
+    /// without stored writes waits until it is [`online`](Self::online).
+    pub fn loaded(&self) -> GroupFuture<()> {
+        self.0.loaded()
+    }
+
+    /// Resolves when this node has caught up and the collection has a quorum.
     pub fn online(&self) -> GroupFuture<()> {
         self.0.online()
     }

@@ -19,6 +19,8 @@
 //! |---|---|---|
 //! | `outgoing.rs` | reports and requests for the core | the loop, by the group's id in its inbox |
 //! | `view.rs` | what handles see and wait for | them |
+//! | `handles.rs` | the number of handles of each kind | the cell, whether the member votes and stays |
+//! | `monitor.rs` | the problem that was last logged | the log |
 //! | `callers.rs` | commands, reads and requests that wait | who waits; `outgoing` |
 //! | `store.rs` | tasks for the store's thread | the thread; its reports come back through `reports.rs` |
 //! | `snapshots.rs` | snapshots on their way | `store`, `jobs`, `outgoing` |
@@ -35,14 +37,18 @@
 //!   What is not known to be quick has a thread (`executor.rs`, `workshop.rs`).
 //! - The store has a thread of its own ([`storage`](crate::storage)); reports come back as inputs.
 
+mod admin;
 mod alarms;
 mod answers;
+mod barrier;
 mod bonds;
 pub(crate) mod builder;
 mod callers;
 mod calling;
 mod cell;
 mod commands;
+#[doc(hidden)]
+pub mod control;
 mod crowd;
 mod encoding;
 mod error;
@@ -50,19 +56,23 @@ mod executor;
 mod former;
 mod futures;
 mod group;
+mod handles;
 mod hosted;
 mod jobs;
-mod label;
+pub(crate) mod label;
 mod machine;
 pub(crate) mod metrics;
+mod monitor;
 mod noop;
 mod outgoing;
 mod pace;
 mod panics;
-mod place;
+pub(crate) mod place;
+mod problem;
 mod reads;
 pub(crate) mod registry;
 mod reports;
+mod retire;
 mod runner;
 mod settings;
 pub(crate) mod side;
@@ -80,7 +90,7 @@ mod workshop;
 pub use mosaik_proto::{
     groups::{
         Blocked, ConsensusConfig, Cursor, GroupKey, Index, IndexRange, InvalidTiming, Member,
-        Notice, OperatorError, Rejection, Status, StoreFault,
+        MissingSeeds, Notice, OperatorError, Rejection, Status, StoreFault,
     },
     ids::GroupId,
     raft::{Founders, Lag, Lineage, LogIndex, Role, Seat, SeatId, Term},
@@ -88,6 +98,8 @@ pub use mosaik_proto::{
 };
 
 pub use self::{
+    admin::{Admin, RetireNodeError},
+    barrier::SyncError,
     bonds::{Bond, Bonds},
     builder::{FoundersArg, GroupBuilder, Groups},
     calling::{Call, CallError, CallFuture},
@@ -98,6 +110,7 @@ pub use self::{
         Answering, ApplyContext, Command, Image, LeadershipPreference, StateMachine, StateSync,
     },
     noop::NoOp,
+    retire::RetireError,
     settings::GroupConfig,
     state_sync::{LogReplaySync, SnapshotMachine, SnapshotSync},
     upkeep::{Here, Upkeep},

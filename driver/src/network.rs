@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod builder;
 pub(crate) mod config;
 pub(crate) mod error;
+mod retire;
 mod why;
 
 use std::{

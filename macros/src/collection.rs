@@ -1,7 +1,8 @@
 //! `collection!`: its grammar, and the code that it makes.
 //!
 //! ```text
-//! collection!( attr* vis? mode? Name generics? where? = CollectionType , id [ , require_ticket: expression ]* [,] )
+//! collection!( attr* vis? mode? Name generics? where? = CollectionType , id [ , key: expression ]* [,] )
+//! key  := require_ticket | founders | non_voting | name
 //! mode := reader | writer
 //! id   := "string literal" | expression
 //! ```
@@ -26,8 +27,8 @@ pub(crate) struct Collection {
     generics: Generics,
     collection: Type,
     id: Id,
-    /// Validators of tickets.
-    tickets: Vec<Expr>,
+    /// One expression for each key, which takes [`config`] and returns the changed one.
+    settings: Vec<TokenStream>,
 }
 
 /// One way to use a collection.
@@ -72,21 +73,38 @@ impl Parse for Collection {
         }
         input.parse::<Token![,]>()?;
         let id = input.parse()?;
-        let mut tickets = Vec::new();
+        let mut settings = Vec::new();
         while !input.is_empty() {
             input.parse::<Token![,]>()?;
             if input.is_empty() {
                 break;
             }
-            let key = input.call(Ident::parse_any)?;
-            if key != "require_ticket" {
-                let why = format!("unknown collection config key `{key}`; known: `require_ticket`");
-                return Err(syn::Error::new(key.span(), why));
-            }
-            input.parse::<Token![:]>()?;
-            tickets.push(input.parse()?);
+            settings.push(setting(input)?);
         }
-        Ok(Self { attributes, visibility, mode, name, generics, collection, id, tickets })
+        Ok(Self { attributes, visibility, mode, name, generics, collection, id, settings })
+    }
+}
+
+/// The hygienic local that holds the `CollectionConfig`.
+fn config() -> Ident {
+    Ident::new("config", Span::mixed_site())
+}
+
+/// Parses `key: value`.
+fn setting(input: ParseStream<'_>) -> syn::Result<TokenStream> {
+    let key = input.call(Ident::parse_any)?;
+    input.parse::<Token![:]>()?;
+    let (config, value) = (config(), input.parse::<Expr>()?);
+    match key.to_string().as_str() {
+        "require_ticket" => Ok(quote!(#config.require_ticket(#value))),
+        "founders" => Ok(quote!(#config.with_founders(#value))),
+        "non_voting" => Ok(quote!(if #value { #config.non_voting() } else { #config })),
+        "name" => Ok(quote!(#config.with_name(#value))),
+        _ => {
+            let known = "`require_ticket`, `founders`, `non_voting`, `name`";
+            let why = format!("unknown collection config key `{key}`; known: {known}");
+            Err(syn::Error::new(key.span(), why))
+        }
     }
 }
 
@@ -102,7 +120,7 @@ pub(crate) fn expand(facade: &Facade, declared: &Collection) -> TokenStream {
 }
 
 fn implementation(facade: &Facade, declared: &Collection, side: Side, open: bool) -> TokenStream {
-    let Collection { attributes, name, generics, collection, id, tickets, .. } = declared;
+    let Collection { attributes, name, generics, collection, id, settings, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
     let word = Ident::new(side.word(), Span::call_site());
@@ -111,9 +129,13 @@ fn implementation(facade: &Facade, declared: &Collection, side: Side, open: bool
         Side::Reader => (format_ident!("Reader"), format_ident!("CollectionReader")),
         Side::Writer => (format_ident!("Writer"), format_ident!("CollectionWriter")),
     };
-    let id = match id {
-        Id::Text(text) => facade.unique_id(id_of(text)),
-        Id::Expr(expr) => quote!(::core::convert::Into::into(#expr)),
+    let (config, store) = (config(), Ident::new("store", Span::mixed_site()));
+    let resolved = match id {
+        Id::Text(text) => {
+            let id = facade.unique_id(id_of(text));
+            quote!((#id, #config.resolve(#text).1))
+        }
+        Id::Expr(expr) => quote!(#config.resolve(#expr)),
     };
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
@@ -133,11 +155,10 @@ fn implementation(facade: &Facade, declared: &Collection, side: Side, open: bool
             #handle
 
             #visibility fn #word(#network: &#facade::__private::NetworkHandle) -> #result {
-                #factory::#opens(
-                    #network,
-                    #id,
-                    #facade::collections::CollectionConfig::default() #(.require_ticket(#tickets))*,
-                )
+                let #config = #facade::collections::CollectionConfig::default();
+                let (#store, #config) = #resolved;
+                #(let #config = #settings;)*
+                #factory::#opens(#network, #store, #config)
             }
 
             #visibility fn #online(
@@ -184,7 +205,10 @@ mod tests {
     #[test]
     fn tickets_are_required_one_after_the_other() {
         let text = run("A = Set<u8>, ID, require_ticket: a(), require_ticket: b()");
-        assert!(text.contains(". require_ticket (a ()) . require_ticket (b ())"), "{text}");
+        assert!(
+            text.contains(". require_ticket (a ()) ; let config = config . require_ticket (b ())"),
+            "{text}"
+        );
     }
 
     #[test]

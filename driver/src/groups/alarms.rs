@@ -28,7 +28,8 @@ impl Alarms {
             Upkeep::default()
         });
         // Who may not write has no say here either.
-        let may_write = site.shown.view.read(|view| view.status.can_vote);
+        let may_write =
+            site.shown.view.read(|view| view.status.can_vote || view.writes_without_vote);
         for command in commands.into_iter().take_while(|_| may_write) {
             // Without room the machine asks again.
             if let Ok((_, true)) = site.callers.commands.call(Until::Applied, |batch, long| {

@@ -20,9 +20,11 @@ use mosaik_proto::{
 };
 
 use super::{
+    admin::Admin,
     cell::Start,
     former::Former,
     group::Group,
+    handles::Access,
     hosted::Hosted,
     label::Label,
     machine::{LeadershipPreference, StateMachine, StateSync},
@@ -51,6 +53,12 @@ impl Groups {
         self.registry.draw()
     }
 
+    /// The admin handles of all groups, collections and stores that this node has open.
+    #[must_use]
+    pub fn admins(&self) -> Vec<Admin> {
+        self.registry.cells().into_iter().map(|cell| Admin { cell }).collect()
+    }
+
     /// Configures the membership in the group with this key.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
         GroupBuilder {
@@ -60,7 +68,10 @@ impl Groups {
             store: Keep::Home,
             timing: ConsensusConfig::default(),
             max_voters: limits::MAX_VOTERS,
-            founders: Founders::Anybody,
+            founders: None,
+            name: None,
+            non_voting: false,
+            retires_on_leave: false,
             require: Predicate::everybody(),
             validators: Vec::new(),
             zone: None,
@@ -90,7 +101,11 @@ pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
     store: Keep,
     timing: ConsensusConfig,
     max_voters: usize,
-    founders: Founders,
+    /// `None` selects the node's default.
+    founders: Option<Founders>,
+    name: Option<Arc<str>>,
+    non_voting: bool,
+    retires_on_leave: bool,
     require: Predicate,
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<Zone>,
@@ -110,6 +125,9 @@ impl<'g> GroupBuilder<'g> {
             timing,
             max_voters: self.max_voters,
             founders: self.founders,
+            name: self.name,
+            non_voting: self.non_voting,
+            retires_on_leave: self.retires_on_leave,
             require: self.require,
             validators: self.validators,
             zone: self.zone,
@@ -164,9 +182,29 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 
     /// Refuses commands until this many voters, or these, are there. Named founders exclude that a
     /// group is founded twice; a number does so only while fewer than twice as many voting members
-    /// exist. All members should name the same.
+    /// exist. All members should name the same. Default: the founders that the node was built with.
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
-        self.founders = founders.into().0;
+        self.founders = Some(founders.into().0);
+        self
+    }
+
+    /// Names the group in logs, in [`Admin::name`] and for the CLI. The name is not part of the group's id.
+    pub fn with_name(mut self, name: impl AsRef<str>) -> Self {
+        self.name = Some(name.as_ref().into());
+        self
+    }
+
+    /// Joins as a writer that never votes, leads or bootstraps the group, so that stopping or killing it
+    /// cannot affect the quorum. For tools and short jobs. The node still votes while it has another,
+    /// voting handle of the same group.
+    pub const fn non_voting(mut self) -> Self {
+        self.non_voting = true;
+        self
+    }
+
+    /// Gives up the vote on every graceful leave, even if the member is durable.
+    pub(super) const fn retiring_on_leave(mut self) -> Self {
+        self.retires_on_leave = true;
         self
     }
 
@@ -222,15 +260,19 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let sync = self.machine.state_sync();
         let id = self.key.group_of(&self.machine.signature());
         let preference = self.machine.leadership_preference();
-        let writes = preference != LeadershipPreference::Observer;
-        let (cell, hosted) = registry.join(id, writes, || {
+        let access = match preference {
+            LeadershipPreference::Observer => Access::Read,
+            _ if self.non_voting => Access::Write,
+            _ => Access::Vote,
+        };
+        let (cell, hosted) = registry.join(id, access, || {
             #[cfg(feature = "conformance")]
             let this = self.settled(&id);
             #[cfg(not(feature = "conformance"))]
             let this = self;
             this.start(id, sync, preference)
         });
-        Group::of(cell, hosted, Arc::clone(&registry.shared), writes)
+        Group::of(cell, hosted, Arc::clone(&registry.shared), access)
     }
 
     /// Keeps the log where a simulator has those of all groups that name no place.
@@ -243,20 +285,25 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
+    /// The settings from which the first release derived the group's id. It had no node-wide founders.
+    fn former(&self, sync: &M::StateSync) -> Former {
+        Former {
+            key: self.key,
+            machine: self.machine.signature(),
+            sync: sync.signature(),
+            timing: self.timing.clone(),
+            founders: self.founders.clone().unwrap_or(Founders::Anybody),
+            validators: self.validators.clone(),
+        }
+    }
+
     fn start(
         self,
         id: GroupId,
         sync: M::StateSync,
         preference: LeadershipPreference,
     ) -> (Start, Arc<Hosted<M>>) {
-        let former = Former {
-            key: self.key,
-            machine: self.machine.signature(),
-            sync: sync.signature(),
-            timing: self.timing.clone(),
-            founders: self.founders.clone(),
-            validators: self.validators.clone(),
-        };
+        let former = self.former(&sync);
         let former_id = former.id();
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
@@ -280,8 +327,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         if let LeadershipPreference::Reluctant { factor } = preference {
             timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
         }
+        let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
         let config = GroupConfig {
-            can_vote: preference != LeadershipPreference::Observer,
+            can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
             durable: store.is_some(),
             snapshots: sync.has_snapshots(),
             snapshot_after: self.log_bytes.0,
@@ -290,7 +338,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             restartable: fresh.is_some(),
             timing,
             max_voters: self.max_voters,
-            founders: self.founders.clone(),
+            founders: founders.clone(),
             require: self.require,
             validators: self.validators.clone(),
             ..GroupConfig::new(id, *self.key.secret())
@@ -302,7 +350,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             timing: self.timing,
             validators: self.validators,
             max_voters: self.max_voters,
-            founders: self.founders,
+            founders,
+            name: self.name,
+            retires_on_leave: self.retires_on_leave,
             durable: store.is_some(),
             clock: shared.clock.clone(),
             reported: self.zone.is_none().then_some(Registry::topic::<M>),
@@ -327,7 +377,7 @@ impl<M: StateMachine> fmt::Debug for GroupBuilder<'_, M> {
 
 /// The founders of a group, by number or by name: what [`GroupBuilder::with_founders`] takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FoundersArg(Founders);
+pub struct FoundersArg(pub(crate) Founders);
 
 impl From<Founders> for FoundersArg {
     fn from(founders: Founders) -> Self {

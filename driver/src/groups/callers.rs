@@ -17,7 +17,7 @@ use super::{
     answers::Said,
     commands::{Again, Batch, CommandQueue, Word},
     metrics::GroupMetrics,
-    outgoing::Outgoing,
+    outgoing::{Message, Outgoing},
     reads::Reads,
     view::{Shown, View},
 };
@@ -110,7 +110,7 @@ impl Callers {
     }
 
     /// Sends a request to the core; it is on its way when this returns.
-    pub(super) fn request(&self, input: impl FnOnce(RequestId) -> Input) -> Answer {
+    pub(super) fn request(&self, message: impl FnOnce(RequestId) -> Message) -> Answer {
         let answer = Answer::default();
         {
             let requests = &mut *lock(&self.requests);
@@ -123,7 +123,7 @@ impl Callers {
             requests.last += 1;
             let id = RequestId(requests.last);
             requests.waiting.insert(id, Arc::clone(&answer));
-            self.out.request(input(id));
+            self.out.request(message(id));
         }
         self.out.announce();
         answer

@@ -7,8 +7,8 @@ use std::{
 };
 
 use mosaik_proto::{
-    Short,
-    groups::{Blocked, GroupConfig, Input, Notice, Output, Status, StoreFault},
+    PeerId,
+    groups::{Fact, GroupConfig, Input, Notice, Output, StoreFault},
     ids::GroupId,
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
@@ -18,8 +18,10 @@ use mosaik_proto::{
 use super::{
     callers::Callers,
     executor::{Executor, Home, Reach},
+    handles::{Access, Handles},
     jobs::{Job, Jobs, Work},
-    outgoing::Outgoing,
+    monitor::Monitor,
+    outgoing::{Message, Outgoing},
     pace::Queries,
     reports,
     runner::Run,
@@ -30,23 +32,12 @@ use super::{
     view::Shown,
 };
 use crate::{
+    background::Background,
     shared::Shared,
     storage::{self, LogStore},
     sync::cell::lock,
     trace::Tracer,
 };
-
-/// The handles of a group, by what they are allowed to do.
-#[derive(Debug, Default)]
-struct Handles {
-    writers: usize,
-    readers: usize,
-    /// True if the core was told that this member may vote.
-    may_vote: bool,
-    /// True if this member gives up its vote, whatever handles there are: it leaves for good.
-    retires: bool,
-    left: bool,
-}
 
 /// The settings, the machine and the store that a group is started with.
 pub(crate) struct Start {
@@ -81,6 +72,9 @@ pub(crate) struct GroupCell {
     jobs: Arc<Jobs>,
     idle: Mutex<Option<Idle>>,
     handles: Mutex<Handles>,
+    monitor: Arc<Monitor>,
+    pub(super) me: PeerId,
+    pub(super) background: Background,
 }
 
 impl GroupCell {
@@ -110,7 +104,11 @@ impl GroupCell {
             jobs: Arc::clone(&jobs),
             committed,
         };
+        let monitor = Monitor::new(settings.title(), Arc::clone(&shown), shared.background.clone());
         Self {
+            monitor: Arc::new(monitor),
+            me: shared.me,
+            background: shared.background.clone(),
             settings,
             config,
             hosted,
@@ -139,11 +137,7 @@ impl GroupCell {
         let reach = Reach { store: Arc::clone(&self.store), site };
         Executor::start(reach, runner, self.queries.machines, home);
         let mut config = self.config.clone();
-        {
-            let handles = &mut *lock(&self.handles);
-            config.can_vote = handles.writers > 0;
-            handles.may_vote = config.can_vote;
-        }
+        config.can_vote = lock(&self.handles).next_vote().unwrap_or(false);
         if let Some(store) = store {
             reports::open(store, &self.snapshots);
         }
@@ -151,17 +145,12 @@ impl GroupCell {
     }
 
     /// The next thing to tell the core; call until there is nothing.
-    pub(crate) fn take(&self, now: Instant) -> Option<Input> {
+    pub(crate) fn take(&self, now: Instant) -> Option<Message> {
         self.out.lower();
-        let next = self.out.next(|| self.can_vote()).or_else(|| self.callers.take(now));
-        next.or_else(|| {
-            let handles = &mut *lock(&self.handles);
-            let waits = || self.callers.commands.has_waiting();
-            let leaves = handles.all() == 0 && !handles.left && !waits();
-            leaves.then(|| {
-                handles.left = true;
-                Input::Leave
-            })
+        self.out.next(|| self.next_role()).or_else(|| {
+            let queued = || self.callers.commands.has_waiting();
+            let leave = || lock(&self.handles).next_leave(queued).then_some(Input::Leave);
+            self.callers.take(now).or_else(leave).map(Message::Input)
         })
     }
 
@@ -170,15 +159,14 @@ impl GroupCell {
         self.shown.view.read(|view| view.closed)
     }
 
-    fn can_vote(&self) -> Option<Input> {
+    /// The next change of options or of the right to vote. Options go first, so that writes continue.
+    pub(super) fn next_role(&self) -> Option<Message> {
         let handles = &mut *lock(&self.handles);
-        let may = handles.writers > 0 && !handles.retires;
-        // A member without handles leaves as what it was, voter or not.
-        let changed = may != handles.may_vote && handles.all() > 0;
-        changed.then(|| {
-            handles.may_vote = may;
-            Input::CanVote(may)
-        })
+        if let Some(options) = handles.next_options(self.settings.retires_on_leave) {
+            self.shown.view.change(|view| view.writes_without_vote = options.writes_without_vote);
+            return Some(Message::Fact(Fact::Options { group: *self.id(), options }));
+        }
+        handles.next_vote().map(|can_vote| Message::Input(Input::CanVote(can_vote)))
     }
 
     /// Carries out what the core asks for. True if the group is over.
@@ -221,7 +209,7 @@ impl GroupCell {
             Output::Reply { request, result } => self.callers.answer(request, result),
             Output::Status(status) => {
                 self.callers.metrics.status(&status);
-                self.tell(&status);
+                self.monitor.on_status(&status);
                 self.shown.show(*status);
             }
             Output::LogPosition(at) => self.shown.log.change(|log| *log = at),
@@ -229,7 +217,7 @@ impl GroupCell {
                 if self.loses_store(&notice) {
                     self.store.keep_what_is_wiped();
                 }
-                tracing::warn!(group = %Short(self.id()), "{notice}");
+                self.monitor.on_notice(&notice);
                 self.shown.notices.send(notice);
             }
             Output::Closed => {
@@ -240,21 +228,6 @@ impl GroupCell {
         false
     }
 
-    /// Logs why commands and reads wait here, unless that is a matter of moments, and when it is
-    /// over.
-    fn tell(&self, status: &Status) {
-        use Blocked::{Alone, CatchingUp, Leaving, Loading, NoLeader};
-        let before = self.shown.view.read(|view| view.status.blocked.clone());
-        match (&before, &status.blocked) {
-            (before, now) if before == now => {}
-            (_, Some(Loading | Alone | NoLeader | CatchingUp | Leaving)) => {}
-            (_, Some(why)) => {
-                tracing::info!(group = %Short(self.id()), "the group waits here: {why}");
-            }
-            (_, None) => tracing::info!(group = %Short(self.id()), "the group is online here"),
-        }
-    }
-
     fn work(&self, work: Work) {
         self.jobs.push(Job::Work(work));
     }
@@ -263,6 +236,7 @@ impl GroupCell {
     fn loses_store(&self, notice: &Notice) -> bool {
         match notice {
             Notice::StoreLost(fault) => matches!(fault, StoreFault::Damaged(_)),
+            Notice::WritesDiscarded { .. } => true,
             Notice::RolledBack(peer) => {
                 let seat = self.shown.view.read(|view| view.status.seat);
                 seat.is_some_and(|seat| seat.peer == *peer)
@@ -298,41 +272,25 @@ impl GroupCell {
     // --- the handles' side -----------------------------------------------------------------
 
     /// Counts one handle more, unless the last one is already gone.
-    pub(crate) fn adopt(&self, writes: bool) -> bool {
-        let handles = &mut *lock(&self.handles);
-        if handles.left {
-            return false;
-        }
-        // A member that is joined again takes part again.
-        handles.retires = false;
-        *handles.of(writes) += 1;
-        true
+    pub(crate) fn adopt(&self, access: Access) -> bool {
+        lock(&self.handles).adopt(access)
     }
 
     /// Counts one handle more, made from one that is alive.
-    pub(crate) fn join(&self, writes: bool) {
-        *lock(&self.handles).of(writes) += 1;
+    pub(crate) fn join(&self, access: Access) {
+        *lock(&self.handles).count(access) += 1;
     }
 
     /// Counts one handle less.
-    pub(crate) fn leave(&self, writes: bool) {
-        *lock(&self.handles).of(writes) -= 1;
+    pub(crate) fn leave(&self, access: Access) {
+        self.change_handles(|handles| *handles.count(access) -= 1);
     }
 
-    /// Gives up this member's vote for good.
-    pub(crate) fn retire(&self) {
-        lock(&self.handles).retires = true;
+    /// Changes the handles and wakes the loop, which tells the core.
+    pub(super) fn change_handles<R>(&self, change: impl FnOnce(&mut Handles) -> R) -> R {
+        let result = change(&mut lock(&self.handles));
         self.out.announce();
-    }
-}
-
-impl Handles {
-    const fn all(&self) -> usize {
-        self.writers + self.readers
-    }
-
-    const fn of(&mut self, writes: bool) -> &mut usize {
-        if writes { &mut self.writers } else { &mut self.readers }
+        result
     }
 }
 

@@ -1,20 +1,21 @@
 //! The application's handle of a group.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use mosaik_proto::{
     PeerId,
-    groups::{Cursor, Index, Input, Notice, OperatorError, Status},
+    groups::{Cursor, Index, Notice, OperatorError, Status},
     ids::GroupId,
     raft::Lineage,
 };
 
 use super::{
+    admin::Admin,
     bonds::Bonds,
-    callers::Answer,
     cell::GroupCell,
     commands::Until,
     futures::{ExecuteFuture, ExecuteManyFuture, QueryFuture},
+    handles::Access,
     hosted::Hosted,
     machine::StateMachine,
     settings::GroupConfig,
@@ -51,7 +52,7 @@ pub struct Group<M: StateMachine> {
     hosted: Arc<Hosted<M>>,
     shared: Arc<Shared>,
     when: When,
-    writes: bool,
+    access: Access,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -60,10 +61,14 @@ impl<M: StateMachine> Group<M> {
         cell: Arc<GroupCell>,
         hosted: Arc<Hosted<M>>,
         shared: Arc<Shared>,
-        writes: bool,
+        access: Access,
     ) -> Self {
         let when = When::new(*cell.id(), Arc::clone(&cell.shown));
-        Self { cell, hosted, shared, when, writes }
+        Self { cell, hosted, shared, when, access }
+    }
+
+    fn writes(&self) -> bool {
+        self.access != Access::Read
     }
 
     // --- what it is ------------------------------------------------------------------------
@@ -153,7 +158,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
-        ExecuteFuture::new(&self.cell, self.writes, until, command)
+        ExecuteFuture::new(&self.cell, self.writes(), until, command)
     }
 
     /// As [`execute`](Self::execute), for commands in this order. Their places follow each other, unless
@@ -167,7 +172,7 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes, Until::Applied, commands)
+        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes(), Until::Applied, commands)
     }
 
     /// As [`execute`](Self::execute), but resolves as soon as the leader has the command in its log.
@@ -189,7 +194,7 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes, Until::Taken, commands)
+        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes(), Until::Taken, commands)
     }
 
     /// Asks this member's machine. A [`Strong`](Consistency::Strong) query waits until everything that
@@ -216,6 +221,12 @@ impl<M: StateMachine> Group<M> {
 
     // --- operators -------------------------------------------------------------------------
 
+    /// The handle for operating this member, which collections and stores have too.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        Admin { cell: Arc::clone(&self.cell) }
+    }
+
     /// Hands leadership over, to this voter or to the best one. Only the leader can.
     ///
     /// # Errors
@@ -224,8 +235,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         to: impl Into<Option<PeerId>>,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let to = to.into();
-        answered(self.cell.callers.request(|request| Input::Transfer { request, to }))
+        self.admin().transfer(to)
     }
 
     /// Goes on without these voters, whose stores are lost for good, where too few are left to
@@ -246,8 +256,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         gone: impl IntoIterator<Item = PeerId>,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let gone: BTreeSet<_> = gone.into_iter().collect();
-        answered(self.cell.callers.request(|request| Input::Recover { request, gone }))
+        self.admin().recover(gone)
     }
 
     /// Ends a conflict of two histories: this member's gives way to the one named, and commands
@@ -256,7 +265,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`OperatorError`] says why not; then nothing changed.
     pub fn yield_to(&self, lineage: Lineage) -> GroupFuture<Result<(), OperatorError>> {
-        answered(self.cell.callers.request(|request| Input::Yield { request, to: lineage }))
+        self.admin().yield_to(lineage)
     }
 
     /// Leaves the group for good: the others do not count on this member any more, also if it has a
@@ -264,9 +273,10 @@ impl<M: StateMachine> Group<M> {
     /// that is in force and the group was left, by this and every other handle. This takes as long
     /// as the voters need; a caller that drops the future has left as with `leave`.
     ///
-    /// What is on disk stays there, and joining again takes part again.
+    /// What is on disk stays there, and joining again takes part again. Prefer [`Admin::retire`], which
+    /// does not wait for other handles and returns an error if the member cannot retire.
     pub fn retire(self) -> GroupFuture<()> {
-        self.cell.retire();
+        self.cell.change_handles(|handles| handles.read_only = true);
         let let_go = self.when.let_go();
         Box::pin(async move {
             let_go.await;
@@ -283,22 +293,17 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-fn answered(answer: Answer) -> GroupFuture<Result<(), OperatorError>> {
-    Box::pin(async move { answer.until(Option::take).await })
-}
-
 impl<M: StateMachine> Clone for Group<M> {
     fn clone(&self) -> Self {
-        self.cell.join(self.writes);
+        self.cell.join(self.access);
         let (cell, hosted) = (Arc::clone(&self.cell), Arc::clone(&self.hosted));
-        Self::of(cell, hosted, Arc::clone(&self.shared), self.writes)
+        Self::of(cell, hosted, Arc::clone(&self.shared), self.access)
     }
 }
 
 impl<M: StateMachine> Drop for Group<M> {
     fn drop(&mut self) {
-        self.cell.leave(self.writes);
-        self.cell.out.announce();
+        self.cell.leave(self.access);
     }
 }
 

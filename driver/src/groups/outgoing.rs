@@ -6,7 +6,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{groups::Input, ids::GroupId, limits, raft::LogIndex};
+use mosaik_proto::{
+    groups::{CommitPoint, Fact, Input, Loaded},
+    ids::GroupId,
+    limits,
+    raft::LogIndex,
+};
 
 use crate::sync::{
     cell::lock,
@@ -27,14 +32,23 @@ pub(crate) struct Outgoing {
     mail: Mutex<Mail>,
 }
 
+/// An item of the queue.
+#[derive(Debug)]
+pub(crate) enum Message {
+    Input(Input),
+    Fact(Fact),
+    /// Marks the point at which the core has been given everything that the store holds.
+    StoreRead,
+}
+
 #[derive(Debug, Default)]
 struct Mail {
     /// The last entry that the machine applied, and the bytes of which the core was not told yet.
     applied: (LogIndex, usize),
     /// Reports of store and executor.
-    reports: VecDeque<Input>,
+    reports: VecDeque<Message>,
     /// Requests of operators, bounded by [`limits::REQUESTS`] through their answers.
-    requests: VecDeque<Input>,
+    requests: VecDeque<Message>,
 }
 
 impl Outgoing {
@@ -64,13 +78,29 @@ impl Outgoing {
     /// Adds a report. Every write is reported, because Raft counts one only when all before it are
     /// done.
     pub(crate) fn report(&self, input: Input) {
-        lock(&self.mail).reports.push_back(input);
+        lock(&self.mail).reports.push_back(Message::Input(input));
+        self.announce();
+    }
+
+    /// Adds a fact, in order with the reports.
+    pub(crate) fn fact(&self, fact: Fact) {
+        lock(&self.mail).reports.push_back(Message::Fact(fact));
+        self.announce();
+    }
+
+    /// Reports the content of the store, and the last commit point that it recorded.
+    pub(crate) fn loaded(&self, loaded: Loaded, committed: Option<CommitPoint>) {
+        self.report(Input::Loaded(Box::new(loaded)));
+        if let Some(point) = committed {
+            self.fact(Fact::Committed { group: self.group, point });
+        }
+        lock(&self.mail).reports.push_back(Message::StoreRead);
         self.announce();
     }
 
     /// Adds a request, which the caller [announces](Self::announce).
-    pub(crate) fn request(&self, input: Input) {
-        lock(&self.mail).requests.push_back(input);
+    pub(crate) fn request(&self, request: Message) {
+        lock(&self.mail).requests.push_back(request);
     }
 
     /// Notes that the machine applied everything up to `through`, `bytes` more than before as the
@@ -92,11 +122,11 @@ impl Outgoing {
     }
 
     /// The next report, or else what `between` gives, or else the next request.
-    pub(crate) fn next(&self, between: impl FnOnce() -> Option<Input>) -> Option<Input> {
+    pub(crate) fn next(&self, between: impl FnOnce() -> Option<Message>) -> Option<Message> {
         let mail = &mut *lock(&self.mail);
         if mail.is_worth() {
             mail.applied.1 = 0;
-            return Some(Input::Applied(mail.applied.0));
+            return Some(Message::Input(Input::Applied(mail.applied.0)));
         }
         let report = mail.reports.pop_front().or_else(between);
         report.or_else(|| mail.requests.pop_front())

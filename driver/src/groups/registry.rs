@@ -19,9 +19,11 @@ use mosaik_proto::{
 
 use super::{
     cell::{GroupCell, Start},
+    handles::Access,
     hosted::Hosted,
     label::Labels,
     machine::StateMachine,
+    problem::Problem,
 };
 use crate::{
     shared::{Life, Shared},
@@ -64,17 +66,17 @@ impl Registry {
     pub(super) fn join<M: StateMachine>(
         &self,
         id: GroupId,
-        writes: bool,
+        access: Access,
         start: impl FnOnce() -> (Start, Arc<Hosted<M>>),
     ) -> (Arc<GroupCell>, Arc<Hosted<M>>) {
         let shared = &self.shared;
         let mut groups = lock(&self.groups);
         if let Some(cell) = groups.get(&id)
-            && cell.adopt(writes)
+            && cell.adopt(access)
         {
             let hosted = Arc::clone(&cell.hosted).downcast::<Hosted<M>>();
             let hosted = hosted.unwrap_or_else(|_| {
-                cell.leave(writes);
+                cell.leave(access);
                 panic!("this node is in the group {id} with a machine of another type");
             });
             cell.out.announce();
@@ -84,7 +86,7 @@ impl Registry {
         let (mut start, hosted) = start();
         let zone = start.zone.take();
         let cell = Arc::new(GroupCell::new(start, shared));
-        cell.adopt(writes);
+        cell.adopt(access);
         if let Some(why) = shared.waits() {
             let why = Some(Blocked::InUse(why));
             cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
@@ -128,10 +130,24 @@ impl Registry {
         seed.derive(drawn.fetch_add(1, Ordering::Relaxed).to_le_bytes())
     }
 
-    /// The groups with this key that this node is in.
-    pub(crate) fn of_key(&self, key: &GroupKey) -> Vec<GroupId> {
-        let groups = lock(&self.groups);
-        groups.values().filter(|cell| cell.settings.key == *key).map(|cell| *cell.id()).collect()
+    /// The groups with this key or declared name that this node is in.
+    pub(crate) fn named(&self, key: &GroupKey, name: &str) -> Vec<GroupId> {
+        let named = self.cells().into_iter().filter(|cell| {
+            cell.settings.key == *key || cell.settings.name.as_deref() == Some(name)
+        });
+        named.map(|cell| *cell.id()).collect()
+    }
+
+    /// Describes why a group is offline or degraded on this node.
+    pub(crate) fn problem(&self, group: &GroupId) -> Option<String> {
+        let view = self.find(group)?.shown.view.read(Clone::clone);
+        let problem = Problem::of(&view.status).or_else(|| view.blocked().map(Problem::Blocked));
+        problem.map(|problem| problem.to_string())
+    }
+
+    /// All groups that this node is in.
+    pub(crate) fn cells(&self) -> Vec<Arc<GroupCell>> {
+        lock(&self.groups).values().cloned().collect()
     }
 
     /// The member that is, or will be, in this group.
@@ -141,8 +157,7 @@ impl Registry {
 
     /// Ends every handle, because the node has ended.
     pub(crate) fn end(&self) {
-        let cells: Vec<_> = lock(&self.groups).values().cloned().collect();
-        cells.iter().for_each(|cell| cell.shut());
+        self.cells().iter().for_each(|cell| cell.shut());
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use mosaik_proto::{
+    Short,
     discovery::SignedPeerEntry,
     groups::{ConsensusConfig, GroupKey},
     ids::GroupId,
@@ -20,6 +21,10 @@ pub struct GroupConfig {
     /// The id by which members of the first release with the same settings know the group.
     pub(crate) former: GroupId,
     pub(crate) key: GroupKey,
+    /// The name for logs and tools.
+    pub(crate) name: Option<Arc<str>>,
+    /// The member gives up its vote whenever it leaves.
+    pub(crate) retires_on_leave: bool,
     pub(crate) timing: ConsensusConfig,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) max_voters: usize,
@@ -35,6 +40,12 @@ impl GroupConfig {
     #[must_use]
     pub const fn group_id(&self) -> &GroupId {
         &self.id
+    }
+
+    /// The escaped name and the short id, for logs and errors.
+    pub(crate) fn title(&self) -> String {
+        let id = Short(&self.id);
+        self.name.as_ref().map_or_else(|| id.to_string(), |name| format!("{name:?}#{id}"))
     }
 
     /// The key of the group.

@@ -15,7 +15,8 @@ use mosaik_proto::{
 };
 
 use super::{
-    cell::GroupCell, commands::Again, metrics::group_of, registry::Registry, store::Store,
+    cell::GroupCell, commands::Again, metrics::group_of, outgoing::Message, registry::Registry,
+    store::Store,
 };
 use crate::runtime::Runtime;
 
@@ -107,7 +108,7 @@ impl<R: Runtime> Side<R> {
             return None;
         }
         turn.inputs -= 1;
-        let Some(input) = cell.take(now) else {
+        let Some(message) = cell.take(now) else {
             match cell.callers.again() {
                 Some(Again::NextTurn) => self.deferred.push(group),
                 Some(Again::At(moment)) => {
@@ -118,15 +119,23 @@ impl<R: Runtime> Side<R> {
             }
             return None;
         };
-        let full = BATCH_BYTES as usize;
-        turn.emptied = matches!(&input, Input::Execute { data, .. } if data.len() < full);
-        if matches!(input, Input::Execute { .. })
-            && let Some(spans) = cell.callers.tracer.outgoing()
-        {
-            turn.first.push_back(Event::Group { group, input });
-            return Some(Event::Groups(Fact::Spans { group, spans }));
+        turn.emptied = false;
+        if let Message::Input(Input::Execute { data, .. }) = &message {
+            turn.emptied = data.len() < BATCH_BYTES as usize;
+            // These commands may come from a handle that was opened after `take` checked the role.
+            while let Some(role) = cell.next_role() {
+                turn.first.extend(event(cell, role));
+            }
+            let spans = cell.callers.tracer.outgoing();
+            turn.first.extend(spans.map(|spans| Event::Groups(Fact::Spans { group, spans })));
         }
-        Some(Event::Group { group, input })
+        match event(cell, message) {
+            Some(event) if turn.first.is_empty() => Some(event),
+            event => {
+                turn.first.extend(event);
+                self.next(turn, now)
+            }
+        }
     }
 
     // --- time ------------------------------------------------------------------------------
@@ -215,6 +224,18 @@ impl<R: Runtime> Side<R> {
             for store in stores {
                 store.closed().await;
             }
+        }
+    }
+}
+
+/// Converts a message to an event for the core, or handles it if it is not for the core.
+fn event(cell: &GroupCell, message: Message) -> Option<Event> {
+    match message {
+        Message::Input(input) => Some(Event::Group { group: *cell.id(), input }),
+        Message::Fact(fact) => Some(Event::Groups(fact)),
+        Message::StoreRead => {
+            cell.shown.on_store_read();
+            None
         }
     }
 }

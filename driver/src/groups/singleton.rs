@@ -22,7 +22,10 @@ impl Groups {
 impl GroupBuilder<'_, NoOp> {
     /// Runs a task on one member of the group at a time. When that member dies, is cut off or leaves, another one begins
     /// the task anew; here it is then dropped at its next `await`. Resolves to what the task returns, and then this node
-    /// leaves the group, so that the next one runs it; to `None` when the node has ended.
+    /// leaves the group, so that the next one runs it; to `None` when the node has ended or retired.
+    ///
+    /// A member gives up its vote when its task returns, when this future is dropped and when the node shuts
+    /// down, so the remaining members keep their quorum.
     ///
     /// The task gets a number that is higher than that of every earlier run. A process can sleep and wake when another
     /// member runs the task already: hand the number to whatever the task changes, and have that refuse lower ones.
@@ -44,7 +47,8 @@ impl GroupBuilder<'_, NoOp> {
         Fut: Future,
     {
         // Others may use the same key for a group of their own.
-        let group = self.with_key_of(|secret| secret.derive("mosaik singleton")).join();
+        let group =
+            self.with_key_of(|secret| secret.derive("mosaik singleton")).retiring_on_leave().join();
         loop {
             let leads = pin!(group.when().is_leader());
             if let Either::Right(_) = select(leads, pin!(group.when().closed())).await {

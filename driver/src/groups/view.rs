@@ -41,6 +41,9 @@ impl Shown {
             if status.online && !view.status.online && applied < status.committed {
                 view.awaits = Some(status.committed);
             }
+            if status.online && view.load == Load::Unknown {
+                view.load = Load::Applying(status.committed);
+            }
             view.status = Arc::new(status);
         });
         // The executor may have applied up to there already.
@@ -53,14 +56,35 @@ impl Shown {
         self.note_applied(at.index());
     }
 
+    /// Notes that the status includes the stored commit index. Without one, the state stays unknown.
+    pub(super) fn on_store_read(&self) {
+        self.view.change(|view| {
+            if view.load == Load::Unknown && !view.status.committed.is_zero() {
+                view.load = Load::Applying(view.status.committed);
+            }
+        });
+        self.note_applied(self.applied.read(|at| at.index()));
+    }
+
     fn note_applied(&self, index: Index) {
-        self.view.change_if(|view| view.awaits.take_if(|awaited| *awaited <= index).is_some());
+        self.view.change_if(|view| {
+            let loaded = matches!(view.load, Load::Applying(target) if target <= index);
+            if loaded {
+                view.load = Load::Done;
+            }
+            view.awaits.take_if(|awaited| *awaited <= index).is_some() || loaded
+        });
     }
 
     /// Notes that the machine begins anew.
     pub(super) fn reset(&self) {
         self.applied.change(|applied| *applied = Cursor::default());
-        self.view.change_if(|view| view.awaits.take().is_some());
+        self.view.change(|view| {
+            view.awaits = None;
+            let Status { online, committed, .. } = *view.status;
+            view.load = if online { Load::Applying(committed) } else { Load::Unknown };
+        });
+        self.note_applied(Index::ZERO);
     }
 
     /// Notes that the machine serves no reads from now on, and why.
@@ -96,6 +120,19 @@ pub(crate) struct View {
     pub(crate) fenced: Option<Arc<str>>,
     /// The group was left, or the node ended.
     pub(crate) closed: bool,
+    pub(crate) load: Load,
+    /// The member may write although it cannot vote.
+    pub(crate) writes_without_vote: bool,
+}
+
+/// The state machine's progress towards a state that the group has committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// Neither the store nor a leader has provided a commit index.
+    Unknown,
+    /// The log is being applied up to this index.
+    Applying(Index),
+    Done,
 }
 
 impl View {
@@ -119,7 +156,20 @@ impl View {
             blocked: Some(blocked),
             tolerates: 0,
         };
-        Self { status: Arc::new(status), awaits: None, fenced: None, closed: false }
+        Self {
+            status: Arc::new(status),
+            awaits: None,
+            fenced: None,
+            closed: false,
+            load: Load::Unknown,
+            writes_without_vote: false,
+        }
+    }
+
+    /// The reason why the member is offline, including a failure that the core has not seen yet.
+    pub(crate) fn blocked(&self) -> Option<Blocked> {
+        let fenced = self.fenced.as_deref().map(|why| Blocked::Fenced(why.into()));
+        fenced.or_else(|| self.status.blocked.clone())
     }
 
     /// The reason why this member's machine serves no reads and takes no commands.

@@ -8,7 +8,7 @@ use mosaik_proto::{
     ids::GroupId,
 };
 
-use super::view::{Shown, View};
+use super::view::{Load, Shown, View};
 use crate::sync::cell::Watched;
 
 /// A future that holds no borrow and runs anywhere.
@@ -52,6 +52,13 @@ impl When {
     /// Resolves when writes and linearizable reads work here, at once if they do.
     pub fn online(&self) -> GroupFuture<()> {
         self.until(|view| view.is_online().then_some(()))
+    }
+
+    /// Resolves when local reads return a committed state, which may be stale. After a restart this needs
+    /// no quorum: the member applies what its store records as committed. A member without such a record
+    /// waits until it is [`online`](Self::online).
+    pub fn loaded(&self) -> GroupFuture<()> {
+        self.until(|view| (view.load == Load::Done && !view.closed).then_some(()))
     }
 
     /// Resolves when writes or linearizable reads do not work here, at once if so or if the group

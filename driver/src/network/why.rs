@@ -19,7 +19,7 @@ impl Network {
         let name = name.as_ref();
         let key = GroupKey::from_secret(name);
         let shared = &self.shared;
-        let groups = self.groups.registry.of_key(&key);
+        let groups = self.groups.registry.named(&key, name);
         let question = Question { name: name.to_owned(), groups, key: key.trace() };
         shared.ask(move |node, now| node.why(now, &question)).await.unwrap_or_else(|| {
             let mut nothing = Why::default();

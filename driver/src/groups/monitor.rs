@@ -1,0 +1,95 @@
+//! The log lines of a group: leaders, notices, and problems that last.
+
+use std::sync::{Arc, Mutex};
+
+use mosaik_proto::{
+    groups::{Blocked, Notice, Status},
+    limits,
+    time::Instant,
+};
+
+use super::{problem::Problem, view::Shown};
+use crate::{background::Background, sync::cell::lock};
+
+/// Logs the state of one group. Problems are logged after [`limits::PROBLEM_GRACE`].
+pub(super) struct Monitor {
+    title: String,
+    shown: Arc<Shown>,
+    background: Background,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The current problem and the time to log it, unless it has been logged.
+    pending: Option<(Problem, Instant)>,
+    logged: Option<Problem>,
+    timer_armed: bool,
+}
+
+impl Monitor {
+    pub(super) fn new(title: String, shown: Arc<Shown>, background: Background) -> Self {
+        Self { title, shown, background, state: Mutex::default() }
+    }
+
+    pub(super) fn on_notice(&self, notice: &Notice) {
+        let group = &self.title;
+        if matches!(notice, Notice::WritesDiscarded { .. } | Notice::Stopped(_)) {
+            tracing::error!(%group, "{notice}");
+        } else {
+            tracing::warn!(%group, "{notice}");
+        }
+    }
+
+    /// Compares a status with the one that handles still see.
+    pub(super) fn on_status(self: &Arc<Self>, status: &Status) {
+        let (group, before) = (&self.title, self.shown.view.read(|view| Arc::clone(&view.status)));
+        if let Some(leader) = status.leader
+            && (before.leader, before.term) != (status.leader, status.term)
+        {
+            tracing::info!(%group, %leader, term = status.term.0, "leader elected");
+        }
+        let state = &mut *lock(&self.state);
+        if status.online && !before.online {
+            if state.logged.take_if(|logged| matches!(logged, Problem::NoQuorum { .. })).is_some() {
+                tracing::info!(%group, "quorum restored");
+            }
+            tracing::info!(%group, "group is online");
+        }
+        let problem = Problem::of(status);
+        if problem.is_none() && status.online && state.logged.take().is_some() {
+            tracing::info!(%group, "group is healthy: all voters are reachable");
+        }
+        // A problem that turns into another keeps its deadline, so that flapping cannot hide it.
+        let due = state.pending.take().map(|(_, due)| due);
+        if let Some(problem) = problem.filter(|problem| state.logged.as_ref() != Some(problem)) {
+            let due = due.unwrap_or_else(|| self.background.now() + limits::PROBLEM_GRACE);
+            state.pending = Some((problem, due));
+            self.arm(state);
+        }
+    }
+
+    fn arm(self: &Arc<Self>, state: &mut State) {
+        if let Some((_, due)) = state.pending
+            && !std::mem::replace(&mut state.timer_armed, true)
+        {
+            let (this, shown) = (Arc::clone(self), Arc::clone(&self.shown));
+            let closed = async move { shown.view.until(|view| view.closed.then_some(())).await };
+            self.background.call_at(due, closed, move || this.on_timer(due));
+        }
+    }
+
+    fn on_timer(self: &Arc<Self>, now: Instant) {
+        let (group, state) = (&self.title, &mut *lock(&self.state));
+        state.timer_armed = false;
+        let Some((problem, _)) = state.pending.take_if(|(_, due)| *due <= now) else {
+            return self.arm(state);
+        };
+        if matches!(problem, Problem::Blocked(Blocked::Stopped(_))) {
+            tracing::error!(%group, "{problem}");
+        } else {
+            tracing::warn!(%group, "{problem}");
+        }
+        state.logged = Some(problem);
+    }
+}

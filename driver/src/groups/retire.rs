@@ -1,0 +1,194 @@
+//! Retirement: a member gives up its vote, waits until that is committed, and leaves.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{Either, select};
+use mosaik_proto::{
+    PeerId,
+    groups::{Blocked, Fact, OperatorError, Status},
+    limits,
+};
+
+use super::{
+    barrier,
+    cell::GroupCell,
+    outgoing::Message,
+    problem::{list, unreachable_voters},
+    view::View,
+};
+use crate::sync::cell::Watched;
+
+/// A member could not retire. Keep its data directory: the group may still need it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RetireError {
+    /// The group cannot commit a membership change. Nothing changed.
+    #[error("not retired, because the group is unavailable: {0}")]
+    Unavailable(Blocked),
+    /// The remaining voters would have no quorum, because these are unreachable. Nothing changed.
+    #[error(
+        "not retired, because the remaining voters would have no quorum; first restart these voters or \
+         remove them with `remove_member`: {}",
+        list(.0)
+    )]
+    WouldLoseQuorum(Vec<PeerId>),
+    /// This member is the only voter, and no other member took over. Nothing changed.
+    #[error(
+        "not retired, because this node is the only voter and no member can take over its data; start \
+         another voting writer, wait until it is online, and retry"
+    )]
+    LastVoter,
+    /// The removal was not confirmed within `command_timeout`. The member asks for its vote back.
+    #[error(
+        "not retired, because the removal was not committed in time; check the quorum and retry"
+    )]
+    TimedOut,
+    /// The node left the group or shut down first, and may still be listed as a voter.
+    #[error("not retired, because the group is closed on this node; open it again and retry")]
+    Closed,
+}
+
+/// One call of `Admin::retire`. Dropping it before it succeeds restores the member's vote.
+pub(super) struct Retirement {
+    cell: Arc<GroupCell>,
+    demoted: bool,
+    /// Cancels the timers when set.
+    ended: Arc<Watched<bool>>,
+}
+
+impl Retirement {
+    pub(super) fn new(cell: Arc<GroupCell>) -> Self {
+        cell.change_handles(|handles| handles.retirements += 1);
+        Self { cell, demoted: false, ended: Arc::default() }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), RetireError> {
+        let deadline = self.timer(self.cell.settings.timing.command_timeout);
+        let removed = match select(pin!(self.remove()), pin!(deadline)).await {
+            Either::Left((removed, _)) => removed,
+            Either::Right(_) => Err(RetireError::TimedOut),
+        };
+        // An earlier or concurrent call may have succeeded, which closes the group.
+        let retired = self.cell.change_handles(|handles| {
+            handles.retired |= removed.is_ok();
+            handles.retired
+        });
+        if !retired {
+            return removed;
+        }
+        self.cell.shown.view.until(|view| view.closed.then_some(())).await;
+        tracing::info!(group = %self.cell.settings.title(), "retired from the group");
+        Ok(())
+    }
+
+    async fn remove(&mut self) -> Result<(), RetireError> {
+        let is_singleton = self.cell.settings.retires_on_leave;
+        let status = self.wait_for(|status| check(status, is_singleton)).await?;
+        self.demoted = true;
+        self.cell.change_handles(|handles| handles.demotions += 1);
+        if is_dispensable(&status, is_singleton) {
+            // A write or a promotion may have arrived before the core gave up the vote.
+            let demoted = |view: &mut View| {
+                (view.closed || !view.status.can_vote).then(|| Arc::clone(&view.status))
+            };
+            if is_dispensable(&*self.cell.shown.view.until(demoted).await, is_singleton) {
+                return Ok(());
+            }
+        } else if !is_voter(&status) {
+            // The leader may have promoted this learner in an entry that has not arrived yet.
+            barrier::sync(&self.cell).await.map_err(|_| RetireError::TimedOut)?;
+        }
+        let has_successor = |status: &Status| {
+            if is_only_voter(status) { Err(RetireError::LastVoter) } else { Ok(()) }
+        };
+        self.wait_for(has_successor).await?;
+        self.committed().await
+    }
+
+    /// Waits for the core's confirmation: the status lists voters that may be uncommitted.
+    async fn committed(&self) -> Result<(), RetireError> {
+        let (group, peer) = (*self.cell.id(), self.cell.me);
+        loop {
+            let remove = |request| Message::Fact(Fact::RemoveVoter { group, request, peer });
+            match self.cell.callers.request(remove).until(Option::take).await {
+                Ok(()) => return Ok(()),
+                Err(OperatorError::Closed) => return Err(RetireError::Closed),
+                Err(_) => self.timer(limits::COMMAND_RETRY).await,
+            }
+        }
+    }
+
+    /// Waits until the status passes `check`, and fails with its error after [`limits::RETIRE_WAIT`].
+    async fn wait_for(
+        &self,
+        check: impl Fn(&Status) -> Result<(), RetireError>,
+    ) -> Result<Arc<Status>, RetireError> {
+        let result = |view: &View| {
+            if view.closed {
+                return Err(RetireError::Closed);
+            }
+            check(&view.status).map(|()| Arc::clone(&view.status))
+        };
+        let view = &self.cell.shown.view;
+        let passed = view.until(|view| Some(result(view)).filter(|it| it.is_ok() || view.closed));
+        match select(pin!(passed), pin!(self.timer(limits::RETIRE_WAIT))).await {
+            Either::Left((passed, _)) => passed,
+            Either::Right(_) => view.read(result),
+        }
+    }
+
+    fn timer(&self, after: Duration) -> impl Future<Output = ()> + use<> {
+        let fired = Arc::new(Watched::new(false));
+        let (fire, ended) = (Arc::clone(&fired), Arc::clone(&self.ended));
+        let background = &self.cell.background;
+        background.call_at(
+            background.now() + after,
+            async move { ended.until(|ended| ended.then_some(())).await },
+            move || fire.change(|fired| *fired = true),
+        );
+        async move { fired.until(|fired| fired.then_some(())).await }
+    }
+}
+
+impl Drop for Retirement {
+    fn drop(&mut self) {
+        self.ended.change(|ended| *ended = true);
+        self.cell.change_handles(|handles| {
+            handles.retirements -= 1;
+            handles.demotions -= usize::from(self.demoted);
+        });
+    }
+}
+
+/// Checks that the group can commit this member's removal, or does not need to.
+fn check(status: &Status, is_singleton: bool) -> Result<(), RetireError> {
+    if is_dispensable(status, is_singleton) {
+        return Ok(());
+    }
+    if status.leader.is_none() {
+        return Err(RetireError::Unavailable(status.blocked.clone().unwrap_or(Blocked::NoLeader)));
+    }
+    let remaining = status.voters.len() - usize::from(is_voter(status));
+    let missing = unreachable_voters(status);
+    if remaining > 0 && 2 * missing.len() >= remaining {
+        return Err(RetireError::WouldLoseQuorum(missing));
+    }
+    Ok(())
+}
+
+/// True if the member has no vote and no data that another member has to take over.
+fn is_dispensable(status: &Status, is_singleton: bool) -> bool {
+    if is_only_voter(status) {
+        status.log.index().is_zero() || is_singleton && status.bonds.is_empty()
+    } else {
+        status.seat.is_some() && !is_voter(status) && (!status.can_vote || status.lineage.is_none())
+    }
+}
+
+fn is_voter(status: &Status) -> bool {
+    status.voters.iter().any(|voter| Some(voter.seat) == status.seat)
+}
+
+fn is_only_voter(status: &Status) -> bool {
+    status.voters.len() == 1 && is_voter(status)
+}
