@@ -46,6 +46,7 @@ use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
 pub(crate) mod dht;
 mod host;
 mod lan;
+pub(crate) mod members;
 pub(crate) mod names;
 mod process;
 pub(crate) mod seed;

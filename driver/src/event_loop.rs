@@ -72,6 +72,7 @@ struct EventLoop<R: Runtime, T> {
     functions: functions::side::Side<R>,
     groups: groups::side::Side<R>,
     books: book::side::Side,
+    members: Option<book::members::SavedMembers>,
     reach: reach::side::Side<T>,
     /// The end of the node, from its request until everything is delivered.
     ending: Option<Ending>,
@@ -220,6 +221,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         // Writes and closes have events of their own.
         more |= self.on_transport();
         more |= self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        self.members.iter_mut().for_each(|members| members.follow(&self.node));
         more || turns == TURNS
     }
 

@@ -1,10 +1,14 @@
 //! The state that the handles of one node share with its loop.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
     pin::pin,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Once, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,10 +16,9 @@ use futures_util::future::{Either, select};
 use mosaik_proto::{
     NetworkId, PeerId,
     discovery::{
-        Command, CommandError, Draft, EndpointAddr, EntryError, LocalEntry, PeerEntryVersion,
-        SignedPeerEntry, Tombstone,
+        Command, CommandError, Draft, EndpointAddr, EntryError, LocalEntry, NamedSeed,
+        PeerEntryVersion, SearchEvent, SignedPeerEntry, Tombstone,
     },
-    groups::Fact,
     ids::{RequestId, StreamId, TypeMark},
     links::{LinkLimits, Policy},
     node::{self, Node},
@@ -68,6 +71,24 @@ impl fmt::Debug for Asked {
     }
 }
 
+/// Starts the search for peers, for handles that must not keep the node's state alive.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SearchTrigger(Weak<Shared>);
+
+impl SearchTrigger {
+    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
+        Self(Arc::downgrade(shared))
+    }
+
+    pub(crate) fn start(&self) {
+        self.0.upgrade().iter().for_each(|shared| shared.start_search());
+    }
+}
+
+// A trigger exposes no state, so public handles that hold one stay unwind safe.
+impl UnwindSafe for SearchTrigger {}
+impl RefUnwindSafe for SearchTrigger {}
+
 /// Requests for the loop besides those of links, channels, streams and groups.
 #[derive(Debug, Default)]
 struct Host {
@@ -81,8 +102,10 @@ struct Host {
     /// The latest limits, if they are new.
     limits: Option<LinkLimits>,
     found: Vec<EndpointAddr>,
-    /// True when the first look through the address books has begun, false when it is over.
-    looking: Option<bool>,
+    /// The latest state of each named seed that changed.
+    seeds: BTreeMap<String, NamedSeed>,
+    /// Other events of the search, each of which happens once.
+    search: Vec<SearchEvent>,
     /// Questions of the application that wait for an answer.
     questions: Vec<Asked>,
     /// True if the node's part in zones changed.
@@ -120,6 +143,9 @@ struct Desk {
     host: Mutex<Host>,
     queued: Queued,
     replies: Arc<Replies>,
+    search_started: Once,
+    /// Address sources that have not finished their first lookup.
+    unread_sources: AtomicUsize,
 }
 
 /// The latest entry of the node, its latest rules for others, and what it says to some only.
@@ -161,6 +187,8 @@ impl Shared {
                 }),
                 queued: Queued::default(),
                 replies: Arc::default(),
+                search_started: Once::new(),
+                unread_sources: AtomicUsize::new(0),
             },
             said: Said {
                 entry: Mutex::new(entry),
@@ -361,10 +389,29 @@ impl Shared {
         });
     }
 
-    /// Notes that the first look through the address books begins, or is over. Peers that it found
-    /// were reported before.
-    pub(crate) fn looking(&self, looking: bool) {
-        self.post(|host| host.looking = Some(looking));
+    /// Searches the address books now, because the application waits for peers (DISC-51).
+    pub(crate) fn start_search(&self) {
+        self.desk.search_started.call_once(|| self.tell_search(SearchEvent::Start));
+    }
+
+    /// Keeps groups from bootstrapping until [`source_read`](Self::source_read) was called this often.
+    pub(crate) fn expect_sources(&self, count: usize) {
+        self.desk.unread_sources.store(count, Ordering::SeqCst);
+        self.tell_search(SearchEvent::Reading(count > 0));
+    }
+
+    /// Notes that an address source has reported all peers of its first lookup.
+    pub(crate) fn source_read(&self) {
+        if self.desk.unread_sources.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.tell_search(SearchEvent::Reading(false));
+        }
+    }
+
+    pub(crate) fn tell_search(&self, event: SearchEvent) {
+        self.post(|host| match event {
+            SearchEvent::Seed(seed) => drop(host.seeds.insert(seed.name.clone(), seed)),
+            event => host.search.push(event),
+        });
     }
 
     pub(crate) fn dial_failed(&self, event: node::Event) {
@@ -459,10 +506,11 @@ impl Shared {
         events.extend(host.policy.map(node::Event::Admission));
         events.extend(host.limits.map(node::Event::Limits));
         events.extend(host.dials);
+        events.extend(host.seeds.into_values().map(SearchEvent::Seed).map(node::Event::Search));
         if !host.found.is_empty() {
             events.push_back(node::Event::Found(host.found));
         }
-        events.extend(host.looking.map(|looking| node::Event::Groups(Fact::Looking(looking))));
+        events.extend(host.search.into_iter().map(node::Event::Search));
         let requests = host.requests.into_iter();
         events
             .extend(requests.map(|(request, command)| node::Event::Discovery { request, command }));

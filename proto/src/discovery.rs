@@ -81,6 +81,8 @@ mod notes;
 mod outlet;
 pub(crate) mod refused;
 mod requests;
+mod search;
+mod seeds;
 mod seek;
 mod standing;
 mod sync;
@@ -97,6 +99,7 @@ use alloc::{
 
 use bytes::Bytes;
 
+pub(crate) use self::search::SearchStatus;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
@@ -108,6 +111,8 @@ pub use self::{
     local::{Draft, EntryError, LocalEntry},
     notes::Abilities,
     refused::Refused,
+    search::SearchEvent,
+    seeds::{NamedSeed, SeedAnswer},
     tombstone::Tombstone,
     vocabulary::{Action, Change, Command, CommandError, Counter, Env, Event, News},
     zones::Presence,
@@ -120,6 +125,7 @@ use self::{
     merge::{Clash, Source},
     outlet::Outlet,
     requests::Requests,
+    search::Search,
     standing::Standing,
     sync::Round,
     timer::Timer,
@@ -150,6 +156,7 @@ pub struct Discovery {
     ready: BTreeSet<LinkId>,
     rounds: BTreeMap<LinkId, Round>,
     requests: Requests,
+    search: Search,
     wants: Wants,
     standing: Standing,
     liveness: Liveness,
@@ -189,6 +196,7 @@ impl Discovery {
         }
         let mut discovery = Self {
             me,
+            search: Search::new(config.bootstrap.clone(), now.mono),
             config,
             rng,
             catalog: Catalog::new(network, me),
@@ -269,6 +277,9 @@ impl Discovery {
             Event::Unreachable { peer, foreign } => {
                 if foreign {
                     self.is_foreign(peer, step);
+                }
+                if !self.is_linked(&peer) {
+                    self.search.forget(&peer);
                 }
                 self.dial_failed(peer, step);
             }
@@ -361,6 +372,7 @@ impl Discovery {
         self.choose_standing(step);
         self.want_standing(peer, step);
         self.end_hint(peer, step);
+        self.search.wait_for(peer);
         self.judge_member(peer, step);
         if side == Side::Dialer || self.requests.waits(peer) {
             self.begin_round(link, step);
@@ -383,6 +395,7 @@ impl Discovery {
         self.zones.forget(link);
         if self.links.get(&peer) == Some(&link) {
             self.links.remove(&peer);
+            self.search.forget(&peer);
             self.link_lost(peer, reason, step);
         }
         self.company_changed(step);

@@ -65,6 +65,11 @@ pub const DRAIN_REPORT: u64 = 32 * 1024;
 pub const REDIAL_MIN: Duration = Duration::from_millis(250);
 /// Longest wait between dials while somebody wants the peer.
 pub const REDIAL_MAX: Duration = Duration::from_secs(5);
+/// Longest time between the starts of two unanswered dials to a group member or a seed, unless the
+/// first dial is still running.
+pub const REDIAL_URGENT: Duration = Duration::from_secs(1);
+/// Seeds that are dialled that often, and addresses of one seed name that are tried.
+pub const SEED_DIALS: usize = 32;
 /// Addresses tried for one peer.
 pub const ADDRS_PER_PEER: usize = 16;
 /// Peers with a dial in progress. Others wait their turn.
@@ -214,6 +219,17 @@ pub const SYNC_PROBE: usize = 64;
 pub const TIMERS_PER_STEP: usize = 1_024;
 /// Age at which a node that is still alone starts to look for its network by itself.
 pub const LONELY_AFTER: Duration = Duration::from_secs(8);
+/// Longest time that a search waits for peers that were found, or that sent stray packets. Longer
+/// than a link takes to time out.
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that a new node on a fixed port waits for peers that are already dialling that port.
+pub const LISTEN: Duration = Duration::from_millis(600);
+/// The same for a lone node that is its own only seed. Covers the transport's keep-alive interval.
+pub const LISTEN_AS_SEED: Duration = Duration::from_millis(1_500);
+/// Sources of stray packets that a search waits for.
+pub const STRAYS: usize = 16;
+/// Group members whose addresses are saved in the data directory.
+pub const SAVED_MEMBERS: usize = 64;
 /// Time for `sync_with`, from the call to its reply.
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a shutdown gives to farewells before links are cut.

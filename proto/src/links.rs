@@ -55,6 +55,7 @@ mod need;
 mod policy;
 mod steering;
 mod traffic;
+mod urgent;
 mod vocabulary;
 mod why;
 
@@ -66,7 +67,7 @@ pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub use self::policy::Policy;
 pub(crate) use self::steering::Steer;
 pub use self::vocabulary::{Action, Counter, Env, Event, Interest};
-use self::{channels::Channels, dialing::Dialing, steering::Steering};
+use self::{channels::Channels, dialing::Dialing, steering::Steering, urgent::Urgent};
 pub use crate::paths::{DialError, DownReason, Path, Paths};
 use crate::{
     core::{Core, Outbox},
@@ -146,6 +147,7 @@ pub struct Links {
     paths: Paths,
     channels: Channels,
     dialing: Dialing,
+    urgent: Urgent,
     steering: Steering,
     timers: TimerQueue<Timer>,
     next_channel: u64,
@@ -175,6 +177,7 @@ impl Links {
             paths: Paths::default(),
             channels: Channels::default(),
             dialing: Dialing::new(rng),
+            urgent: Urgent::default(),
             steering: Steering::default(),
             timers: TimerQueue::new(),
             next_channel: 0,
@@ -362,9 +365,10 @@ impl Links {
         reason: DialError,
         out: &mut Outbox<Action>,
     ) {
-        let wanted = self.dialing.on_failed(&peer, env.now.mono);
-        self.not_reached(peer, reason, env.now.mono);
         let answered = matches!(reason, DialError::Closed(_));
+        let urgent = !answered && self.urgent.contains(&peer);
+        let wanted = self.dialing.on_failed(&peer, env.now.mono, urgent);
+        self.not_reached(peer, reason, env.now.mono);
         if wanted && !answered && !self.chosen.contains_key(&peer) {
             out.push(Action::Unreachable { peer, foreign: false });
         }
@@ -474,7 +478,10 @@ impl Core for Links {
             }
             Event::Policy(policy) => self.on_policy(env, policy, out),
             Event::Limits(limits) => self.limits = limits,
-            Event::EntryChanged(peer) => self.on_entry_changed(env, &peer, out),
+            Event::EntryChanged(peer) => {
+                self.track_member(env, peer);
+                self.on_entry_changed(env, &peer, out);
+            }
             Event::Want { interest, peer, addrs } => {
                 self.on_want(env, interest as u8, peer, &addrs)
             }

@@ -41,7 +41,7 @@ use self::vocabulary::Vocabulary;
 pub use self::vocabulary::{Action, Event, Output};
 use crate::{
     core::{Core, Outbox},
-    discovery::{self, Catalog, Discovery, Tombstone},
+    discovery::{self, Catalog, Discovery, EndpointAddr, Tombstone},
     functions::{self, Functions},
     groups::{self, Groups},
     ids::{NetworkId, PeerId},
@@ -93,8 +93,9 @@ impl Node {
     #[must_use]
     pub fn new(config: Config, network: NetworkId, me: PeerId, seed: [u8; 32], now: Now) -> Self {
         let rng = Rng::new(seed);
+        let seeds = config.discovery.bootstrap.iter().map(|seed| seed.id);
         Self {
-            links: Links::new(network, me, rng.fork("links")),
+            links: Links::new(network, me, rng.fork("links")).with_seeds(seeds),
             reach: Reach::new(rng.fork("reach")),
             discovery: Discovery::new(config.discovery, network, me, rng.fork("discovery"), now),
             streams: Streams::new(me, rng.fork("streams")),
@@ -156,6 +157,38 @@ impl Node {
         self.links.paths()
     }
 
+    /// The peers that groups need links to, with their last known addresses. A host may save them,
+    /// and report them as [`Event::Found`] after a restart.
+    pub fn members(&self) -> impl Iterator<Item = EndpointAddr> {
+        self.links.members()
+    }
+
+    /// A counter that advances when [`members`](Self::members) has new addresses.
+    #[must_use]
+    pub const fn members_version(&self) -> u64 {
+        self.links.members_version()
+    }
+
+    /// True if a group needs this peer, and its link was lost or a dial has failed. A transport
+    /// should not back off within a dial to such a peer (LINK-19).
+    #[must_use]
+    pub fn is_missing_member(&self, peer: &PeerId) -> bool {
+        self.links.is_missing_member(peer)
+    }
+
+    fn with_discovery<O: Vocabulary>(
+        &mut self,
+        now: Now,
+        out: &mut Outbox<O>,
+        act: impl FnOnce(&mut Discovery, discovery::Env<'_>, &mut Outbox<discovery::Action>),
+    ) {
+        let env = discovery::Env { now, paths: self.links.paths() };
+        act(&mut self.discovery, env, &mut self.scratch.discovery);
+        for action in self.scratch.discovery.drain() {
+            route::from_discovery(action, &mut self.work, out);
+        }
+    }
+
     fn with_links<O: Vocabulary>(
         &mut self,
         now: Now,
@@ -208,6 +241,11 @@ impl Node {
         debug_assert!(self.work.is_empty(), "INV-NODE-1");
         route::enter(event, self.links.is_steered(), &mut self.farewell, &mut self.work);
         self.work_off(now, out);
+        // Last, so that groups know the peers that a search found before they learn of its end.
+        while self.discovery.is_search_stale() {
+            self.work.push_back(Internal::SearchStatus);
+            self.work_off(now, out);
+        }
     }
 
     fn with_streams<O: Vocabulary>(
@@ -271,11 +309,14 @@ impl Node {
                 Internal::Reach(event) => self.tell_reach(now, event, out),
                 Internal::Retry => self.discovery.retry(now.mono),
                 Internal::Discovery(event) => {
-                    let env = discovery::Env { now, paths: self.links.paths() };
-                    self.discovery.handle(env, event, &mut self.scratch.discovery);
-                    for action in self.scratch.discovery.drain() {
-                        route::from_discovery(action, &mut self.work, out);
-                    }
+                    self.with_discovery(now, out, |it, env, out| it.handle(env, event, out));
+                }
+                Internal::Search(event) => {
+                    self.with_discovery(now, out, |it, _, out| it.on_search(now, event, out));
+                }
+                Internal::SearchStatus => {
+                    let (before, status) = self.discovery.review_search(now.mono);
+                    route::from_search(&before, status, &mut self.work);
                 }
                 Internal::Streams(event) => {
                     self.with_streams(now, out, |streams, env, out| {
@@ -283,11 +324,7 @@ impl Node {
                     });
                 }
                 Internal::Zones(ours) => {
-                    let env = discovery::Env { now, paths: self.links.paths() };
-                    self.discovery.enter_zones(env, ours, &mut self.scratch.discovery);
-                    for action in self.scratch.discovery.drain() {
-                        route::from_discovery(action, &mut self.work, out);
-                    }
+                    self.with_discovery(now, out, |it, env, out| it.enter_zones(env, ours, out));
                 }
                 Internal::Request(request) => {
                     self.with_streams(now, out, |streams, env, out| {

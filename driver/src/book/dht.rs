@@ -53,7 +53,11 @@ pub(crate) async fn run<R: Runtime, T: Transport>(
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());
     let mut event = Event::Changed;
+    let mut looked_up = false;
     while cell.is_running() {
+        if matches!(event, Event::LookedUp) && !std::mem::replace(&mut looked_up, true) {
+            cell.shared.source_read();
+        }
         let (changed, catalog) = (cell.status.listen(), cell.shared.catalog());
         let (members, open) =
             (catalog.iter().count(), catalog.iter().filter(|peer| !peer.access().closed).count());

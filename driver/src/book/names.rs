@@ -1,6 +1,9 @@
-//! Names: peers to begin with that are known by a host name or an address, not by their keys.
+//! Seeds that are configured by host name or address: finds out which peers they are (DISC-58).
 
 use std::{
+    collections::BTreeSet,
+    future::pending,
+    io,
     net::{SocketAddr, ToSocketAddrs as _},
     pin::pin,
     sync::{Arc, Weak},
@@ -9,137 +12,204 @@ use std::{
 
 use futures_util::{
     StreamExt as _,
-    future::{Either, join_all, select},
+    future::{BoxFuture, select},
     stream::FuturesUnordered,
 };
-use mosaik_proto::{PeerId, discovery::EndpointAddr};
-
-use super::seed::Name;
-use crate::{
-    reach::cell::ReachCell,
-    runtime::{Runtime, Timer as _},
-    shared::{Life, Shared},
-    transport::Transport,
+use mosaik_proto::{
+    PeerId,
+    discovery::{EndpointAddr, NamedSeed, SearchEvent, SeedAnswer},
+    limits,
+    links::DialError,
+    time::Instant,
 };
 
-/// First wait before names are asked again.
-const AGAIN_MIN: Duration = Duration::from_millis(250);
-/// Longest wait of a node that is alone: its network may come up without a change of its interfaces.
-const AGAIN_MAX: Duration = Duration::from_secs(2);
-/// Wait of a node that has company, but none of the peers behind its names: those may be an island of their own.
-const AGAIN_IN_COMPANY: Duration = Duration::from_secs(30);
-/// Addresses behind one name that are tried.
-const ADDRS: usize = 32;
+use super::seed::Name;
+use crate::{reach::cell::ReachCell, runtime::Runtime, shared::Shared, transport::Transport};
 
-/// A name, and what the last look behind it showed.
-struct Asked {
-    name: Name,
-    peers: Vec<PeerId>,
-    /// The trouble that was logged last.
-    told: Option<String>,
-}
+/// Interval between attempts at first. Attempts overlap, so with QUIC's retransmissions a packet
+/// leaves at least every 0.4 s.
+const EAGER: Duration = Duration::from_secs(1);
+/// How long a missing seed is tried eagerly.
+const EAGER_FOR: Duration = Duration::from_secs(60);
+/// Interval between later attempts: a packet leaves about every second.
+const STEADY: Duration = Duration::from_millis(2_500);
+/// Interval in a large network, where many nodes try the same seed.
+const CROWDED: Duration = Duration::from_secs(30);
+/// Running attempts from which on no new lookup starts.
+const ATTEMPTS: usize = 6 * limits::SEED_DIALS;
 
-/// Asks the names for peers whenever the node is alone or knows nobody behind them, until it ends.
-pub(crate) async fn ask<R: Runtime, T: Transport>(
+/// Looks for the peers behind a name whenever one of them is missing, until the node stops.
+pub(crate) async fn watch<R: Runtime, T: Transport>(
     runtime: Arc<R>,
     transport: Weak<T>,
-    shared: Arc<Shared>,
     reach: Arc<ReachCell>,
-    names: Vec<Name>,
+    name: Name,
 ) {
-    let mut wait = AGAIN_MIN;
-    let mut names: Vec<_> =
-        names.into_iter().map(|name| Asked { name, peers: Vec::new(), told: None }).collect();
-    let mut next_in_company = runtime.now().mono;
-    let ended = || shared.life.until(|life| (*life != Life::Running).then_some(()));
-    while !shared.life.read(|life| *life != Life::Running) {
-        let moves = reach.moves.read(|moves| *moves);
-        if is_alone(&shared) || next_in_company <= runtime.now().mono && is_apart(&shared, &names) {
-            let look = join_all(names.iter_mut().map(|asked| look(&transport, &shared, asked)));
-            if let Either::Right(_) = select(pin!(look), pin!(ended())).await {
-                return;
-            }
-            next_in_company = runtime.now().mono + AGAIN_IN_COMPANY;
+    let mut watch = Watch {
+        seed: name.unresolved(),
+        name,
+        transport,
+        shared: Arc::clone(&reach.shared),
+        present: BTreeSet::new(),
+        running: FuturesUnordered::new(),
+        resolving: false,
+        tried: None,
+        logged: BTreeSet::new(),
+    };
+    let (mut timer, mut moves) = (runtime.timer(), 0);
+    while reach.is_running() {
+        let changed = reach.status.listen();
+        if reach.moves.read(|now| std::mem::replace(&mut moves, *now) != *now) {
+            watch.tried = None;
         }
-        let mut timer = runtime.timer();
-        timer.arm(Some(runtime.now().mono + wait));
-        wait = (wait * 2).min(AGAIN_MAX);
-        let patience = std::future::poll_fn(|cx| timer.poll_fired(cx));
-        let moved = reach.moves.until(|now| (*now != moves).then_some(()));
-        match select(select(pin!(patience), pin!(moved)), pin!(ended())).await {
-            Either::Left((Either::Left(_), _)) => {}
-            Either::Left((Either::Right(_), _)) => {
-                (wait, next_in_company) = (AGAIN_MIN, runtime.now().mono)
-            }
-            Either::Right(_) => return,
-        }
+        let deadline = watch.check(runtime.mono());
+        select(pin!(watch.advance()), pin!(reach.wait(changed, &mut timer, Some(deadline)))).await;
     }
 }
 
-/// True if the node has a link with nobody.
-fn is_alone(shared: &Shared) -> bool {
-    let catalog = shared.catalog();
-    !catalog.iter().any(|peer| !peer.is_guest() && catalog.rtt(&peer.id()).is_some())
+/// The state of one name.
+struct Watch<T> {
+    name: Name,
+    transport: Weak<T>,
+    shared: Arc<Shared>,
+    seed: NamedSeed,
+    /// Peers behind the name that need no attempt.
+    present: BTreeSet<PeerId>,
+    running: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    resolving: bool,
+    /// The first and the latest attempt since a peer went missing.
+    tried: Option<(Instant, Instant)>,
+    /// Problems that were logged since then.
+    logged: BTreeSet<String>,
 }
 
-/// True if the catalog has none of the peers that answered behind the names.
-fn is_apart(shared: &Shared, names: &[Asked]) -> bool {
-    let catalog = shared.catalog();
-    !names
-        .iter()
-        .flat_map(|asked| &asked.peers)
-        .any(|peer| *peer == shared.me || catalog.get(peer).is_some())
+enum Outcome {
+    Resolved(io::Result<Vec<SocketAddr>>),
+    Identified(SocketAddr, Result<PeerId, DialError>),
 }
 
-/// Looks behind one name, and logs why nobody is there unless that was told already.
-async fn look<T: Transport>(
-    transport: &Weak<T>,
-    shared: &Arc<Shared>,
-    Asked { name, peers, told }: &mut Asked,
-) {
-    peers.clear();
-    let trouble = find(transport, shared, name, peers).await.err();
-    if let Some(trouble) = trouble.as_ref().filter(|_| trouble != *told && is_alone(shared)) {
-        tracing::warn!(%name, "a name to begin with {trouble}; it is asked again while this node is alone");
+impl<T: Transport> Watch<T> {
+    /// Starts an attempt if one is due. Returns when to check again.
+    fn check(&mut self, now: Instant) -> Instant {
+        let (catalog, alone) = (self.shared.catalog(), self.is_alone());
+        let crowded = !alone && catalog.peers_count() > limits::FULL_MESH_PEERS;
+        // Large networks close idle links, so there a seed stays present while it is in the catalog.
+        let is_present = |peer: &PeerId| {
+            *peer == self.shared.me
+                || catalog.rtt(peer).is_some()
+                || crowded && self.present.contains(peer) && catalog.get(peer).is_some()
+        };
+        let peers = self.seed.addrs.iter().flatten().filter_map(|(_, answer)| answer.peer());
+        self.present = peers.filter(is_present).collect();
+        let complete = self.name.pinned.is_some()
+            || self.seed.missing(|peer| self.present.contains(peer)).is_empty();
+        if complete && !alone && !self.present.is_empty() {
+            (self.tried, self.logged) = (None, BTreeSet::new());
+            return now + STEADY;
+        }
+        let first = self.tried.map_or(now, |(first, _)| first);
+        let interval = match now.since(first) < EAGER_FOR {
+            _ if crowded => CROWDED,
+            true => EAGER,
+            false => STEADY,
+        };
+        if let Some((_, last)) = self.tried.filter(|(_, last)| now < *last + interval) {
+            return last + interval;
+        }
+        self.tried = Some((first, now));
+        if self.running.len() < ATTEMPTS {
+            self.resolve();
+        }
+        now + interval
     }
-    *told = trouble;
-}
 
-/// Asks at every address behind a name who is there, all at once: a dead one holds nobody up.
-async fn find<T: Transport>(
-    transport: &Weak<T>,
-    shared: &Arc<Shared>,
-    name: &Name,
-    peers: &mut Vec<PeerId>,
-) -> Result<(), String> {
-    let (host, port) = (name.host.clone(), name.port);
-    let resolve = move || (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
-    let addrs = shared
-        .background
-        .ask(resolve)
-        .await
-        .map_err(|error| format!("cannot be resolved: {error}"))?;
-    let Some(transport) = transport.upgrade() else { return Ok(()) };
-    let ask = async |addr: SocketAddr| (addr, transport.identify(addr).await);
-    let mut answers: FuturesUnordered<_> = addrs.into_iter().take(ADDRS).map(ask).collect();
-    let mut outcome =
-        Err("leads to no node: check that one runs there, and that UDP gets through to its port"
-            .into());
-    while let Some((addr, answer)) = answers.next().await {
-        match answer {
-            Ok(peer) if name.pinned.is_some_and(|pinned| pinned != peer) => {
-                outcome =
-                    outcome.map_err(|_| format!("leads to {peer}, not to the peer that it pins"));
+    fn resolve(&mut self) {
+        if std::mem::replace(&mut self.resolving, true) {
+            // A slow name server must not delay attempts at the addresses that are known.
+            return self.identify_missing();
+        }
+        let (host, port) = (self.name.host.clone(), self.name.port);
+        let lookup = move || (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
+        let background = self.shared.background.clone();
+        self.running.push(Box::pin(async move { Outcome::Resolved(background.ask(lookup).await) }));
+    }
+
+    /// Handles the next lookup or attempt that ends. Cancel safe.
+    async fn advance(&mut self) {
+        match self.running.next().await {
+            Some(Outcome::Resolved(addrs)) => self.on_resolved(addrs),
+            Some(Outcome::Identified(addr, answer)) => self.on_identified(addr, answer),
+            None => pending().await,
+        }
+    }
+
+    fn on_resolved(&mut self, result: io::Result<Vec<SocketAddr>>) {
+        self.resolving = false;
+        let known = self.seed.addrs.get_or_insert_default();
+        match result {
+            Ok(mut addrs) => {
+                // Name servers rotate their answers: keep the same ones each time, and our own.
+                let me = self.shared.me();
+                addrs.sort_by_key(|addr| (!me.address().addrs.contains(addr), *addr));
+                let answer = |addr| (addr, *known.get(&addr).unwrap_or(&SeedAnswer::Pending));
+                *known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
             }
-            Ok(peer) => {
-                shared.found(vec![EndpointAddr::new(peer, [addr])]);
-                peers.push(peer);
-                outcome = Ok(());
+            Err(error) => self.log(format!("cannot be resolved: {error}")),
+        }
+        self.shared.tell_search(SearchEvent::Seed(self.seed.clone()));
+        self.identify_missing();
+    }
+
+    /// Asks all addresses at once, so that a dead one does not delay the others.
+    fn identify_missing(&self) {
+        let me = self.shared.me();
+        for (&addr, answer) in self.seed.addrs.iter().flatten() {
+            if answer.peer().is_some_and(|peer| self.present.contains(&peer)) {
+                continue;
             }
-            Err(error) => {
-                tracing::debug!(%addr, %error, "nobody answers at an address to begin with")
+            let Some(transport) = self.transport.upgrade() else { return };
+            // A node behind a NAT may be unable to dial its own external address.
+            let own = me.address().addrs.contains(&addr).then_some(self.shared.me);
+            self.running.push(Box::pin(async move {
+                match own {
+                    Some(me) => Outcome::Identified(addr, Ok(me)),
+                    None => Outcome::Identified(addr, transport.identify(addr).await),
+                }
+            }));
+        }
+    }
+
+    fn on_identified(&mut self, addr: SocketAddr, result: Result<PeerId, DialError>) {
+        let Some(answer) = self.seed.addrs.as_mut().and_then(|it| it.get_mut(&addr)) else {
+            return;
+        };
+        let peer = result.ok().filter(|peer| self.name.pinned.is_none_or(|it| it == *peer));
+        *answer = peer.or(answer.peer()).map_or(SeedAnswer::Silent, SeedAnswer::Peer);
+        self.shared.tell_search(SearchEvent::Seed(self.seed.clone()));
+        match (peer, result) {
+            (Some(peer), _) => self.shared.found(vec![EndpointAddr::new(peer, [addr])]),
+            (None, Ok(other)) => {
+                self.log(format!("leads to {other}, not to the peer that it pins"))
+            }
+            (None, Err(error)) => {
+                tracing::debug!(%addr, %error, "a seed address does not answer");
+                let advice = "check that one runs there, and that UDP gets through to its port";
+                self.log(format!("leads to no node: {advice}"));
             }
         }
     }
-    outcome
+
+    /// Warns once of each problem that leaves the node without peers.
+    fn log(&mut self, problem: String) {
+        let new = self.logged.len() < limits::SEED_DIALS && !self.logged.contains(&problem);
+        if new && self.present.is_empty() && self.is_alone() {
+            tracing::warn!(name = %self.name, "a seed {problem}; retrying");
+            self.logged.insert(problem);
+        }
+    }
+
+    fn is_alone(&self) -> bool {
+        let catalog = self.shared.catalog();
+        !catalog.iter().any(|peer| !peer.is_guest() && catalog.rtt(&peer.id()).is_some())
+    }
 }

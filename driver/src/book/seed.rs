@@ -2,7 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
-use mosaik_proto::{PeerId, discovery::EndpointAddr};
+use mosaik_proto::{
+    PeerId,
+    discovery::{EndpointAddr, NamedSeed},
+};
 
 use crate::one_or_many::{OneOrMany, Variant};
 
@@ -22,6 +25,14 @@ pub struct Name {
     pub(super) port: u16,
     /// The only peer that is taken there, if the text names one: `peer@host:port`.
     pub(super) pinned: Option<PeerId>,
+}
+
+impl Name {
+    /// The seed as the core knows it before the first lookup.
+    pub(crate) fn unresolved(&self) -> NamedSeed {
+        let text = self.pinned.map_or_else(|| self.to_string(), |peer| format!("{peer}@{self}"));
+        NamedSeed::new(text, self.pinned)
+    }
 }
 
 impl fmt::Display for Name {

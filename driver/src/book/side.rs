@@ -15,13 +15,11 @@ pub(crate) struct Side {
     /// `None` once the node has stopped.
     publication: Option<Publication>,
     look: Option<Look>,
-    /// True if the books may be looked through without being asked.
-    looks: bool,
 }
 
 impl Side {
     /// Publishes the node without its network: only those who know its id find it.
-    pub(crate) fn new(shared: &Arc<Shared>, books: Books, looks: bool) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, books: Books) -> Self {
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         Self {
@@ -30,7 +28,6 @@ impl Side {
             books,
             record,
             look: None,
-            looks,
         }
     }
 
@@ -65,14 +62,6 @@ impl Side {
         }
     }
 
-    /// A member with a store joins: it first looks for others that it could have found, so that it
-    /// does not found a history beside theirs (GRP-56).
-    pub(crate) fn seek_first(&mut self) {
-        if self.looks {
-            self.seek();
-        }
-    }
-
     /// Lists us in the address books and looks there for others.
     pub(crate) fn seek(&mut self) {
         self.record.network = Some(self.shared.network);
@@ -87,11 +76,9 @@ impl Side {
             let shared = Arc::downgrade(&self.shared);
             let looked = Box::new(move || {
                 if let Some(shared) = shared.upgrade() {
-                    shared.looking(false);
+                    shared.source_read();
                 }
             });
-            // A member that holds nothing founds no group before this look is over.
-            self.shared.looking(true);
             let (network, me) = (self.shared.network, self.shared.me);
             self.look = Some(self.books.look_through(network, me, found, looked));
         }

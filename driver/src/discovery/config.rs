@@ -101,8 +101,9 @@ impl ConfigBuilder {
         self
     }
 
-    /// Look for peers on this host at once; otherwise a node does so when it has been alone for
-    /// 8 s. Default: only with a data directory.
+    /// Look for peers on this host at once; otherwise a node does so when the program opens a group
+    /// or collection, serves a function or waits for peers, or after 8 s alone.
+    /// Default: only with a data directory.
     #[must_use]
     pub const fn with_local_discovery(mut self, yes: bool) -> Self {
         self.core.local_discovery = yes;

@@ -1,8 +1,9 @@
 //! The table from actions to sides: the only place that takes a node's actions apart.
 
+use std::net::SocketAddr;
+
 use mosaik_proto::{
-    discovery,
-    groups::Input,
+    PeerId, discovery,
     node::{Action, Event, Output},
     streams::Change,
 };
@@ -16,9 +17,6 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         match event {
             Event::LocalEntry(entry) => self.books.on_local_entry(entry),
             Event::Limits(limits) => self.links.set_limits(*limits),
-            Event::Group { input: Input::Join(config), .. } if config.durable => {
-                self.books.seek_first();
-            }
             _ => {}
         }
     }
@@ -69,13 +67,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
                 self.streams.undelivered(producer, data);
             }
             Action::Finished(producer) => self.streams.finished(producer),
-            Action::Dial { peer, addrs } => {
-                #[cfg(feature = "dht")]
-                if addrs.is_empty() {
-                    crate::book::dht::want(self.reach.cell(), peer);
-                }
-                self.links.dial(peer, addrs, self.books.resolver(peer));
-            }
+            Action::Dial { peer, addrs } => self.dial(peer, addrs),
             Action::OpenChannel { link, channel, protocol: _ } => {
                 self.links.open_channel(link, channel);
             }
@@ -106,6 +98,16 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             Action::Group { group, output } => self.groups.output(group, output),
             Action::CountGroups(counter) => self.groups.count(counter),
         }
+    }
+
+    fn dial(&mut self, peer: PeerId, addrs: Vec<SocketAddr>) {
+        if addrs.is_empty() {
+            #[cfg(feature = "dht")]
+            crate::book::dht::want(self.reach.cell(), peer);
+            self.members.iter().for_each(|members| members.locate(peer));
+        }
+        let urgent = self.node.is_missing_member(&peer);
+        self.links.dial(peer, addrs, urgent, self.books.resolver(peer));
     }
 }
 

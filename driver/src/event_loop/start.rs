@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use mosaik_proto::{
     Outbox,
     crypto::SecretKey,
-    discovery::{Abilities, EndpointAddr, LocalEntry},
+    discovery::{self, Abilities, EndpointAddr, LocalEntry, SearchEvent},
     node::{self, Node},
     time::UnixMillis,
 };
@@ -14,7 +14,7 @@ use mosaik_proto::{
 use super::{EventLoop, clocked::Clocked, host::Host, late};
 use crate::{
     background::Background,
-    book::{self, Books, names},
+    book::{self, Books, members::SavedMembers, names},
     clock::Clock,
     discovery::catalog::CatalogMirror,
     functions, gateway, groups,
@@ -79,6 +79,30 @@ fn guard_tickets(shared: &Arc<Shared>) {
     });
 }
 
+/// Tells the node what groups have to wait for, before the program can open one.
+fn prepare_search(
+    shared: &Shared,
+    discovery: &discovery::Config,
+    ways: &Rendezvous,
+    bound: &BTreeSet<SocketAddr>,
+) {
+    let sources = usize::from(!discovery.no_automatic_bootstrap);
+    #[cfg(feature = "dht")]
+    let sources = sources + usize::from(ways.dht.is_some());
+    // Without sources and seeds the program introduces peers itself, and gets the full bootstrap
+    // delay for that.
+    if sources > 0 || ways.solo || !ways.names.is_empty() || !discovery.bootstrap.is_empty() {
+        shared.expect_sources(sources);
+    }
+    ways.names.iter().for_each(|name| shared.tell_search(SearchEvent::Seed(name.unresolved())));
+    if ways.solo {
+        shared.tell_search(SearchEvent::Solo);
+    }
+    if bound.iter().any(|addr| addr.port() != 0) {
+        shared.tell_search(SearchEvent::FixedPort);
+    }
+}
+
 /// Starts a node and its loop.
 ///
 /// # Errors
@@ -110,6 +134,7 @@ pub fn start<R: Runtime, T: Transport>(
     ));
     shared.change_limits(config.limits);
     guard_tickets(&shared);
+    prepare_search(&shared, &discovery, &config.rendezvous, &config.addrs);
     transport.set_limits(config.limits);
     count_refused(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
@@ -187,6 +212,9 @@ impl<R: Runtime, T: Transport> Beginning<R, T> {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
         let clock = Clocked::new(&runtime);
         let looks = !core.discovery.no_automatic_bootstrap;
+        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport)).filter(|_| looks);
+        let (members, task) = saved.unzip();
+        task.into_iter().for_each(|task| runtime.spawn(task));
         let task = EventLoop {
             node: Node::new(core, shared.network, shared.me, seed, clock.now),
             clock,
@@ -196,7 +224,8 @@ impl<R: Runtime, T: Transport> Beginning<R, T> {
             streams: streams::side::Side::new(self.streams),
             functions: functions::side::Side::new(&runtime, self.functions),
             groups: groups::side::Side::new(&runtime, self.groups),
-            books: book::side::Side::new(&shared, books, looks),
+            books: book::side::Side::new(&shared, books),
+            members,
             reach,
             ending: None,
             stopped: false,
@@ -225,15 +254,9 @@ fn meet<R: Runtime, T: Transport>(
             task.await;
         });
     };
-    if !ways.names.is_empty() {
-        let (shared, names) = (Arc::clone(&cell.shared), ways.names.clone());
-        spawn(Box::pin(names::ask(
-            Arc::clone(runtime),
-            Arc::downgrade(transport),
-            shared,
-            Arc::clone(cell),
-            names,
-        )));
+    for name in BTreeSet::from_iter(ways.names.iter().cloned()) {
+        let (runtime, transport) = (Arc::clone(runtime), Arc::downgrade(transport));
+        spawn(Box::pin(names::watch(runtime, transport, Arc::clone(cell), name)));
     }
     #[cfg(feature = "dht")]
     if let Some(dht) = ways.dht.clone() {

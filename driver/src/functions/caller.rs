@@ -31,6 +31,7 @@ use crate::{
     datum::Datum,
     guard::{Guarded, guarded, guarded_zone},
     one_or_many::OneOrMany,
+    shared::SearchTrigger,
     trace::Tracer,
 };
 
@@ -344,7 +345,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 Tracer::new(registry.shared.me, function),
             )
         });
-        let when = When::new(Arc::clone(&cell.status));
+        let when = When::new(Arc::clone(&cell.status), SearchTrigger::of(&registry.shared));
         let open = Arc::new(Open { id: cell.id(), registry });
         Caller { function, cell, open, when, timeout, hedge, types: PhantomData }
     }

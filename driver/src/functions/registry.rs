@@ -168,6 +168,10 @@ impl Registry {
         if served.contains_key(&function) {
             return false;
         }
+        // A handler waits for calls. The inspection handler is not the program's own.
+        if function != mosaik_proto::inspect::FUNCTION {
+            self.shared.start_search();
+        }
         let form = run.form();
         served.insert(function, run);
         self.outbox.post(Request::Serve { function, form, demands, max_concurrent });
@@ -250,6 +254,7 @@ impl Registry {
         if self.has_ended() {
             self.answer(call, Err(Failure::Unavailable), Duration::ZERO);
         } else {
+            self.shared.start_search();
             self.outbox.post(Request::Call { call, caller, argument, terms });
         }
         pending

@@ -6,7 +6,10 @@ use event_listener::EventListener;
 use mosaik_proto::{discovery::PeerEntry, streams::Condition};
 
 pub use crate::streams::ChannelConditions as HandlerConditions;
-use crate::sync::{cell::Watched, met::Peers};
+use crate::{
+    shared::SearchTrigger,
+    sync::{cell::Watched, met::Peers},
+};
 
 /// The handlers that a caller can call now.
 #[derive(Debug, Default)]
@@ -30,18 +33,24 @@ impl Peers for Watched<Status> {
 #[derive(Clone, Debug)]
 pub struct When {
     status: Arc<Watched<Status>>,
+    search: SearchTrigger,
 }
 
 impl When {
-    pub(crate) const fn new(status: Arc<Watched<Status>>) -> Self {
-        Self { status }
+    pub(crate) const fn new(status: Arc<Watched<Status>>, search: SearchTrigger) -> Self {
+        Self { status, search }
     }
 
     /// Resolves when the caller's [`online_when`](super::caller::Builder::online_when) is met; by default when there is
     /// a handler. Cancel safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let status = Arc::clone(&self.status);
-        async move { status.until(|status| status.online.then_some(())).await }
+        let Self { status, search } = self.clone();
+        async move {
+            if !status.read(|status| status.online) {
+                search.start();
+            }
+            status.until(|status| status.online.then_some(())).await;
+        }
     }
 
     /// Resolves when it is not met. Cancel safe.
@@ -59,7 +68,11 @@ impl When {
     /// A condition over the handlers: at least one, unless refined.
     #[must_use]
     pub fn available(&self) -> HandlerConditions {
-        HandlerConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
+        HandlerConditions::new(
+            Condition::at_least(1),
+            Some(Arc::clone(&self.status) as _),
+            self.search.clone(),
+        )
     }
 
     /// The opposite of [`available`](Self::available).

@@ -194,6 +194,7 @@ impl<R: Runtime, T: Transport> Side<R, T> {
         &self,
         peer: PeerId,
         addrs: Vec<SocketAddr>,
+        urgent: bool,
         known: impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static,
     ) {
         self.shared.metrics.links.dials.increment(1);
@@ -206,7 +207,7 @@ impl<R: Runtime, T: Transport> Side<R, T> {
             let known = shared.background.ask(move || known(alone)).await;
             all.extend(known.into_iter().filter(|addr| !all.contains(addr)).collect::<Vec<_>>());
             let failed = if let Some(place) = place {
-                place.dial(peer, all).err()
+                place.dial(peer, all, urgent).err()
             } else {
                 let Some(transport) = transport.upgrade() else { return };
                 let dialled = transport.dial(peer, all).await;

@@ -19,6 +19,7 @@ use super::{Network, config::Config, error::Error};
 use crate::{
     book::{Books, seed::Seeds},
     discovery::ConfigBuilder,
+    groups::FoundersArg,
     guard::guard,
     inspect::Inspection,
     one_or_many::{OneOrMany, Variant},
@@ -127,7 +128,11 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// A peer to begin with, or several, besides those of earlier calls: by id, by id and address, or by the name and port
     /// of a host (`"seed.example:4400"`), behind which there may be many. They are tried from the first moment and never
-    /// forgotten; names are resolved again while the node is alone, or knows nobody behind them.
+    /// forgotten; names are resolved again while a node behind them is missing.
+    ///
+    /// A new group or collection does not bootstrap until one of these seeds has admitted the node. If the
+    /// node is one of the seeds, it waits for a majority of them. See
+    /// [`with_solo_bootstrap`](Self::with_solo_bootstrap).
     ///
     /// The node that answers behind a name proves its key, and has to be in the same network. `"<peer id>@seed.example:4400"` takes
     /// only that peer.
@@ -143,6 +148,13 @@ impl<L: Launch> NetworkBuilder<L> {
     /// of one of the two are lost when they meet.
     pub fn with_solo_bootstrap(mut self, allowed: bool) -> Self {
         self.config.rendezvous.solo = allowed;
+        self
+    }
+
+    /// Sets the founders of every group and collection on this node that names none itself; see
+    /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders).
+    pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
+        self.config.founders = founders.into().0;
         self
     }
 
@@ -184,8 +196,8 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Whether the node finds others on the local network, and they find it, by multicast DNS. Default: yes, while it is
-    /// alone. Books that the program [names](Self::with_books) are left as they are. `MOSAIK_MDNS=off` in the environment
+    /// Whether the node finds others on the local network, and they find it, by multicast DNS. Default: yes, once it searches
+    /// for peers. Books that the program [names](Self::with_books) are left as they are. `MOSAIK_MDNS=off` in the environment
     /// says no for all nodes.
     pub fn with_mdns(mut self, wanted: bool) -> Self {
         self.config.rendezvous.mdns = wanted;
@@ -335,6 +347,12 @@ impl<T: Into<BTreeSet<SocketAddr>>> Addresses<Variant<0>> for T {
 impl Addresses<Variant<1>> for SocketAddr {
     fn into_addresses(self) -> BTreeSet<SocketAddr> {
         [self].into()
+    }
+}
+
+impl<I: Into<std::net::IpAddr>> Addresses<Variant<1>> for (I, u16) {
+    fn into_addresses(self) -> BTreeSet<SocketAddr> {
+        [self.into()].into()
     }
 }
 

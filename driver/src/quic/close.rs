@@ -54,6 +54,11 @@ pub(super) fn lost(error: &ConnectionError) -> DownReason {
     }
 }
 
+/// True if the dialler ended the handshake with a TLS alert, as it does when it expects another key.
+pub(super) fn is_key_rejected(error: &ConnectionError) -> bool {
+    matches!(error, ConnectionError::ConnectionClosed(close) if alert(close.error_code).is_some())
+}
+
 /// The error to report for a dial whose connection has ended.
 pub(super) fn dial_error(error: &ConnectionError) -> DialError {
     match error {

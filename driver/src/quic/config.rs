@@ -84,6 +84,13 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wait before the next address is tried beside those in progress.
 pub const DIAL_STAGGER: Duration = Duration::from_millis(100);
 
+/// Interval at which an urgent dial starts another handshake. QUIC doubles the pause between
+/// retransmissions; with this, no pause is longer than 0.9 s.
+pub(super) const DIAL_RESTART: Duration = Duration::from_secs(2);
+
+/// Addresses of an urgent dial at which handshakes are restarted.
+pub(super) const DIAL_RESTART_ADDRS: usize = 4;
+
 /// A configuration for each way that packets may take.
 #[derive(Clone, Debug)]
 pub(super) struct ByWay<C> {

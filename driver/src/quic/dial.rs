@@ -131,8 +131,9 @@ impl Race<'_> {
 pub(super) fn more_telling(error: DialError, former: DialError) -> DialError {
     let says = |error: DialError| match error {
         DialError::Closed(_) => 3,
-        DialError::WrongPeer => 2,
-        DialError::Timeout => 1,
+        DialError::Timeout => 2,
+        // A remote peer's loopback address may lead to another node on this host.
+        DialError::WrongPeer => 1,
         DialError::Transport | DialError::NoAddress => 0,
     };
     if says(error) > says(former) { error } else { former }

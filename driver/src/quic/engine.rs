@@ -27,6 +27,7 @@ mod helpers;
 mod lending;
 mod mail;
 mod port;
+mod strays;
 pub(super) mod streams;
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,7 @@ use self::{
     lending::Lending,
     mail::Mail,
     port::{Port, Sent},
+    strays::Strays,
 };
 use super::{close::var_int, socket::Tolerant};
 
@@ -80,6 +82,7 @@ pub(super) struct Engine {
     attempts: VecDeque<Attempt>,
     /// Connections whose other end has a new address.
     migrated: BTreeMap<LinkId, SocketAddr>,
+    pub(super) strays: Strays,
     timers: TimerQueue<LinkId>,
     mail: Mail,
     /// Packets of endpoints, which are sent at once or not at all.
@@ -124,6 +127,7 @@ impl Engine {
             unsent: VecDeque::new(),
             attempts: VecDeque::new(),
             migrated: BTreeMap::new(),
+            strays: Strays::default(),
             timers: TimerQueue::new(),
             mail,
             reply: Vec::new(),
@@ -412,7 +416,13 @@ impl Engine {
         let port = &mut self.ports[at];
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         self.reply.clear();
-        match port.endpoint.handle(now, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply) {
+        // Only established connections use short headers (RFC 9000, section 17.3).
+        let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
+        let event = port.endpoint.handle(now, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
+        if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
+            self.strays.note(meta.addr);
+        }
+        match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {

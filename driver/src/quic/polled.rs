@@ -43,6 +43,7 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
+    discovery::SearchEvent,
     ids::{ChannelId, LinkId, Side},
     links::{DialError, DownReason},
     node::Event,
@@ -67,7 +68,7 @@ use self::{
     strangers::Strangers,
 };
 use super::{
-    close::{close_code, dial_error, lost},
+    close::{close_code, dial_error, is_key_rejected, lost},
     engine::{
         Engine,
         streams::{self, Rest},
@@ -157,6 +158,8 @@ impl Polled {
                 }
             } else if let Some((link, event)) = self.engine.next() {
                 self.on_event(link, event);
+            } else if let Some(addr) = self.engine.strays.take() {
+                return Some(Event::Search(SearchEvent::Stray(addr)));
             } else {
                 let link = self.channels.opened.pop_front()?;
                 self.accept(link);
@@ -251,7 +254,7 @@ impl Polled {
                 self.engine.close(id, self.now, CloseCode::SUCCESS);
                 self.events.push_back(Event::Reach(Request::Checked { peer, addr, open: true }));
             }
-            Some(goal @ (Goal::Link(_) | Goal::Round(_) | Goal::Tunnel(_))) => {
+            Some(goal @ (Goal::Link { .. } | Goal::Round(_) | Goal::Tunnel(_))) => {
                 self.engine.abandon(id, self.now);
                 self.dial_failed(Some((goal, DialError::Timeout)));
             }
@@ -270,6 +273,10 @@ impl Polled {
             self.events.push_back(Event::LinkDown { link: id, reason: lost(reason) });
         } else if !self.strangers.lost(id, reason) {
             self.attempt_failed(id, dial_error(reason));
+        } else if is_key_rejected(reason)
+            && let Some(addr) = self.engine.conn(id).map(|conn| conn.remote_address())
+        {
+            self.engine.strays.note(addr);
         }
     }
 
@@ -280,7 +287,7 @@ impl Polled {
 
     fn dial_failed(&mut self, failed: Option<Failed>) {
         match failed {
-            Some((Goal::Link(peer), reason)) => {
+            Some((Goal::Link { peer, .. }, reason)) => {
                 self.events.push_back(Event::DialFailed { peer, reason });
             }
             Some((Goal::Name(answer), reason)) => {

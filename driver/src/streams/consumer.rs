@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
+    shared::SearchTrigger,
     sync::broadcast::Events,
     trace::{self, Operation, Span},
 };
@@ -115,7 +116,8 @@ pub struct Consumer<D: Datum> {
 
 impl<D: Datum> Consumer<D> {
     pub(crate) fn of(cell: Arc<ConsumerCell>, registry: Arc<Registry>) -> Self {
-        let when = When::new(Arc::clone(&cell.channels.status));
+        let when =
+            When::new(Arc::clone(&cell.channels.status), SearchTrigger::of(&registry.shared));
         let stats = cell.taken.clone();
         let (open, origin) = (None, (SubscriptionId(0), 0));
         let quarter = (cell.config.window_items.div_ceil(4), cell.config.window_bytes.div_ceil(4));
@@ -135,6 +137,11 @@ impl<D: Datum> Consumer<D> {
 
     pub(in crate::streams) const fn cell(&self) -> &Arc<ConsumerCell> {
         &self.cell
+    }
+
+    /// Searches for peers, because the application waits for an item.
+    pub(in crate::streams) fn start_search(&self) {
+        self.registry.shared.start_search();
     }
 
     /// The stream.
@@ -280,6 +287,9 @@ impl<D: Datum> Consumer<D> {
     /// Opens the next batch; false if there will be none.
     #[inline(never)]
     fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
+        if cx.is_some() {
+            self.start_search();
+        }
         let Some(batch) = ready!(self.cell.next_batch(cx)) else {
             self.finished = true;
             return Poll::Ready(false);

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
+    shared::SearchTrigger,
     sync::{broadcast::Events, lane::Refused},
 };
 
@@ -55,7 +56,8 @@ pub struct Producer<D: Datum> {
 impl<D: Datum> Producer<D> {
     /// A handle of a cell that was [adopted](ProducerCell::adopt).
     pub(crate) fn of(cell: Arc<ProducerCell>, registry: Arc<Registry>) -> Self {
-        let when = When::new(Arc::clone(&cell.channels.status));
+        let when =
+            When::new(Arc::clone(&cell.channels.status), SearchTrigger::of(&registry.shared));
         Self {
             cell,
             registry,
@@ -212,7 +214,11 @@ impl<D: Datum> Producer<D> {
         });
         match alive {
             Poll::Ready(true) => self.cell.lane.poll_room(room, reserve, cx),
-            other => other,
+            Poll::Ready(false) => alive,
+            Poll::Pending => {
+                self.registry.shared.start_search();
+                alive
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use super::subscriptions::Status;
 use crate::{
     guard::guard,
     one_or_many::OneOrMany,
+    shared::SearchTrigger,
     sync::{
         cell::Watched,
         met::{Met, Peers},
@@ -27,18 +28,24 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct When {
     status: Arc<Watched<Status>>,
+    search: SearchTrigger,
 }
 
 impl When {
-    pub(crate) const fn new(status: Arc<Watched<Status>>) -> Self {
-        Self { status }
+    pub(crate) const fn new(status: Arc<Watched<Status>>, search: SearchTrigger) -> Self {
+        Self { status, search }
     }
 
     /// Resolves when the handle is online, at once if it is already; never if it has ended. Cancel
     /// safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let status = Arc::clone(&self.status);
-        async move { status.until(|status| status.online.then_some(())).await }
+        let Self { status, search } = self.clone();
+        async move {
+            if !status.read(|status| status.online) {
+                search.start();
+            }
+            status.until(|status| status.online.then_some(())).await;
+        }
     }
 
     /// Resolves when the handle is offline, at once if it is already or has ended. Cancel safe.
@@ -56,7 +63,11 @@ impl When {
     /// A condition over the connected channels: at least one, unless refined.
     #[must_use]
     pub fn subscribed(&self) -> ChannelConditions {
-        ChannelConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
+        ChannelConditions::new(
+            Condition::at_least(1),
+            Some(Arc::clone(&self.status) as _),
+            self.search.clone(),
+        )
     }
 
     /// The opposite of [`subscribed`](Self::subscribed).
@@ -86,17 +97,22 @@ pub struct ChannelConditions {
     condition: Condition,
     /// `None` inside `online_when`, where the core evaluates it.
     peers: Option<Arc<dyn Peers>>,
+    search: SearchTrigger,
     met: Met,
 }
 
 impl ChannelConditions {
     /// Builds the condition that an application refines from "at least one".
     pub(crate) fn evaluate(make: impl FnOnce(Self) -> Self) -> Condition {
-        make(Self::new(Condition::at_least(1), None)).into_condition()
+        make(Self::new(Condition::at_least(1), None, SearchTrigger::default())).into_condition()
     }
 
-    pub(crate) fn new(condition: Condition, peers: Option<Arc<dyn Peers>>) -> Self {
-        Self { condition, peers, met: Met::default() }
+    pub(crate) fn new(
+        condition: Condition,
+        peers: Option<Arc<dyn Peers>>,
+        search: SearchTrigger,
+    ) -> Self {
+        Self { condition, peers, search, met: Met::default() }
     }
 
     pub(crate) fn into_condition(self) -> Condition {
@@ -104,7 +120,7 @@ impl ChannelConditions {
     }
 
     fn refine(self, refine: impl FnOnce(Condition) -> Condition) -> Self {
-        Self::new(refine(self.condition), self.peers)
+        Self::new(refine(self.condition), self.peers, self.search)
     }
 
     /// At least this many peers; replaces the number before.
@@ -146,15 +162,19 @@ impl Future for ChannelConditions {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Self { condition, peers, met } = &mut *self;
+        let Self { condition, peers, search, met } = &mut *self;
         let Some(peers) = peers else { return Poll::Pending };
-        met.poll(cx, || peers.listen(), || condition.is_met(peers.entries().iter()))
+        let poll = met.poll(cx, || peers.listen(), || condition.is_met(peers.entries().iter()));
+        if poll.is_pending() {
+            search.start();
+        }
+        poll
     }
 }
 
 impl Clone for ChannelConditions {
     fn clone(&self) -> Self {
-        Self::new(self.condition.clone(), self.peers.clone())
+        Self::new(self.condition.clone(), self.peers.clone(), self.search.clone())
     }
 }
 

@@ -66,6 +66,9 @@ impl<D: Datum> Worker<D> {
         loop {
             let cell = self.consumer.cell();
             let Poll::Ready(next) = cell.tray().next(cx.as_deref_mut()) else {
+                if cx.is_some() {
+                    self.consumer.start_search();
+                }
                 return Poll::Pending;
             };
             let Some((claim, item)) = next else {

@@ -208,7 +208,7 @@ impl Catalog {
     }
 
     /// The last known addresses of a peer that this node gave up.
-    pub(super) fn last_addrs(&self, peer: &PeerId) -> alloc::vec::Vec<core::net::SocketAddr> {
+    pub(crate) fn last_addrs(&self, peer: &PeerId) -> alloc::vec::Vec<core::net::SocketAddr> {
         match self.records.get(peer).map(|record| &record.held) {
             Some(Held::Entry(entry)) => entry.address().addrs.iter().copied().collect(),
             Some(Held::Tombstone(_) | Held::Floor(_)) | None => alloc::vec::Vec::new(),

@@ -120,6 +120,10 @@ impl Liveness {
         self.down.contains_key(peer)
     }
 
+    pub(super) fn is_silent(&self, peer: &PeerId) -> bool {
+        self.silent.contains_key(peer)
+    }
+
     pub(super) fn forget_check(&mut self, peer: &PeerId) {
         self.checked.remove(peer);
     }

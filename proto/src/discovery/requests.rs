@@ -80,7 +80,12 @@ impl Discovery {
     pub(super) fn command(&mut self, request: RequestId, command: Command, step: &mut Step<'_>) {
         let result = match command {
             _ if self.departing => Err(CommandError::ShuttingDown),
-            Command::Dial(peers) => self.dial(peers, step),
+            Command::Dial(peers) => {
+                for peer in peers.iter().filter(|peer| peer.id != self.me) {
+                    self.search.wait_for(peer.id);
+                }
+                self.dial(peers, step)
+            }
             Command::SyncWith(peer) => return self.sync_with(request, peer, step),
             Command::Feed(entry) => {
                 // The host shows a fed entry before we see it, so after a refusal it is told what

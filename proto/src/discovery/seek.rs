@@ -18,6 +18,7 @@ impl Discovery {
 
     /// Sets or stops the timer for the search: it begins after a while alone (DISC-51).
     pub(super) fn company_changed(&mut self, step: &mut Step<'_>) {
+        self.search.stale = true;
         let alone = !self.sought
             && self.links.keys().all(|peer| self.catalog.is_guest(peer))
             && (self.catalog.signed_count() == 0
@@ -41,8 +42,9 @@ impl Discovery {
     /// Tries strangers that address books name, for a while (DISC-52).
     pub(super) fn found(&mut self, peers: Vec<EndpointAddr>, step: &mut Step<'_>) {
         for EndpointAddr { id, addrs } in peers {
-            let known = id == self.me || self.is_linked(&id) || self.catalog.signed(&id).is_some();
-            if known {
+            // A seed counts only once it has admitted us, so its entry is not enough.
+            let known = self.catalog.signed(&id).is_some() && !self.search.seeds.contains(&id);
+            if known || id == self.me || self.is_linked(&id) {
                 continue;
             }
             if !self.wants.has(&id, Why::Hint) {
@@ -50,6 +52,7 @@ impl Discovery {
                     continue;
                 }
                 self.hints += 1;
+                self.search.wait_for(id);
                 self.timers.set(Timer::Hint(id), Some(step.now.mono + limits::ATTEMPT));
             }
             self.wants.add(id, Why::Hint, addrs.into_iter().collect(), step.out);
@@ -60,6 +63,7 @@ impl Discovery {
     pub(super) fn end_hint(&mut self, peer: PeerId, step: &mut Step<'_>) {
         if self.wants.has(&peer, Why::Hint) {
             self.hints -= 1;
+            self.search.forget(&peer);
             self.timers.cancel(&Timer::Hint(peer));
             self.wants.release(peer, Why::Hint, step.out);
         }

@@ -48,11 +48,17 @@ impl Discovery {
             }
             Message::Probe { nonce, fingerprint } => {
                 let equal = fingerprint == self.catalog.fingerprint();
+                if equal {
+                    self.synced(link);
+                }
                 let mark = if equal { Mark::Synced(nonce) } else { Mark::List(nonce) };
                 self.mark(link, mark, step);
             }
             Message::List(nonce) => self.answer_list(link, nonce),
-            Message::Done(nonce) => self.mark(link, Mark::Synced(nonce), step),
+            Message::Done(nonce) => {
+                self.synced(link);
+                self.mark(link, Mark::Synced(nonce), step);
+            }
             Message::Synced(nonce) => self.round_over(link, nonce, step),
             Message::Suspect { peer, version } => self.suspected(peer, version, step),
             Message::Clock(wall) => self.clock_told(link, wall, step),
@@ -110,6 +116,7 @@ impl Discovery {
         }
         self.timers.cancel(&Timer::Round(link));
         let Some(round) = self.rounds.remove(&link) else { return };
+        self.synced(link);
         for request in round.requests {
             self.finish(request, Ok(()), step);
         }

@@ -19,6 +19,8 @@ pub(super) enum Timer {
     Clocks,
     /// We were alone for long enough.
     Seek,
+    /// The search stops waiting for peers.
+    Search,
     /// Choose the standing links anew.
     Standing,
     /// Farewells had their time.
@@ -60,6 +62,7 @@ impl Discovery {
                 Timer::Raise => self.raise_pending(step),
                 Timer::Clocks => self.settle_clocks(step),
                 Timer::Seek => self.seek(step),
+                Timer::Search => self.search.stale = true,
                 Timer::Standing => self.choose_standing(step),
                 Timer::Farewell => self.departed(step),
                 Timer::Request(request) => self.request_timed_out(request, step),

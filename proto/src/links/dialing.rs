@@ -42,6 +42,8 @@ struct Target {
     addrs: Vec<SocketAddr>,
     attempt: Attempt,
     failures: u32,
+    /// The latest time for the next dial, if the peer is urgent and does not answer.
+    urgent_by: Instant,
 }
 
 /// Wants, attempts and back-off, per peer.
@@ -88,6 +90,7 @@ impl Dialing {
             addrs: Vec::new(),
             attempt: if linked { Attempt::Linked } else { Attempt::Due(now) },
             failures: 0,
+            urgent_by: now,
         });
         target.interests |= interest;
         let fresh: Vec<_> =
@@ -96,6 +99,7 @@ impl Dialing {
             // The newest hints come first; the oldest are forgotten.
             target.addrs.splice(0..0, fresh);
             target.addrs.truncate(limits::ADDRS_PER_PEER);
+            target.urgent_by = now;
             match target.attempt {
                 Attempt::Due(_) => target.attempt = Attempt::Due(now),
                 // A sibling named an address, so the peer is no stranger any more.
@@ -125,6 +129,19 @@ impl Dialing {
 
     pub(super) fn is_wanted(&self, peer: &PeerId) -> bool {
         self.targets.get(peer).is_some_and(|target| target.interests != 0)
+    }
+
+    pub(super) fn has_failed(&self, peer: &PeerId) -> bool {
+        self.targets.get(peer).is_some_and(|target| target.failures > 0)
+    }
+
+    /// Skips the next wait of an urgent peer, because it has new addresses.
+    pub(super) fn renew(&mut self, peer: &PeerId, now: Instant) {
+        let Some(target) = self.targets.get_mut(peer) else { return };
+        target.urgent_by = now;
+        if let Attempt::Due(at) = &mut target.attempt {
+            *at = now;
+        }
     }
 
     /// When the peer is to be dialled, if it is.
@@ -186,11 +203,13 @@ impl Dialing {
         &mut self,
         peer: &PeerId,
         known: Option<&BTreeSet<SocketAddr>>,
+        now: Instant,
     ) -> Option<Vec<SocketAddr>> {
         let target = self.targets.get_mut(peer)?;
         let Attempt::Waiting(place) = target.attempt else { return None };
         self.queue.remove(&place);
         target.attempt = Attempt::Dialing;
+        target.urgent_by = now + limits::REDIAL_URGENT;
         if self.dialing.contains_key(peer) {
             // A dial from before the last link is still under way; its outcome is as good.
             return None;
@@ -229,12 +248,18 @@ impl Dialing {
     }
 
     /// Notes that a dial failed. True if it was ours and is still wanted.
-    pub(super) fn on_failed(&mut self, peer: &PeerId, now: Instant) -> bool {
+    pub(super) fn on_failed(&mut self, peer: &PeerId, now: Instant, urgent: bool) -> bool {
         if !self.ended(peer) {
             return false;
         }
         if self.targets.get(peer).is_some_and(|target| target.attempt == Attempt::Dialing) {
             self.retry(peer, now, true);
+            if urgent
+                && let Some(Target { attempt: Attempt::Due(at), urgent_by, .. }) =
+                    self.targets.get_mut(peer)
+            {
+                *at = now.max(*urgent_by).min(*at);
+            }
         }
         self.is_wanted(peer)
     }

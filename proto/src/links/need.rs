@@ -1,6 +1,6 @@
 //! The need for links: wants and dials, and when a link that nobody needs ends.
 
-use super::{Action, Env, Link, Links, Phase, Timer};
+use super::{Action, Env, Interest, Link, Links, Phase, Timer};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
@@ -24,6 +24,10 @@ impl Links {
         }
         let linked = self.paths.get(&peer).is_some();
         self.dialing.want(peer, interest, addrs, linked, env.now.mono);
+        if interest == Interest::Groups as u8 {
+            self.urgent.members.entry(peer).or_default();
+            self.track_member(env, peer);
+        }
         match self.chosen.get(&peer) {
             Some(link) => self.timers.cancel(&Timer::Idle(*link)),
             None => self.arm_dial(peer),
@@ -31,6 +35,9 @@ impl Links {
     }
 
     pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: u8, peer: PeerId) {
+        if interest == Interest::Groups as u8 {
+            self.urgent.members.remove(&peer);
+        }
         if self.dialing.unwant(&peer, interest) {
             self.timers.cancel(&Timer::Dial(peer));
             if let Some(link) = self.chosen.get(&peer).copied() {
@@ -111,7 +118,8 @@ impl Links {
                 continue;
             }
             let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);
-            if let Some(addrs) = self.dialing.start(&peer, known) {
+            let known = known.or_else(|| self.urgent.members.get(&peer));
+            if let Some(addrs) = self.dialing.start(&peer, known, env.now.mono) {
                 out.push(Action::Dial { peer, addrs });
             }
         }

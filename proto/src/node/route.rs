@@ -9,6 +9,7 @@
 //! | links | owner by protocol | channel up, data, drained, down |
 //! | discovery | links, streams, groups | a peer's visible entry changed |
 //! | discovery, streams, groups | links | want a peer, open a channel, write, close |
+//! | discovery | groups | the search and the seeds allow a bootstrap, or do not |
 //! | groups | discovery | every group has been left: the farewell may be said |
 
 use alloc::{collections::VecDeque, vec::Vec};
@@ -17,7 +18,7 @@ use super::{Action, Event, vocabulary::Vocabulary};
 use crate::{
     channels::News,
     core::Outbox,
-    discovery::{self, Tombstone},
+    discovery::{self, SearchEvent, SearchStatus, Tombstone},
     functions, groups,
     ids::{ChannelId, PeerId},
     links::{self, Interest},
@@ -34,6 +35,9 @@ pub(super) enum Internal {
     /// Discovery is to try again the peers that it gave up.
     Retry,
     Discovery(discovery::Event),
+    Search(SearchEvent),
+    /// Groups are to learn the status of the search.
+    SearchStatus,
     Streams(streams::Event),
     Functions(functions::Event),
     /// Functions want a link to this peer, or do not any more.
@@ -105,9 +109,16 @@ pub(super) fn enter(
         Event::Consumed { consumer, subscription, items, bytes } => {
             Streams(streams::Event::Consumed { consumer, subscription, items, bytes })
         }
-        Event::Group { group, input } => Groups(groups::Event::Input { group, input }),
+        Event::Group { group, input } => {
+            if matches!(input, groups::Input::Join(_)) {
+                work.extend([Internal::Search(SearchEvent::Start), Internal::SearchStatus]);
+            }
+            Groups(groups::Event::Input { group, input })
+        }
+        Event::Search(event) => Internal::Search(event),
         Event::Streams(request) => Internal::Request(request),
         Event::Functions(request) => Functions(functions::Event::Request(request)),
+        Event::Groups(groups::Fact::Looking(on)) => Internal::Search(SearchEvent::Reading(on)),
         Event::Groups(fact) => Internal::Fact(fact),
         Event::Shutdown(tombstone) => return shut_down(tombstone, farewell, work),
     };
@@ -267,6 +278,22 @@ pub(super) fn from_discovery<O: From<Action>>(
         }
     };
     work.push_back(internal);
+}
+
+/// Tells groups what changed in the search, ahead of all other work. A new reason to wait arrives
+/// before the end of another one.
+pub(super) fn from_search(before: &SearchStatus, now: &SearchStatus, work: &mut Work) {
+    use groups::{Fact, MissingSeeds};
+    let looking = now.looking.filter(|_| now.looking != before.looking).map(Fact::Looking);
+    let seeds = (now.seeds != before.seeds).then(|| {
+        Fact::AwaitingSeeds(now.seeds.clone().map(|seeds| MissingSeeds {
+            reached: seeds.reached,
+            needed: seeds.needed,
+            missing: seeds.missing,
+        }))
+    });
+    let facts = if now.seeds.is_some() { [seeds, looking] } else { [looking, seeds] };
+    facts.into_iter().flatten().rev().for_each(|fact| work.push_front(Internal::Fact(fact)));
 }
 
 /// Routes an action of streams to the host or to links.

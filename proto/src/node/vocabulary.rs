@@ -100,6 +100,8 @@ pub enum Event {
     Limits(links::LinkLimits),
     /// An address book names peers of our network.
     Found(Vec<EndpointAddr>),
+    /// An event for the search that precedes the bootstrap of a group.
+    Search(discovery::SearchEvent),
     /// A fact about addresses, paths or tunnels.
     Reach(reach::Request),
     /// The zones that this node takes part in, in place of those before.

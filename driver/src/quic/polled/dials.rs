@@ -17,7 +17,7 @@ use quinn::ClientConfig;
 
 use crate::{
     quic::{
-        config::{DIAL_STAGGER, DIAL_TIMEOUT},
+        config::{DIAL_RESTART, DIAL_RESTART_ADDRS, DIAL_STAGGER, DIAL_TIMEOUT},
         dial::more_telling,
         engine::Engine,
         tls,
@@ -28,8 +28,8 @@ use crate::{
 /// The reason for a dial.
 #[derive(Debug)]
 pub(super) enum Goal {
-    /// A link with this peer.
-    Link(PeerId),
+    /// A link with this peer. An urgent dial restarts its handshakes (LINK-19).
+    Link { peer: PeerId, urgent: bool },
     /// A link with this peer, which dials us at the same moment: all addresses are tried at once.
     Round(PeerId),
     /// A link with this peer through a relay.
@@ -44,7 +44,7 @@ impl Goal {
     /// The peer, if a link is to come of the dial.
     pub(super) const fn link(&self) -> Option<PeerId> {
         match self {
-            Self::Link(peer) | Self::Round(peer) | Self::Tunnel(peer) => Some(*peer),
+            Self::Link { peer, .. } | Self::Round(peer) | Self::Tunnel(peer) => Some(*peer),
             Self::Check(..) | Self::Name(_) => None,
         }
     }
@@ -54,7 +54,7 @@ impl Goal {
 pub(super) type Failed = (Goal, DialError);
 
 /// A way to an address: the socket, and how to speak to who is there.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Way {
     pub(super) port: usize,
     pub(super) addr: SocketAddr,
@@ -80,6 +80,8 @@ struct Race {
     /// What is known about the peer from attempts that failed.
     failure: DialError,
     by: Instant,
+    /// The ways that an urgent dial tries again, and when.
+    restart: Option<(Instant, Vec<Way>)>,
 }
 
 impl Dials {
@@ -95,7 +97,10 @@ impl Dials {
         self.begun += 1;
         let time = if matches!(goal, Goal::Round(_)) { limits::ROUND } else { DIAL_TIMEOUT };
         let (running, failure, by) = (BTreeSet::new(), DialError::Transport, now + time);
-        self.races.insert(number, Race { goal, waiting, running, failure, by });
+        let restart = matches!(goal, Goal::Link { urgent: true, .. }).then(|| {
+            (now + DIAL_RESTART, waiting.iter().take(DIAL_RESTART_ADDRS).cloned().collect())
+        });
+        self.races.insert(number, Race { goal, waiting, running, failure, by, restart });
         self.start_next(number, engine, now)
     }
 
@@ -155,11 +160,16 @@ impl Dials {
     fn start_next(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
         let race = self.races.get_mut(&number)?;
         let name = match &race.goal {
-            Goal::Link(peer) | Goal::Round(peer) | Goal::Tunnel(peer) | Goal::Check(peer, _) => {
-                tls::server_name(peer)
-            }
+            Goal::Link { peer, .. }
+            | Goal::Round(peer)
+            | Goal::Tunnel(peer)
+            | Goal::Check(peer, _) => tls::server_name(peer),
             Goal::Name(_) => tls::ANYBODY.into(),
         };
+        if let Some((at, ways)) = race.restart.as_mut().filter(|(at, _)| *at <= now) {
+            *at = now + DIAL_RESTART;
+            race.waiting.extend(ways.iter().cloned());
+        }
         while let Some(Way { port, addr, config }) = race.waiting.pop_front() {
             if let Ok(link) = engine.connect(port, now, config, addr, &name) {
                 race.running.insert(link);
@@ -173,7 +183,7 @@ impl Dials {
             return self.end(number, engine, now).map(|race| (race.goal, race.failure));
         }
         let next = if race.waiting.is_empty() { race.by } else { race.by.min(now + DIAL_STAGGER) };
-        self.timers.set(number, Some(next));
+        self.timers.set(number, Some(race.restart.as_ref().map_or(next, |(at, _)| next.min(*at))));
         None
     }
 

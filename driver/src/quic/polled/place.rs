@@ -130,13 +130,18 @@ impl Place {
     ///
     /// # Errors
     /// If there is no address to dial, or no loop any more.
-    pub(crate) fn dial(&self, peer: PeerId, addrs: Vec<SocketAddr>) -> Result<(), DialError> {
+    pub(crate) fn dial(
+        &self,
+        peer: PeerId,
+        addrs: Vec<SocketAddr>,
+        urgent: bool,
+    ) -> Result<(), DialError> {
         let addrs = self.host.in_dial_order(addrs);
         if addrs.is_empty() {
             return Err(DialError::NoAddress);
         }
         let ways = addrs.into_iter().filter_map(|addr| self.way(addr)).collect();
-        self.orders.add(Goal::Link(peer), ways).map_err(|_| DialError::Transport)
+        self.orders.add(Goal::Link { peer, urgent }, ways).map_err(|_| DialError::Transport)
     }
 
     /// Has the loop ask who answers at an address.

@@ -1,0 +1,205 @@
+//! The configured seeds, and whether enough of them are reached to bootstrap a group (DISC-56).
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::{String, ToString as _},
+    vec::Vec,
+};
+use core::net::SocketAddr;
+
+use super::address::EndpointAddr;
+use crate::ids::PeerId;
+
+/// The seeds of a node.
+#[derive(Debug, Default)]
+pub(super) struct Seeds {
+    by_id: Vec<EndpointAddr>,
+    by_name: BTreeMap<String, NamedSeed>,
+    /// Seeds whose ids are known, with their configured text.
+    known: BTreeMap<PeerId, String>,
+    /// Seeds that have never answered, as text.
+    unknown: Vec<String>,
+    /// Known seeds that have admitted this node and synced with it.
+    admitted: BTreeSet<PeerId>,
+    /// True once enough seeds were reached at the same time.
+    joined: bool,
+}
+
+impl Seeds {
+    pub(super) fn new(by_id: Vec<EndpointAddr>) -> Self {
+        let mut seeds = Self { by_id, ..Self::default() };
+        seeds.index();
+        seeds
+    }
+
+    pub(super) fn update(&mut self, seed: NamedSeed) {
+        self.by_name.insert(seed.name.clone(), seed);
+        self.index();
+    }
+
+    pub(super) fn contains(&self, peer: &PeerId) -> bool {
+        self.known.contains_key(peer)
+    }
+
+    pub(super) fn is_only(&self, peer: &PeerId) -> bool {
+        self.contains(peer) && self.known.len() + self.unknown.len() == 1
+    }
+
+    /// Returns what is missing, if groups have to wait. `connected`: the node has synced with a
+    /// peer that is still linked.
+    pub(super) fn review(
+        &mut self,
+        me: PeerId,
+        connected: bool,
+        contact: impl Fn(&PeerId) -> Contact,
+    ) -> Option<Shortfall> {
+        let (mut reached, mut missing) = (0, Vec::from_iter(&self.unknown));
+        let established = self.joined && connected;
+        for (peer, text) in &self.known {
+            match contact(peer) {
+                _ if *peer == me => reached += 1,
+                Contact::Synced => {
+                    self.admitted.insert(*peer);
+                    reached += 1;
+                }
+                Contact::Alive if connected && self.admitted.contains(peer) => reached += 1,
+                // A seed that shut down is not on the other side of a partition.
+                Contact::Departed if established => {}
+                Contact::Alive | Contact::Departed | Contact::None => missing.push(text),
+            }
+        }
+        let total = reached + missing.len();
+        let unpinned = || self.by_name.values().filter(|seed| seed.pinned.is_none());
+        let needed = if total == 0 || established && !self.contains(&me) {
+            0
+        } else if unpinned().any(|seed| seed.addrs.is_none()) {
+            // The name may stand for any number of seeds.
+            total
+        } else if self.contains(&me) || unpinned().any(NamedSeed::is_pending) {
+            total / 2 + 1
+        } else {
+            1
+        };
+        self.joined |= total > 0 && reached >= needed;
+        (reached < needed).then(|| Shortfall {
+            reached,
+            needed,
+            missing: missing.into_iter().cloned().collect(),
+        })
+    }
+
+    /// Lists every seed once, however many names and addresses lead to it.
+    fn index(&mut self) {
+        self.known = self.by_id.iter().map(|seed| (seed.id, seed.to_string())).collect();
+        self.unknown.clear();
+        let mut counted: BTreeSet<_> = self.by_id.iter().flat_map(|seed| &seed.addrs).collect();
+        for seed in self.by_name.values() {
+            if let Some(peer) = seed.pinned {
+                self.known.insert(peer, seed.name.clone());
+                continue;
+            }
+            let hosts = seed.answers().count();
+            if hosts == 0 {
+                self.unknown.push(seed.name.clone());
+            }
+            let text = |addr: &SocketAddr| match hosts {
+                1 => seed.name.clone(),
+                _ => format!("{} ({})", seed.name, addr.ip()),
+            };
+            let peers = seed.answers().filter_map(|(addr, it)| Some((it.peer()?, text(addr))));
+            self.known.extend(peers);
+            let silent = seed.missing(|_| true).into_iter();
+            self.unknown.extend(silent.filter(|addr| counted.insert(*addr)).map(text));
+        }
+        self.admitted.retain(|peer| self.known.contains_key(peer));
+    }
+}
+
+/// What the host has learned about a seed that is configured by host name or address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NamedSeed {
+    /// The seed as it was configured.
+    pub name: String,
+    /// The only peer that is accepted under this name, if the configuration names one.
+    pub pinned: Option<PeerId>,
+    /// The addresses of the name: `None` until the first lookup ends, empty if that failed.
+    pub addrs: Option<BTreeMap<SocketAddr, SeedAnswer>>,
+}
+
+impl NamedSeed {
+    /// A seed that has not been resolved yet.
+    #[must_use]
+    pub const fn new(name: String, pinned: Option<PeerId>) -> Self {
+        Self { name, pinned, addrs: None }
+    }
+
+    /// One address for each host of this name that has not answered or fails the test. A host may
+    /// have an address in each family and listen on only one, so the families are not added up.
+    pub fn missing(&self, present: impl Fn(&PeerId) -> bool) -> Vec<&SocketAddr> {
+        let peer = |answer: &SeedAnswer| answer.peer().filter(&present);
+        let all: BTreeSet<_> = self.answers().filter_map(|(_, it)| peer(it)).collect();
+        let [v4, v6] = [true, false].map(|v4| {
+            let family = || self.answers().filter(move |(addr, _)| addr.is_ipv4() == v4);
+            let here: BTreeSet<_> = family().filter_map(|(_, it)| peer(it)).collect();
+            let absent = family().filter(|(_, it)| peer(it).is_none()).map(|(addr, _)| addr);
+            absent.skip(all.len() - here.len()).collect::<Vec<_>>()
+        });
+        if v4.len() >= v6.len() { v4 } else { v6 }
+    }
+
+    fn answers(&self) -> impl Iterator<Item = (&SocketAddr, &SeedAnswer)> {
+        self.addrs.iter().flatten()
+    }
+
+    /// True while an address may still turn out to be this node.
+    fn is_pending(&self) -> bool {
+        self.answers().any(|(_, answer)| *answer == SeedAnswer::Pending)
+    }
+}
+
+/// The result of asking which peer listens at an address of a seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeedAnswer {
+    /// The first attempt is still running.
+    Pending,
+    /// All attempts so far have failed.
+    Silent,
+    /// The peer that answered last, which may be this node.
+    Peer(PeerId),
+}
+
+impl SeedAnswer {
+    /// The peer that answered, if any did.
+    #[must_use]
+    pub const fn peer(self) -> Option<PeerId> {
+        match self {
+            Self::Peer(peer) => Some(peer),
+            Self::Pending | Self::Silent => None,
+        }
+    }
+}
+
+/// The current contact with a seed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Contact {
+    /// Linked, and the catalogs are synced.
+    Synced,
+    /// In the catalog and not suspected. Large networks close idle links to seeds.
+    Alive,
+    /// Shut down gracefully.
+    Departed,
+    None,
+}
+
+/// The seeds that groups wait for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Shortfall {
+    pub(crate) reached: usize,
+    pub(crate) needed: usize,
+    pub(crate) missing: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests;
