@@ -8,8 +8,6 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use crate::name::text_of;
-
 /// How a node takes part in a collection.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
@@ -51,10 +49,9 @@ impl CollectionConfig {
     #[doc(hidden)]
     #[must_use]
     pub fn resolve(mut self, store: impl Into<StoreId>) -> (StoreId, Self) {
-        // An id in hexadecimal, even a mistyped one, is the key itself and not a name.
-        let is_name = |text: &&str| StoreId::parse(text) == Ok(StoreId::hash(text.as_bytes()));
-        self.name = self.name.or_else(|| text_of(&store).filter(is_name).map(str::to_owned));
-        (store.into(), self)
+        let (id, name) = StoreId::named(store);
+        self.name = self.name.or(name);
+        (id, self)
     }
 
     /// Kept for programs written for mosaik 0.4: see [`SyncConfig`].

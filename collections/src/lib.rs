@@ -18,7 +18,6 @@ mod error;
 mod handle;
 mod key;
 mod map;
-mod name;
 mod once;
 mod opened;
 mod outcome;

@@ -6,6 +6,7 @@
 //! is built without this file (and CI builds it for a target without an operating system).
 
 mod key_file;
+pub(crate) mod names;
 
 use chrono::{Duration, Utc};
 

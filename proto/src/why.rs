@@ -48,6 +48,8 @@ pub struct Topic {
     pub what: What,
     /// The findings about the peers that are concerned, at most [`limits::FINDINGS`] of them.
     pub findings: Vec<Finding>,
+    /// Why a group is offline or degraded on this node. Set by the host.
+    pub problem: Option<String>,
 }
 
 /// This node's part in a topic.
@@ -158,7 +160,7 @@ impl fmt::Display for Why {
         if self.topics.is_empty() {
             return writeln!(f, "nothing is known of `{name}`: this node has ended");
         }
-        for Topic { what, findings } in &self.topics {
+        for Topic { what, findings, problem } in &self.topics {
             let nobody = match what {
                 What::Produces(_) => {
                     write!(f, "`{name}` is produced here")?;
@@ -193,6 +195,9 @@ impl fmt::Display for Why {
             for Finding { peer, reason } in findings {
                 writeln!(f, "- {peer} {reason}")?;
             }
+            if let Some(problem) = problem {
+                writeln!(f, "{problem}")?;
+            }
         }
         if self.known == 0 {
             writeln!(
@@ -224,7 +229,7 @@ impl Findings {
     }
 
     pub(crate) fn of(self, what: What) -> Topic {
-        Topic { what, findings: self.0 }
+        Topic { what, findings: self.0, problem: None }
     }
 
     pub(crate) fn into_inner(self) -> Vec<Finding> {

@@ -142,6 +142,8 @@ impl From<&[u8]> for Digest {
 
 impl From<&str> for Digest {
     fn from(text: &str) -> Self {
+        #[cfg(feature = "host")]
+        crate::host::names::record(text);
         Self::from(text.as_bytes())
     }
 }
