@@ -45,11 +45,14 @@ async fn main() -> anyhow::Result<()> {
         .groups()
         .with_key(GroupKey::from_secret("only members know this"))
         .with_state_machine(Counter::default())
-        .with_founders(1) // this many must have met before the first command: 2 or more where members
-        .join(); // start on several hosts, so that two that have not met never begin two histories
-    group.when().online().await;
-    group.execute(5).await?; // on any member; in force when this returns
-    println!("{}", group.query((), Strong).await?);
+        .with_founders(1) // on several hosts use a majority of them, to prevent split brain
+        .join();
+    let write = tokio::time::timeout(std::time::Duration::from_secs(8), group.execute(5));
+    if !matches!(write.await, Ok(Ok(_))) {
+        eprintln!("no quorum confirmed the write; showing the last committed count known here");
+        group.status().blocked.iter().for_each(|why| eprintln!("{why}"));
+    }
+    println!("{}", group.read(|counter| counter.0)); // local; `query((), Strong)` is linearizable
     network.shutdown().await;
     Ok(())
 }

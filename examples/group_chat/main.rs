@@ -10,6 +10,7 @@
 //! On another host, add `--bootstrap` as the first one has printed it. With `--data-dir data/alice` alice is the same
 //! person after each start, and keeps the history when all have left.
 
+mod repair;
 mod screen;
 
 use std::{error::Error, io, path::PathBuf};
@@ -73,9 +74,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let network = network.build().await?;
     let EndpointAddr { id, addrs } = network.local().addr();
     addrs.iter().for_each(|addr| eprintln!("--bootstrap {id}@{addr}"));
-    let result = talk(&network, &args).await;
+    let result = tokio::select! {
+        biased;
+        result = interrupted() => result,
+        result = talk(&network, &args) => result,
+    };
+    // A graceful shutdown hands this member's vote over to those who stay.
     network.shutdown().await;
     Ok(result?)
+}
+
+/// Resolves on SIGINT, SIGTERM or SIGHUP.
+#[cfg(unix)]
+async fn interrupted() -> io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    tokio::select! {
+        result = tokio::signal::ctrl_c() => result,
+        _ = terminate.recv() => Ok(()),
+        _ = hangup.recv() => Ok(()),
+    }
+}
+
+#[cfg(not(unix))]
+async fn interrupted() -> io::Result<()> {
+    tokio::signal::ctrl_c().await
 }
 
 /// Shows the room and sends what is typed, until the input ends.
@@ -83,6 +107,8 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
     // Two collections: who is here, and what was said.
     let people = Map::<PeerId, Person>::new(network, format!("{}/people", args.room));
     let messages = collections::Vec::<Message>::new(network, format!("{}/messages", args.room));
+    tokio::spawn(repair::run(people.admin()));
+    tokio::spawn(repair::run(messages.admin()));
     let me = Person { name: args.nickname.clone(), color: args.color };
     let screen = Screen::new();
     screen.note(&format!("looking for others in {:?} …", args.room))?;
@@ -127,7 +153,7 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
             line = typed.recv() => {
                 let Some(text) = line else { break };
                 if !text.trim().is_empty() {
-                    // On its way at once. In the room for everybody and for ever when it resolves.
+                    // The write is sent at once, and is committed when the future resolves.
                     sent.push_back(messages.push_back(Message { from: me.clone(), text }));
                 }
             }

@@ -30,9 +30,13 @@ impl User {
     }
 
     fn start(&self, program: &str) -> Process {
+        self.start_with(program, &[])
+    }
+
+    fn start_with(&self, program: &str, args: &[&str]) -> Process {
         let mut command = Command::new(example(program));
         command.current_dir(self.home.path()).env("MOSAIK_RUNTIME_DIR", self.runtime.path());
-        Process::start(program, &mut command)
+        Process::start(program, command.args(args))
     }
 }
 
@@ -90,5 +94,18 @@ fn the_count_goes_on() {
         let line = |lines: &[String]| lines.first().cloned();
         assert_eq!(count.find("a sum", Instant::now() + PATIENCE, line), sum.to_string());
         finish(count);
+    }
+}
+
+#[test]
+fn every_counter_prints_a_number_with_or_without_the_others() {
+    let user = User::new();
+    for dirs in [&["a", "b"][..], &["a"], &["b"]] {
+        let counters: Vec<_> = dirs.iter().map(|dir| user.start_with("count", &[dir])).collect();
+        for count in counters {
+            let number = |lines: &[String]| lines.first()?.parse::<i64>().ok();
+            count.find("a number", Instant::now() + PATIENCE, number);
+            finish(count);
+        }
     }
 }

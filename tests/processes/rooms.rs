@@ -55,6 +55,24 @@ fn a_room_has_its_history_and_who_is_there() {
     shows(&alice, "bob: third");
 }
 
+#[test]
+fn a_room_of_two_outlives_a_member_however_it_ends() {
+    let host = RuntimeDir::new();
+    let join = |name| start("group-chat", &["--nickname", name], &host);
+    let mut alice = join("alice");
+    shows(&alice, "* alice is here");
+    for signal in ["INT", "TERM", "HUP", "KILL"] {
+        let mut guest = join(signal);
+        guest.say("hello");
+        shows(&alice, &format!("{signal}: hello"));
+        guest.signal(signal);
+        assert_eq!(guest.exited(Instant::now() + PATIENCE).success(), signal != "KILL");
+        alice.say(&format!("after {signal}"));
+        shows(&alice, &format!("alice: after {signal}"));
+    }
+    shows(&join("bob"), "alice: after KILL");
+}
+
 /// Three hosts in one room.
 struct Hotel {
     hosts: Hosts,
