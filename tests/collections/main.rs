@@ -2,10 +2,16 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../support/scratch.rs"]
+mod scratch;
 
 mod backup;
+mod cluster;
+mod config;
 mod kinds;
 mod leases;
+mod membership;
+mod recovery;
 mod sharing;
 mod stores;
 mod tickets;

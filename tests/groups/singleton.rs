@@ -10,7 +10,10 @@ use std::{
 
 use mosaik::{groups::Index, *};
 
-use crate::common::{eventually, nodes, soon};
+use crate::{
+    common::{discover_all, eventually, nodes, shy, soon},
+    scratch::Scratch,
+};
 
 /// One member runs the task; when its node ends another one begins it, with a higher number; a task that returns lets the
 /// next member run it.
@@ -50,6 +53,59 @@ async fn one_member_runs_the_task() {
     assert_eq!(done, 2, "both others ran it to its end, one after the other");
     let fences: Vec<Index> = begun.lock().expect("nobody panics").iter().map(|(_, n)| *n).collect();
     assert!(fences.is_sorted_by(|a, b| a < b), "{fences:?}");
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Exit {
+    Finish,
+    Drop,
+    Shutdown,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_members_finish_one_by_one() {
+    leave_one_by_one(Exit::Finish).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_members_are_dropped_one_by_one() {
+    leave_one_by_one(Exit::Drop).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn durable_members_shut_down_one_by_one() {
+    leave_one_by_one(Exit::Shutdown).await;
+}
+
+/// Each of three members leaves as soon as it runs the task. The last one must still get its turn.
+async fn leave_one_by_one(exit: Exit) {
+    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), Scratch::new());
+    let mut nodes = Vec::new();
+    for name in ["a", "b", "c"] {
+        let builder = Network::builder(id).with_data_dir(dirs.path().join(name));
+        nodes.push(soon(builder.with_discovery(shy()).build()).await.expect("a node"));
+    }
+    discover_all(&nodes).await;
+    let fences = Mutex::new(Vec::new());
+    let run = async |node: &Network| {
+        let cancel = tokio::sync::Notify::new();
+        let singleton = node.groups().with_key(key).with_founders(3).singleton(async |fence| {
+            fences.lock().expect("no panic").push(fence);
+            match exit {
+                Exit::Finish => return,
+                Exit::Drop => cancel.notify_one(),
+                Exit::Shutdown => node.shutdown().await,
+            }
+            std::future::pending().await
+        });
+        tokio::select! {
+            output = singleton => assert_eq!(output.is_some(), exit == Exit::Finish),
+            () = cancel.notified() => {}
+        }
+    };
+    soon(futures::future::join_all(nodes.iter().map(run))).await;
+    let fences = fences.into_inner().expect("no panic");
+    assert!(fences.len() == 3 && fences.is_sorted_by(|a, b| a < b), "{fences:?}");
 }
 
 /// Counts a run until it ends, however it does.

@@ -1,0 +1,95 @@
+//! Lost quorum and split brain: what operators are told, and how they recover.
+
+use std::fs;
+
+use mosaik::{
+    collections::{RetireError, SyncError},
+    groups::{Blocked, Role},
+};
+
+use crate::{
+    cluster::{Cluster, voters_are},
+    common::{discover_all, eventually, soon},
+};
+
+#[tokio::test]
+async fn a_survivor_reports_lost_quorum_and_recovers() {
+    let cluster = Cluster::new();
+    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    a.put(1).await;
+    let (admin, gone) = (a.map.admin(), [b.kill(), c.kill()]);
+    let [b, c] = gone.map(|peer| peer.to_string());
+    eventually(|| a.logged(&["WARN", "no quorum", "\"config\"", &b, &c])).await;
+    let why = soon(a.node.why("config")).await.to_string();
+    assert!(why.contains("no quorum") && why.contains(&b), "{why}");
+    let (read, retired) = tokio::join!(soon(a.map.sync()), soon(admin.retire()));
+    assert!(matches!(read, Err(SyncError::Unavailable(Blocked::NoQuorum { .. }))), "{read:?}");
+    assert!(matches!(retired, Err(RetireError::Unavailable(_))), "{retired:?}");
+
+    let d = cluster.start("d", &[&a]).await;
+    soon(admin.recover(gone)).await.expect("recovered");
+    d.put(2).await;
+    assert_eq!(d.keys().await, [0, 1, 2]);
+    assert!(a.logged(&["INFO", "quorum restored"]));
+}
+
+#[tokio::test]
+async fn a_restart_without_quorum_loads_the_committed_state() {
+    let cluster = Cluster::new();
+    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    a.put(1).await;
+    drop((b, c));
+    a.stop().await;
+    let a = cluster.start("a", &[]).await;
+    soon(a.map.when().loaded()).await;
+    assert_eq!(a.map.keys().collect::<Vec<_>>(), [0, 1]);
+    assert!(!a.map.admin().status().online);
+}
+
+#[tokio::test]
+async fn every_survivor_logs_a_missing_voter_and_its_return() {
+    let cluster = Cluster::new();
+    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let missing = c.id().to_string();
+    c.stop().await;
+    for host in [&a, &b] {
+        eventually(|| host.logged(&["WARN", "voter unreachable", &missing])).await;
+        let status = host.map.admin().status();
+        let leader = format!("leader={} term={}", status.leader.expect("a leader"), status.term.0);
+        assert!(host.logged(&["INFO", &leader]));
+        assert!(!host.logged(&["no quorum"]));
+    }
+    let _c = cluster.start("c", &[&a, &b]).await;
+    for host in [&a, &b] {
+        eventually(|| host.logged(&["INFO", "all voters are reachable"])).await;
+    }
+}
+
+#[tokio::test]
+async fn the_smaller_of_two_clusters_stops_and_keeps_its_files_when_it_yields() {
+    let cluster = Cluster::new();
+    let [d, e] = cluster.bootstrap(["d", "e"]).await;
+    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    for key in 10..20 {
+        d.put(key).await;
+    }
+    let lineage = a.map.admin().status().lineage.expect("bootstrapped");
+    discover_all([&a, &b, &c, &d, &e].map(|host| &host.node)).await;
+    for host in [&d, &e] {
+        host.until(|status| status.blocked == Some(Blocked::Stopped(lineage))).await;
+        assert!(host.logged(&["ERROR", &lineage.to_string()]));
+    }
+    a.put(1).await;
+    let refused = soon(d.map.insert(2, 2)).await.expect_err("read-only").to_string();
+    assert!(refused.contains("admin().yield_to"), "{refused}");
+
+    let leader = if d.map.admin().status().role == Role::Leader { &d } else { &e };
+    soon(leader.map.admin().yield_to(lineage)).await.expect("yielded");
+    voters_are(&[&a, &b, &c, &d, &e]).await;
+    for host in [&d, &e] {
+        assert_eq!(host.keys().await, [0, 1]);
+        assert!(host.logged(&["ERROR", "discarded"]));
+        let files = fs::read_dir(host.dir.join(host.map.group_id().to_string())).expect("a store");
+        assert!(files.flatten().any(|it| it.file_name().to_string_lossy().contains(".before-")));
+    }
+}
