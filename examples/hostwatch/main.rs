@@ -8,7 +8,7 @@
 //! cargo run --example hostwatch -- --name beta --bootstrap <as alpha has printed it>
 //! ```
 //!
-//! With `--data-dir data/alpha` it is the same peer again after each start.
+//! With `--data-dir data/alpha` or `--secret TEXT` it is the same peer again after each start.
 //!
 //! With `--runtime smol` it runs on smol instead of tokio; the others do not notice.
 //!
@@ -51,6 +51,9 @@ struct Args {
     /// Directory of this peer: with the same one it is the same peer again
     #[arg(long, value_name = "PATH")]
     data_dir: Option<PathBuf>,
+    /// Derive the peer's key from this text: the same text gives the same peer
+    #[arg(long, value_name = "TEXT")]
+    secret: Option<String>,
     /// Runtime to run on
     #[arg(long, value_enum, default_value_t = Runtime::Tokio)]
     runtime: Runtime,
@@ -85,6 +88,9 @@ async fn run<L: Launch>(
         .with_bootstrap(args.bootstrap.clone());
     if let Some(dir) = &args.data_dir {
         network = network.with_data_dir(dir);
+    }
+    if let Some(secret) = &args.secret {
+        network = network.with_secret_key(Digest::from(secret.as_str()));
     }
     let network = network.build().await?;
     let EndpointAddr { id, addrs } = network.local().addr();

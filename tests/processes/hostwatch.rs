@@ -274,3 +274,11 @@ fn runtimes_do_not_notice_each_other() {
     tokio.stop("INT");
     smol.stop("INT");
 }
+
+#[test]
+fn the_secret_determines_the_peer() {
+    let site = Site::new(None);
+    let watch = site.start_with(&site.network, 0, &["--secret", "a secret"]);
+    let peer = mosaik::SecretKey::from(mosaik::Digest::from("a secret")).public();
+    assert!(watch.address("").starts_with(&format!("{peer}@")));
+}
