@@ -22,7 +22,7 @@ const EXAMPLES: [(&str, &str); 7] = [
 ];
 /// Arguments for everything that is built: with all features, and always the same set, so that
 /// dependencies are built once for tests, examples and benches.
-const ALL: &str = "--locked --workspace --features mosaik/prometheus,mosaik/smol,mosaik/libtdx-attest,mosaik/otel,mosaik/dht,mosaik/upnp";
+pub(crate) const ALL: &str = "--locked --workspace --features mosaik/prometheus,mosaik/smol,mosaik/libtdx-attest,mosaik/otel,mosaik/dht,mosaik/upnp";
 const EXAMPLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Checks that everything is formatted.

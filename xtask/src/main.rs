@@ -56,7 +56,7 @@ const CHORES: [Chore; 13] = [
     ("doc", "documentation, warnings as errors", |context| compile::doc(&context.root)),
     ("test", "all tests, with all features", |context| compile::test(&context.root)),
     ("examples", "all build, those that end run", |context| compile::examples(&context.root)),
-    ("released", "programs and data of the released commit work today", |context| {
+    ("released", "programs, data and nodes of released commits still work", |context| {
         released::released(&context.root)
     }),
     ("loom", "the driver's hand-over points in every order of their steps", |context| {

@@ -1,25 +1,31 @@
-//! `cargo xtask released`: programs and data of the released commit work with today's crates.
+//! `cargo xtask released`: programs, data and nodes of released commits work with the current crates.
 
 mod api;
+mod flags;
 mod history;
 mod matches;
 mod package;
 mod programs;
 mod public;
+mod release;
 mod render;
 
 use std::path::Path;
 
+use self::release::RELEASES;
 use crate::finding::Finding;
 
 /// Checks the list of public items first, because it names the cause where a program only fails to
 /// build.
 pub(crate) fn released(root: &Path) -> Vec<Finding> {
-    let promised = match history::is_here(root).and_then(|()| api::promised(root)) {
+    let cloned = RELEASES.iter().try_for_each(|release| history::is_here(root, release.commit));
+    let promised = match cloned.and_then(|()| api::promised(root)) {
         Ok(promised) => promised,
         Err(finding) => return vec![finding],
     };
     let mut found = api::api(root, &promised);
-    found.extend(programs::programs(root, &promised).unwrap_or_else(|finding| vec![finding]));
+    let mut checks = vec![flags::flags(root), programs::exhaustive(root, &promised)];
+    checks.extend(RELEASES.iter().map(|release| programs::programs(root, release)));
+    found.extend(checks.into_iter().flat_map(|check| check.unwrap_or_else(|error| vec![error])));
     found
 }

@@ -6,27 +6,32 @@ use std::{collections::BTreeSet, fs, path::Path};
 use serde_json::Value;
 
 use super::{
-    history::put,
+    history::{put, read},
     public::{Docs, Public},
+    release::RELEASES,
 };
-use crate::{command, finding::Finding};
+use crate::{command, compile::ALL, finding::Finding};
 
-/// The public items of the released commit, as [`Public::short`] lists them.
-const RELEASED: &str = "tests/released/api.txt";
-/// Lines of that list that have changed without harm to any program.
+/// Lines of the recorded `api.txt` files that have changed without harm to any program.
 const WIDENED: &str = "tests/released/widened.txt";
 /// Today's list, to be kept at the next release.
 const TODAY: &str = "target/released/api.txt";
 
-const CRATES: [&str; 5] =
-    ["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio", "mosaik-driver-smol", "mosaik"];
+const CRATES: [&str; 8] = [
+    "mosaik-proto",
+    "mosaik-driver",
+    "mosaik-driver-tokio",
+    "mosaik-driver-smol",
+    "mosaik-collections",
+    "mosaik-tickets",
+    "mosaik-tee",
+    "mosaik",
+];
 
 /// The public items that programs may count on: the released ones, as widened since.
 pub(super) fn promised(root: &Path) -> Result<BTreeSet<String>, Finding> {
-    let read = |path: &str| {
-        fs::read_to_string(root.join(path)).map_err(|error| Finding::new(path, error.to_string()))
-    };
-    widen(&read(RELEASED)?, &read(WIDENED)?)
+    let lists = RELEASES.iter().map(|release| read(&release.recorded(root, "api.txt")));
+    widen(&lists.collect::<Result<String, _>>()?, &read(&root.join(WIDENED))?)
 }
 
 /// Checks that today's public items include all promised ones.
@@ -50,7 +55,7 @@ fn widen(released: &str, widened: &str) -> Result<BTreeSet<String>, Finding> {
         } else if let Some(old) = line.strip_prefix("- ")
             && !promised.remove(old)
         {
-            return Err(Finding::at(WIDENED, number + 1, format!("{RELEASED} has no such line")));
+            return Err(Finding::at(WIDENED, number + 1, "no api.txt has this line"));
         }
     }
     Ok(promised)
@@ -88,11 +93,7 @@ fn without_lifetimes(line: &str) -> String {
 
 /// Lists today's public items with rustdoc.
 fn today(root: &Path) -> Result<Public, Vec<Finding>> {
-    let packages: Vec<String> = CRATES.iter().map(|name| format!("-p {name}")).collect();
-    let args = format!(
-        "doc --locked --no-deps --lib --features mosaik/smol,mosaik/prometheus {}",
-        packages.join(" ")
-    );
+    let args = format!("doc {ALL} --no-deps --lib");
     let rustdoc = root.join("tests/released/rustdoc").display().to_string();
     let env =
         [("RUSTDOC", &*rustdoc), ("RUSTDOCFLAGS", "-Z unstable-options --output-format json")];

@@ -1,19 +1,16 @@
-//! Files from the released commit.
+//! Files from released commits.
 
 use std::{fs, io, path::Path};
 
 use crate::{command, finding::Finding};
 
-/// The released commit; `docs/upgrades.md` says what that means.
-const COMMIT: &str = "47ab34c98522974b52077c69c976fa4782007efc";
-
 /// Checks that this clone reaches back to the released commit, and says what to do if not.
-pub(super) fn is_here(root: &Path) -> Result<(), Finding> {
-    let object = format!("{COMMIT}^{{commit}}");
+pub(super) fn is_here(root: &Path, commit: &str) -> Result<(), Finding> {
+    let object = format!("{commit}^{{commit}}");
     match command::capture(root, "git", &["cat-file", "-e", &object]) {
         Ok(_) => Ok(()),
         Err(_) => Err(Finding::new(
-            format!("the released commit {COMMIT}"),
+            format!("the released commit {commit}"),
             "is not in this clone, which has only a part of the history; \
              `git fetch --unshallow` brings the rest",
         )),
@@ -22,10 +19,15 @@ pub(super) fn is_here(root: &Path) -> Result<(), Finding> {
 
 /// Puts the commit's files, or those at these paths, into a folder. They keep the commit's date, so
 /// that cargo does not build them again.
-pub(super) fn take(root: &Path, paths: &[&str], folder: &Path) -> Result<(), Finding> {
+pub(super) fn take(
+    root: &Path,
+    commit: &str,
+    paths: &[&str],
+    folder: &Path,
+) -> Result<(), Finding> {
     let packed = folder.with_extension("tar").display().to_string();
     make(folder)?;
-    let args = [&["archive", "--output", &packed, COMMIT], paths].concat();
+    let args = [&["archive", "--output", &packed, commit], paths].concat();
     command::capture(root, "git", &args)?;
     unpack(&packed, folder)
 }
@@ -47,6 +49,11 @@ pub(super) fn put(path: &Path, content: &[u8]) -> Result<(), Finding> {
     }
     make(path.parent().unwrap_or(path))?;
     fs::write(path, content).map_err(|error| at(path, &error))
+}
+
+/// Reads a text file.
+pub(super) fn read(path: &Path) -> Result<String, Finding> {
+    fs::read_to_string(path).map_err(|error| at(path, &error))
 }
 
 /// Copies a file as [`put`] does.

@@ -1,64 +1,79 @@
-//! Programs and stores of the released commit, with today's crates.
+//! Programs, data and nodes of a released commit, with the current crates.
 
 use std::{collections::BTreeSet, path::Path};
 
 use super::{
     history::{copy, put, take},
     matches,
-    package::{KEPT, Package, folder},
+    package::{Package, folder},
+    release::{KEPT, Release},
 };
 use crate::finding::Finding;
 
-/// Source of a crate whose documentation tests are the programs of the released pages.
-const PAGES: &str = "//! Programs of the released pages.
+/// Sources of the program that is built against both versions.
+const WIRE: [&str; 5] =
+    ["wire/main.rs", "wire/member.rs", "wire/node.rs", "wire/services.rs", "wire/split.rs"];
 
-#[doc = include_str!(\"../../then/README.md\")]
-pub struct Readme;
-#[doc = include_str!(\"../../then/docs/write-your-own-driver.md\")]
-pub struct WriteYourOwnDriver;
-";
+/// Builds a program that destructures and constructs every exhaustive type.
+pub(super) fn exhaustive(
+    root: &Path,
+    promised: &BTreeSet<String>,
+) -> Result<Vec<Finding>, Finding> {
+    let package = Package::current(root, "matches")?;
+    put(&package.folder.join("src/main.rs"), matches::program(promised).as_bytes())?;
+    Ok(package.cargo("build"))
+}
 
-/// Examples that end by themselves, each with a word of its output at the release.
-const ENDING: [(&str, &str); 5] = [
-    ("quickstart", "21.5"),
-    ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
-    ("quickstart_smol", "21.5"),
-    ("custom_driver", "200000 of 200000 items arrived"),
-    ("simulate", "seed 20: well"),
-];
-
-/// Builds and runs the released programs, opens the stores, and lets both versions work together.
-pub(super) fn programs(root: &Path, promised: &BTreeSet<String>) -> Result<Vec<Finding>, Finding> {
-    take(root, &[], &folder(root, "then"))?;
-    let now = Package::new(root, "programs")?;
-    take(root, &["examples"], &now.folder)?;
-    put(&now.folder.join("src/lib.rs"), PAGES.as_bytes())?;
-    put(&now.folder.join("examples/matches.rs"), matches::program(promised).as_bytes())?;
-    for name in ["stores.rs", "wire.rs"] {
-        copy(&root.join(KEPT).join(name), &now.folder.join("examples").join(name))?;
+/// Builds and runs the released programs, opens the data, and runs both versions together.
+pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, Finding> {
+    let name = release.name();
+    let sources = folder(root, name);
+    take(root, release.commit, &[], &sources)?;
+    let old = Package::released(root, &format!("wire-{name}"), &sources)?;
+    add_examples(root, &old, &WIRE)?;
+    let new = Package::current(root, &format!("programs-{name}"))?;
+    take(root, release.commit, &["examples"], &new.folder)?;
+    put(&new.folder.join("src/lib.rs"), pages(release).as_bytes())?;
+    add_examples(root, &new, &WIRE)?;
+    add_examples(root, &new, &["stores.rs"])?;
+    let mut build = String::from("build --examples");
+    if release.services {
+        add_examples(root, &new, &["collections.rs"])?;
+        build.push_str(" --features services");
     }
-    let built = now.cargo("build --lib --examples");
+    let built: Vec<_> = [&new, &old].iter().flat_map(|package| package.cargo(&build)).collect();
     if !built.is_empty() {
         return Ok(built);
     }
-    let mut found = now.cargo("test --doc");
-    found.extend(ENDING.into_iter().filter_map(|(name, word)| {
-        print(now.run(name, &[]), &format!("the released example {name}"), word)
-    }));
-    let stores = root.join(KEPT).join("stores.tar.gz").display().to_string();
-    let opened = now.run("stores", &["check", &stores]);
-    found.extend(print(opened, "stores that the released commit wrote", "all are whole"));
-    let then = Package::new(root, "wire")?;
-    copy(&root.join(KEPT).join("wire.rs"), &then.folder.join("examples/wire.rs"))?;
-    put(&then.folder.join("src/lib.rs"), b"//! Nothing but an example.\n")?;
-    let built = then.cargo("build --example wire");
-    if !built.is_empty() {
-        found.extend(built);
-        return Ok(found);
+
+    let mut found = new.cargo("test --doc");
+    let mut run = |program: &str, args: &[&str], expected: &str| {
+        found.extend(print(new.run(program, args), &format!("{program} of {name}"), expected));
+    };
+    release.examples.iter().for_each(|(example, expected)| run(example, &[], expected));
+    let archive = |file| release.recorded(root, file).display().to_string();
+    run("stores", &["check", &archive("stores.tar.gz")], "all are whole");
+    run("wire", &["upgrade", &old.program("wire")], "no write was lost");
+    if release.services {
+        run("collections", &["check", &archive("collections.tar.gz")], "all are intact");
+        run("wire", &["split", &old.program("wire")], "exactly one continued");
     }
-    let upgraded = now.run("wire", &["upgrade", &then.program("wire")]);
-    found.extend(print(upgraded, "members of both versions", "one history"));
     Ok(found)
+}
+
+fn add_examples(root: &Path, package: &Package, files: &[&str]) -> Result<(), Finding> {
+    let (from, to) = (root.join(KEPT), package.folder.join("examples"));
+    files.iter().try_for_each(|file| copy(&from.join(file), &to.join(file)))
+}
+
+/// Source of a crate whose documentation tests are the code blocks of the released pages.
+fn pages(release: &Release) -> String {
+    let name = release.name();
+    let pages = release.pages.iter().map(|page| format!("docs/{page}")).chain(["README".into()]);
+    let item = |(number, page)| {
+        format!("#[doc = include_str!(\"../../{name}/{page}.md\")]\npub struct Page{number};\n")
+    };
+    pages.enumerate().map(item).collect()
 }
 
 /// Prints the output of a program; a finding if it lacks the word.

@@ -1,0 +1,61 @@
+//! Nodes of a released commit and of the current one in one network.
+//!
+//! ```text
+//! wire upgrade OLD                        replaces three members of the program OLD one by one
+//! wire split OLD                          connects clusters that bootstrapped separately
+//! wire member NETWORK NUMBER [FOUNDERS]   one member, controlled through its standard input
+//! ```
+//!
+//! The same source is built against the released crates (OLD) and the current ones.
+
+mod member;
+mod node;
+#[cfg(feature = "services")]
+mod services;
+mod split;
+
+use std::{env, error::Error, path::Path, time::Duration};
+
+use member::Member;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Members of the cluster that is upgraded.
+const MEMBERS: u8 = 3;
+/// Timeout of one step.
+const TIMEOUT: Duration = Duration::from_secs(40);
+
+fn main() -> Result<(), Failure> {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["upgrade", old] => upgrade(Path::new(old), &env::current_exe()?),
+        ["split", old] => split::run(Path::new(old), &env::current_exe()?),
+        ["member", network, number] => node::run(network, number.parse()?, None),
+        ["member", network, number, founders] => {
+            node::run(network, number.parse()?, Some(founders.parse()?))
+        }
+        _ => Err("usage: wire upgrade OLD | wire split OLD".into()),
+    }
+}
+
+fn upgrade(old: &Path, new: &Path) -> Result<(), Failure> {
+    let start = |program, number| Member::start(program, "upgrade", number, None);
+    let mut members = (0..MEMBERS).map(|n| start(old, n)).collect::<Result<Vec<_>, _>>()?;
+    let mut sum = 0;
+    for upgraded in 0..=MEMBERS {
+        println!("{upgraded} of {MEMBERS} members are upgraded");
+        (1..).zip(&mut members).try_for_each(|(by, member)| member.add(by, &mut sum))?;
+        if cfg!(feature = "services") {
+            Member::all(&mut members, &format!("services {upgraded}"))?;
+        }
+        Member::all(&mut members, "stream")?;
+        Member::all(&mut members, "redundant")?;
+        if upgraded < MEMBERS {
+            members.remove(0).stop()?;
+            members.push(start(new, upgraded)?);
+        }
+    }
+    members.into_iter().try_for_each(Member::stop)?;
+    println!("{sum}: no write was lost");
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Checks that the CLI and the examples keep their released subcommands, flags and variables.
+
+use std::{collections::BTreeSet, path::Path};
+
+use serde_json::Value;
+
+use super::{
+    history::{put, read},
+    release::RELEASES,
+    render::{list, text},
+};
+use crate::{command, compile::ALL, finding::Finding};
+
+/// The current list, to be recorded at the next release.
+const CURRENT: &str = "target/released/flags.txt";
+
+/// Reports every line of a recorded `flags.txt` that the current programs lack.
+pub(super) fn flags(root: &Path) -> Result<Vec<Finding>, Finding> {
+    let current = current(root)?;
+    let lines: String = current.iter().flat_map(|line| [line, "\n"]).collect();
+    put(&root.join(CURRENT), lines.as_bytes())?;
+    let mut found = Vec::new();
+    for release in &RELEASES {
+        let recorded = read(&release.recorded(root, "flags.txt"))?;
+        let gone = recorded.lines().filter(|line| !current.contains(*line));
+        let what = format!("was released in {} and must keep working", release.name());
+        found.extend(gone.map(|line| Finding::new(line, &what)));
+    }
+    Ok(found)
+}
+
+fn current(root: &Path) -> Result<BTreeSet<String>, Finding> {
+    let build =
+        format!("build {ALL} --bin mosaik --examples --message-format json-render-diagnostics");
+    println!("$ cargo {build}");
+    let built = command::capture(root, "cargo", &build.split(' ').collect::<Vec<_>>())?;
+    let mut lines = BTreeSet::new();
+    for artifact in built.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+        let Some(program) = artifact["executable"].as_str() else { continue };
+        let [name, path] = ["name", "src_path"].map(|key| text(&artifact["target"][key]));
+        let is_example = list(&artifact["target"]["kind"]).any(|kind| kind == "example");
+        if is_example && !Path::new(&path).starts_with(root.join("examples")) {
+            continue;
+        }
+        let source = read(Path::new(&path))?;
+        if source.contains("clap::") {
+            walk(root, program, &name, &mut lines)?;
+        } else {
+            // Without clap there is no help, and flags are string literals.
+            let flags = source.split('"').filter(|it| it.starts_with("--") && !it.contains(' '));
+            lines.extend(flags.map(|flag| format!("{name} {flag}")));
+            lines.insert(name);
+        }
+    }
+    Ok(lines)
+}
+
+/// Adds the lines of a command, such as `mosaik ticket`, and of its subcommands.
+fn walk(
+    root: &Path,
+    program: &str,
+    name: &str,
+    lines: &mut BTreeSet<String>,
+) -> Result<(), Finding> {
+    let args: Vec<_> = name.split(' ').skip(1).chain(["-h"]).collect();
+    let help = command::capture(root, program, &args)?;
+    lines.insert(name.to_owned());
+    lines.extend(help.lines().flat_map(options).map(|option| format!("{name} {option}")));
+    subcommands(&help).try_for_each(|sub| walk(root, program, &format!("{name} {sub}"), lines))
+}
+
+fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    section.map_while(|line| line.split_whitespace().next()).filter(|name| *name != "help")
+}
+
+/// The spellings of the option in a line of help: short, long and environment variable.
+fn options(line: &str) -> Vec<String> {
+    let head = line.trim().split("  ").next().filter(|head| head.starts_with('-')).unwrap_or("");
+    let value = if head.contains(" <") { " VALUE" } else { "" };
+    let flags = head.split([' ', ',']).filter(|word| word.starts_with('-'));
+    let flags = flags.filter(|flag| !["-h", "--help"].contains(flag));
+    let variable = line.split_once("[env: ").and_then(|(_, rest)| rest.split([']', '=']).next());
+    flags.map(|flag| format!("{flag}{value}")).chain(variable.map(|it| format!("${it}"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_is_parsed() {
+        let help = "Commands:\n  top   Unlike --x\n  help  Help\n\nOptions:\n  \
+                    -n, --net <NAME>  Needs --key [env: NET]\n      --json  As <JSON>\n";
+        assert!(subcommands(help).eq(["top"]));
+        assert!(help.lines().flat_map(options).eq(["-n VALUE", "--net VALUE", "$NET", "--json"]));
+    }
+}
