@@ -55,6 +55,7 @@
 mod bonds;
 mod changes;
 mod commands;
+mod commit_point;
 mod config;
 mod context;
 mod facts;
@@ -64,6 +65,9 @@ mod health;
 mod history;
 mod index;
 mod notice;
+mod probes;
+mod removals;
+mod restore;
 mod snapshots;
 mod stance;
 mod status;
@@ -81,8 +85,9 @@ use bytes::Bytes;
 
 use self::{
     bonds::frames,
-    context::{Cx, Link, Shared, Timer},
+    context::{Cx, Link, Search, Shared, Timer},
     group::Group,
+    probes::Due,
 };
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
@@ -92,6 +97,7 @@ pub use self::{
     history::LOST_STORE,
     index::{Cursor, Index, IndexRange},
     notice::Notice,
+    restore::Restore,
     snapshots::{
         head::head_length,
         loaded::{FrozenHead, Loaded, StoreFault},
@@ -216,10 +222,21 @@ impl Groups {
     pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<Action>) {
         match fact {
             Fact::Looking(looking) => {
-                self.shared.looking = looking;
-                for id in self.groups.keys().copied().collect::<Vec<_>>() {
-                    self.with_group(env, id, out, |group, _| group.on_looking());
-                }
+                self.shared.search = if looking { Search::Running } else { Search::Done };
+                self.on_search(env, out);
+            }
+            Fact::AwaitingSeeds(seeds) => {
+                self.shared.seeds = seeds;
+                self.on_search(env, out);
+            }
+            Fact::Options { group, options } => {
+                self.with_group(env, group, out, |group, cx| group.on_options(options, cx));
+            }
+            Fact::Committed { group, point } => {
+                self.with_group(env, group, out, |group, cx| group.on_commit_point(point, cx));
+            }
+            Fact::RemoveVoter { group, request, peer } => {
+                self.with_group(env, group, out, |group, cx| group.remove_voter(request, peer, cx));
             }
             Fact::SetAside { group, store } => {
                 self.with_group(env, group, out, |group, _| group.on_set_aside(store));
@@ -228,15 +245,17 @@ impl Groups {
                 self.former.insert(former, group);
             }
             Fact::FormerId { .. } => {}
-            Fact::AwaitingSeeds(_)
-            | Fact::Options { .. }
-            | Fact::Committed { .. }
-            | Fact::RemoveVoter { .. } => {}
             Fact::Spans { group, spans } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.trace(spans);
                 }
             }
+        }
+    }
+
+    fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        for id in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.with_group(env, id, out, |group, _| group.on_search());
         }
     }
 
@@ -289,6 +308,7 @@ impl Groups {
 
     fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
         self.shared.links.remove(&peer);
+        self.shared.probes.on_disconnected(&peer);
         self.shared.channels.on_disconnected(&peer);
         for id in self.shared.concerned.of(&peer).collect::<Vec<_>>() {
             self.with_group(env, id, out, |group, cx| group.bonds.on_disconnected(&peer, cx));
@@ -318,6 +338,7 @@ impl Groups {
         }
         // The owner may change with each frame, so it is looked up every time.
         while let Some((id, peer)) = self.shared.channels.owner(channel) {
+            self.shared.probes.on_data(&peer, env.now.mono);
             let more = self.with_group(env, id, out, |group, cx| {
                 group.bonds.on_data(&peer, channel, &mut chunk, cx)
             });
@@ -388,7 +409,27 @@ impl Groups {
                 Timer::Group(id) => {
                     self.with_group(env, id, out, Group::on_timeout);
                 }
+                Timer::Probe(peer) => self.on_probe(env, peer, out),
             }
+        }
+    }
+
+    fn on_probe(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+        let rtt = env.paths.rtt(&peer).unwrap_or_default();
+        match self.shared.probes.on_timeout(&peer, rtt, env.now.mono) {
+            Some(Due::Wait(next)) => self.shared.timers.set(Timer::Probe(peer), Some(next)),
+            Some(Due::Ping(id, next)) => {
+                self.shared.timers.set(Timer::Probe(peer), Some(next));
+                self.with_group(env, id, out, |group, cx| {
+                    group.bonds.signal(&peer, frames::Signal::Ping, cx)
+                });
+            }
+            Some(Due::Suspect(groups)) => {
+                for id in groups {
+                    self.with_group(env, id, out, Group::suspect_leader);
+                }
+            }
+            None => {}
         }
     }
 }

@@ -47,6 +47,7 @@
 //! References: D. Ongaro, *Consensus: Bridging Theory and Practice* (2014), by section; rules
 //! RAFT-nn in `docs/spec/raft.md`.
 
+mod directive;
 mod election;
 mod follower;
 mod fork;
@@ -66,6 +67,7 @@ use alloc::{
 };
 use core::time::Duration;
 
+pub(crate) use self::directive::Directive;
 use self::{
     election::Ballot, follower::Owed, read::Reads, replication::Leader, store::Store,
     voters::History,
@@ -127,6 +129,10 @@ pub struct Raft {
     leader: Option<Seat>,
     /// When the leader was heard last.
     heard: Option<Instant>,
+    /// When this member voted in an election that has no known winner yet.
+    voted: Option<Instant>,
+    /// The log size at which a leader refuses proposals.
+    log_limit: u64,
     /// The last entry up to which the log is known to agree with the present leader's.
     verified: LogIndex,
     owed: Owed,
@@ -177,6 +183,8 @@ impl Raft {
             state: State::Follower,
             leader: None,
             heard: None,
+            voted: None,
+            log_limit: limits::LOG_BYTES,
             verified: commit,
             owed: Owed::default(),
             patience: Duration::ZERO,
@@ -320,6 +328,16 @@ impl Raft {
                 self.beats = beats(heartbeat);
             }
         }
+    }
+
+    /// GRP-40: sets the log size at which a leader refuses proposals.
+    pub(crate) const fn limit_log(&mut self, bytes: u64) {
+        self.log_limit = bytes;
+    }
+
+    /// True if a voter set from the last committed one onwards lists the seat.
+    pub(crate) fn counts_on(&self, seat: &Seat) -> bool {
+        self.history.lists(seat)
     }
 
     /// True after [`stand_back`](Self::stand_back).

@@ -7,9 +7,10 @@ mod gate;
 pub(super) mod key;
 mod proof;
 mod retry;
+mod roster;
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::time::Duration;
@@ -18,7 +19,7 @@ use bytes::Bytes;
 
 use self::{
     bond::{Bond, Lane, Phase, Which},
-    frames::{Announcement, Class, Frame, Heard, Open},
+    frames::{Announcement, Class, Frame, Heard, Open, Signal},
     gate::Gate,
     key::{End, Prover},
     proof::{seal, verify},
@@ -29,10 +30,11 @@ use super::{
     context::{Cx, Timer},
 };
 use crate::{
-    discovery::{Abilities, PeerEntry},
+    discovery::Abilities,
     ids::{ChannelId, GroupId, PeerId},
     limits,
     refusals::By,
+    time::Instant,
     wire::{self, CloseCode, FrameReader},
 };
 
@@ -76,6 +78,10 @@ pub(super) struct Bonds {
     /// Our own announcement; without one there are no bonds.
     mine: Option<Announcement>,
     peers: BTreeMap<PeerId, Peer>,
+    /// Voters that are dialled whether or not the catalog has them.
+    pinned: BTreeSet<PeerId>,
+    /// Peers that a bootstrap waits for, and since when.
+    awaited: BTreeMap<PeerId, Instant>,
     /// The number of bonds that are up.
     up: usize,
     events: VecDeque<BondEvent>,
@@ -94,6 +100,8 @@ impl Bonds {
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
             peers: BTreeMap::new(),
+            pinned: BTreeSet::new(),
+            awaited: BTreeMap::new(),
             up: 0,
             events: VecDeque::new(),
         }
@@ -114,15 +122,6 @@ impl Bonds {
         })
     }
 
-    /// True if a linked peer that may be a member has not finished its handshake; with `all`, also if one is not
-    /// even linked.
-    pub(super) fn is_shaking(&self, all: bool, cx: &Cx<'_>) -> bool {
-        self.peers.iter().any(|(id, peer)| {
-            let up = peer.bond.as_ref().is_some_and(Bond::is_up);
-            !up && peer.retry.is_first() && (all || cx.shared.links.contains_key(id))
-        })
-    }
-
     /// The last announcement of a bonded member.
     pub(super) fn get(&self, peer: &PeerId) -> Option<&Announcement> {
         self.bond(peer)?.theirs.as_ref()
@@ -131,6 +130,25 @@ impl Bonds {
     /// The heartbeat interval of a bonded member when it leads, if it told that.
     pub(super) fn heartbeat(&self, peer: &PeerId) -> Option<Duration> {
         self.bond(peer)?.heartbeat
+    }
+
+    /// GRP-22, GRP-62: true if a bonded member may write.
+    pub(super) fn may_write(&self, peer: &PeerId) -> bool {
+        self.bond(peer).is_some_and(|bond| {
+            bond.writes || bond.theirs.as_ref().is_some_and(|said| said.can_vote)
+        })
+    }
+
+    /// Notes that a bonded member writes without a vote.
+    pub(super) fn allow_writes(&mut self, peer: &PeerId) {
+        if let Some(bond) = self.bond_mut(peer) {
+            bond.writes = true;
+        }
+    }
+
+    /// Sends a signal to a bonded member. False if there is no bond, or its version cannot read signals.
+    pub(super) fn signal(&mut self, to: &PeerId, signal: Signal, cx: &mut Cx<'_>) -> bool {
+        !cx.is_legacy(to) && self.send(to, &Frame::Signal(signal), cx)
     }
 
     /// Our last announcement.
@@ -229,98 +247,11 @@ impl Bonds {
     /// Ends all bonds, for good.
     pub(super) fn close_all(&mut self, code: CloseCode, cx: &mut Cx<'_>) {
         self.mine = None;
+        self.pin(BTreeSet::new(), cx);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
             self.end(&peer, code, cx);
             self.forget(&peer, cx);
         }
-    }
-
-    // --- peers and links -------------------------------------------------------------------
-
-    /// GRP-03: looks at a peer anew: its entry, its link or our own state changed.
-    pub(super) fn consider(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if self.mine.is_none() || *peer == cx.me {
-            return;
-        }
-        let bonded = self.peers.get(peer).is_some_and(|peer| peer.bond.is_some());
-        let Some(entry) = cx.env.catalog.get(peer) else {
-            // A missing entry ends no bond: members that leave say so, the dead lose their links.
-            if !bonded {
-                self.forget(peer, cx);
-            }
-            return;
-        };
-        let common = self.common(entry);
-        if !bonded && common.is_none() {
-            return self.forget(peer, cx);
-        }
-        if let Err(code) = self.gate.judge(entry, cx) {
-            self.refuse(peer, code, cx);
-            self.forget(peer, cx);
-            return self.gate.look_again(*peer, code, cx);
-        }
-        if !self.peers.contains_key(peer) && !self.admit(peer, cx) {
-            return;
-        }
-        if let Some(prover) = common.filter(|_| !bonded) {
-            self.attempt(peer, prover, cx);
-        }
-    }
-
-    /// Ends the bond with a peer whose link is gone.
-    pub(super) fn on_disconnected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        self.end(peer, CloseCode::UNEXPECTED, cx);
-        cx.set_timer(Timer::Bond(self.group, *peer), None);
-        self.consider(peer, cx);
-    }
-
-    /// Serves the timer of a bond: the handshake is overdue, or another attempt is due.
-    pub(super) fn on_timer(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let bonding = self.peers.get(peer).and_then(|kept| kept.bond.as_ref());
-        match bonding.map(Bond::is_up) {
-            Some(true) => {}
-            Some(false) => self.refuse(peer, CloseCode::GROUP_TIMEOUT, cx),
-            None => self.consider(peer, cx),
-        }
-    }
-
-    /// GRP-04: ends the bond with a member whose tickets are over, or says when to look again.
-    pub(super) fn check_tickets(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if !self.peers.contains_key(peer) {
-            return self.consider(peer, cx);
-        }
-        // Without an entry nothing new can be judged; the member's link ends soon.
-        let Some(entry) = cx.env.catalog.get(peer) else { return };
-        if let Err(code) = self.gate.judge(entry, cx) {
-            self.refuse(peer, code, cx);
-            self.forget(peer, cx);
-        }
-    }
-
-    /// Looks at every peer whose entry lists the group.
-    fn look_around(&mut self, cx: &mut Cx<'_>) {
-        let listed = cx.env.catalog.peers().filter(|entry| self.common(entry).is_some());
-        for peer in listed.map(PeerEntry::id).collect::<Vec<_>>() {
-            self.consider(&peer, cx);
-        }
-    }
-
-    /// Begins to keep a peer, if there is room.
-    fn admit(&mut self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
-        if self.peers.len() >= limits::BONDS {
-            return false;
-        }
-        self.peers.insert(*peer, Peer::default());
-        cx.want(*peer, self.group);
-        true
-    }
-
-    fn forget(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if self.peers.remove(peer).is_some() {
-            cx.unwant(*peer, self.group);
-        }
-        cx.set_timer(Timer::Bond(self.group, *peer), None);
-        cx.set_timer(Timer::Tickets(self.group, *peer), None);
     }
 
     // --- the handshake ---------------------------------------------------------------------
@@ -403,6 +334,7 @@ impl Bonds {
             bond.phase = Phase::Up;
             bond.since = cx.now();
             self.up += 1;
+            self.awaited.remove(&peer);
             self.tell_heartbeat(&peer, cx);
             cx.set_timer(Timer::Bond(self.group, peer), None);
             cx.count(Counter::Bonds(self.group, self.up));
@@ -570,7 +502,8 @@ impl Bonds {
     /// Ends a bond, if there is one, with all its channels. Another is tried later.
     fn end(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
         let Some(kept) = self.peers.get_mut(peer) else { return };
-        let Some(bond) = kept.bond.take() else { return };
+        let Some(mut bond) = kept.bond.take() else { return };
+        let said = bond.theirs.take();
         let was_up = bond.is_up();
         if was_up && cx.now().since(bond.since) >= limits::BOND_RETRY_MAX {
             kept.retry = Retry::default();
@@ -579,8 +512,9 @@ impl Bonds {
         let declined = !was_up && code == CloseCode::CANCELLED;
         let wait = cx.shared.rng.jittered(kept.retry.after(declined), 4);
         cx.set_timer(Timer::Bond(self.group, *peer), Some(cx.now() + wait));
-        if was_up {
+        if was_up && let Some(said) = said {
             self.up -= 1;
+            self.on_lost(*peer, &said, cx.now());
             cx.count(Counter::Bonds(self.group, self.up));
             self.events.push_back(BondEvent::Down(*peer));
         }

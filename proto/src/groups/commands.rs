@@ -253,7 +253,7 @@ impl Commands {
             _ => return None,
         };
         // GRP-22: the leader checks that the member may write.
-        let writes = step.bonds.get(&peer).is_some_and(|said| said.can_vote);
+        let writes = step.bonds.may_write(&peer);
         if writes {
             return Some(wish);
         }
@@ -413,4 +413,11 @@ impl Commands {
     pub(super) fn on_applied(&mut self, through: LogIndex) {
         self.handing.on_applied(through);
     }
+}
+
+/// The sessions of a snapshot at `at`, without its split-brain decisions; `None` if they are malformed.
+pub(super) fn without_stance(encoded: &[u8], at: LogIndex) -> Option<Bytes> {
+    let mut sessions = sessions::Sessions::decode(encoded)?;
+    sessions.stance = Stance::default();
+    Some(sessions.encode(at))
 }

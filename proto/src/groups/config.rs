@@ -18,11 +18,13 @@ pub struct ConsensusConfig {
     pub heartbeat_jitter: Duration,
     /// Not used, and kept for the same reason as `heartbeat_jitter`.
     pub max_missed_heartbeats: u32,
-    /// Silence of the leader after which a follower asks for votes, at least.
+    /// Silence of the leader after which a follower asks for votes. While this and `heartbeat_interval` have
+    /// their defaults, followers also probe a silent leader, and replace it after about 0.5 s on a LAN.
     pub election_timeout: Duration,
     /// Added at random to `election_timeout`.
     pub election_timeout_jitter: Duration,
-    /// How long a member that meets nobody waits, besides an election timeout, before it founds.
+    /// How long a lone member waits, besides an election timeout, before it bootstraps. The default is cut
+    /// short once the node has searched its address sources; any other value applies in full.
     pub bootstrap_delay: Duration,
     /// How long a member waits for the leader's answer before it forwards a command again.
     pub forward_timeout: Duration,
@@ -30,7 +32,7 @@ pub struct ConsensusConfig {
     pub query_timeout: Duration,
     /// How long a command may take, from the call to its outcome.
     pub command_timeout: Duration,
-    /// Silence after which a voter is replaced, or dropped if enough others are left.
+    /// Silence after which a voter without a replacement is dropped, if at least three remain.
     pub dead_voter_timeout: Duration,
     /// How long a leaving member tries to hand over.
     pub leave_timeout: Duration,
@@ -55,6 +57,13 @@ impl Default for ConsensusConfig {
 }
 
 impl ConsensusConfig {
+    /// GRP-61: true if elections may start before the timeout. Explicit settings keep their meaning.
+    pub(super) fn has_fast_failover(&self) -> bool {
+        let default = Self::default();
+        self.election_timeout == default.election_timeout
+            && self.heartbeat_interval == default.heartbeat_interval
+    }
+
     /// Whether a group can work with this timing. A member that joins with another takes no part, and its
     /// status says why ([`Blocked::Timing`](super::Blocked::Timing)).
     ///

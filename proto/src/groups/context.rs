@@ -7,7 +7,11 @@ use alloc::{
 
 use bytes::Bytes;
 
-use super::{Action, Counter, Env, Output, facts::Report};
+use super::{
+    Action, Counter, Env, Output,
+    facts::{MissingSeeds, Report},
+    probes::Probes,
+};
 use crate::{
     Short,
     by_peer::ByPeer,
@@ -32,6 +36,17 @@ pub(super) enum Timer {
     Tickets(GroupId, PeerId),
     /// The group's own deadline.
     Group(GroupId),
+    /// A peer that leads groups is due for a probe.
+    Probe(PeerId),
+}
+
+/// The progress of the node's search of its address sources (GRP-56).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Search {
+    /// The host has reported no search.
+    Unknown,
+    Running,
+    Done,
 }
 
 /// An admitted link.
@@ -51,8 +66,10 @@ pub(super) struct Shared {
     pub(super) links: BTreeMap<PeerId, Link>,
     pub(super) leases: Leases,
     pub(super) rng: Rng,
-    /// True while the host looks through its address books for the first time (GRP-56).
-    pub(super) looking: bool,
+    pub(super) search: Search,
+    /// The seeds that the node has to reach before a group bootstraps.
+    pub(super) seeds: Option<MissingSeeds>,
+    pub(super) probes: Probes,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
     /// A buffer for encoding, kept for its capacity.
     pub(super) scratch: Vec<u8>,
@@ -71,7 +88,9 @@ impl Shared {
             links: BTreeMap::new(),
             leases: Leases::new(),
             rng,
-            looking: false,
+            search: Search::Unknown,
+            seeds: None,
+            probes: Probes::new(),
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),
@@ -80,10 +99,20 @@ impl Shared {
         }
     }
 
+    /// GRP-56: true while the node may still find a cluster through its address sources or seeds.
+    pub(super) fn is_searching(&self) -> bool {
+        self.search == Search::Running || self.seeds.is_some()
+    }
+
     /// Notes that one end refused the other as a member. Logged once.
     pub(super) fn refused(&mut self, group: GroupId, peer: PeerId, by: By, code: CloseCode) {
         if let Some(refusal) = self.refusals.note((group, peer), by, code) {
-            tracing::info!(%peer, group = %Short(group), "no bond with this peer: {refusal}");
+            if code == CloseCode::GROUP_NOT_FOUND {
+                // Normal while a member restarts and opens its store.
+                tracing::debug!(%peer, group = %Short(group), "no bond with this peer: {refusal}");
+            } else {
+                tracing::info!(%peer, group = %Short(group), "no bond with this peer: {refusal}");
+            }
         }
     }
 }
@@ -106,6 +135,13 @@ impl Cx<'_> {
     pub(super) fn reads_decisions(&self, peer: &PeerId) -> bool {
         let entry = self.env.catalog.get(peer);
         entry.is_some_and(|entry| entry.abilities().has(Abilities::CONFLICTS))
+    }
+
+    /// True unless both this node and the peer advertise [`Abilities::LIFECYCLE`].
+    pub(super) fn is_legacy(&self, peer: &PeerId) -> bool {
+        let catalog = self.env.catalog;
+        catalog.get(peer).is_none_or(|entry| !entry.abilities().has(Abilities::LIFECYCLE))
+            || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 
     /// Tells the host something about a group.

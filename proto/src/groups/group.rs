@@ -13,21 +13,27 @@
 //! above all with [`Changes`], at which the others look before the step ends ([`Group::settle`]).
 
 mod asking;
+mod failover;
+mod members;
 mod moving;
+mod rollback;
 
 use alloc::{string::String, vec::Vec};
 
 use super::{
-    Action, Counter, GroupConfig, Input, Notice, Output, Rejection, SetAside,
+    Action, Counter, GroupConfig, Input, MemberOptions, Notice, OperatorError, Output, Rejection,
+    SetAside,
     bonds::{
         BondEvent, Bonds,
         frames::{Class, Frame, Told},
     },
     changes::Changes,
     commands::{Commands, control::Control},
+    commit_point::CommitReports,
     context::Cx,
     faults::Faults,
     history::{History, Leaving, Operator, Start, new_seat},
+    removals::Removals,
     snapshots::Snapshots,
     status::{Published, View},
     step::Step,
@@ -39,7 +45,6 @@ use crate::{
     rng::Rng,
     time::{Instant, earliest},
     trace::Spans,
-    wire::CloseCode,
 };
 
 /// The ticket of the write that asks whether a store works again. Raft's tickets begin with 1.
@@ -57,6 +62,11 @@ pub(super) struct Group {
     commands: Commands,
     snapshots: Snapshots,
     operator: Operator,
+    removals: Removals,
+    options: MemberOptions,
+    commit_reports: CommitReports,
+    /// The leader that is being probed for this group.
+    probed: Option<PeerId>,
     faults: Faults,
     leaving: Leaving,
     published: Published,
@@ -80,6 +90,10 @@ impl Group {
             commands,
             snapshots: Snapshots::new(&config),
             operator: Operator::default(),
+            removals: Removals::default(),
+            options: MemberOptions::default(),
+            commit_reports: CommitReports::default(),
+            probed: None,
             faults: Faults::new(),
             leaving: Leaving::No,
             published: Published::new(),
@@ -115,7 +129,9 @@ impl Group {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let parts = [
-            self.history.deadline(&self.config.timing),
+            self.history.deadline(&self.config),
+            self.removals.deadline(),
+            self.commit_reports.deadline(),
             self.commands.deadline(),
             self.snapshots.deadline(),
             self.operator.deadline(),
@@ -132,7 +148,7 @@ impl Group {
         if self.history.raft().and_then(raft::Raft::deadline).is_some_and(|at| at <= now) {
             self.raft(raft::Event::Timeout, cx);
         }
-        self.changes |= self.history.on_timeout(&self.config.timing, now);
+        self.changes |= self.history.on_timeout(&self.config, now);
         let (commands, snapshots, mut step) = self.parts(cx);
         snapshots.on_timeout(&mut step);
         commands.on_timeout(now);
@@ -178,7 +194,12 @@ impl Group {
             Input::Frozen { snapshot, bytes, digest } => {
                 self.on_frozen(&snapshot, bytes, digest, cx);
             }
-            Input::FreezeFailed(at) => snapshots.on_freeze_failed(at),
+            Input::FreezeFailed(at) => {
+                snapshots.on_freeze_failed(at);
+                if let Some(request) = self.operator.recovery_failed(at) {
+                    self.reply(request, Err(OperatorError::SnapshotFailed), cx);
+                }
+            }
             Input::Chunk { read, data } => snapshots.on_read(read, data, &mut step),
             Input::ChunkKept => snapshots.on_chunk_kept(&mut step),
             Input::FetchFailed(what) => snapshots.on_fetch_failed(&what, &mut step),
@@ -196,18 +217,9 @@ impl Group {
         self.changes |= Changes::SEEN;
     }
 
-    /// Notes that the host looks for members, or has done so (GRP-56).
-    pub(super) fn on_looking(&mut self) {
-        self.changes |= Changes::PART;
-    }
-
-    fn on_can_vote(&mut self, can_vote: bool, cx: &mut Cx<'_>) {
-        if self.config.can_vote != can_vote {
-            self.config.can_vote = can_vote;
-            self.changes |= Changes::ALL;
-            self.judge_calls();
-            self.raft(raft::Event::CanVote(can_vote), cx);
-        }
+    /// Notes progress of the node's search for peers and seeds (GRP-56).
+    pub(super) fn on_search(&mut self) {
+        self.changes |= Changes::SEEN;
     }
 
     // --- from members ----------------------------------------------------------------------
@@ -217,7 +229,11 @@ impl Group {
         snapshots.on_bond(&event, &mut step);
         commands.on_bond(&event, &step);
         match event {
-            BondEvent::Up(peer) | BondEvent::Changed(peer) => self.on_said(peer, cx),
+            BondEvent::Up(peer) => {
+                self.declare_writes(&peer, cx);
+                self.on_said(peer, cx);
+            }
+            BondEvent::Changed(peer) => self.on_said(peer, cx),
             BondEvent::Down(peer) => {
                 self.history.forget(&peer);
                 self.changes |= Changes::BONDS;
@@ -239,12 +255,7 @@ impl Group {
                 self.output(Output::RememberBoot { seat, boot }, cx);
             }
             Start::Known | Start::Later => {}
-            Start::RolledBack => {
-                self.notice(Notice::RolledBack(peer), cx);
-                self.bonds.send(&peer, &Frame::Told(Told::RolledBack), cx);
-                // Close gracefully, so that the peer reads `Told::RolledBack` before the end.
-                self.bonds.refuse(&peer, CloseCode::GRACEFUL_SHUTDOWN, cx);
-            }
+            Start::RolledBack => self.on_older_start(peer, cx),
         }
     }
 
@@ -253,14 +264,10 @@ impl Group {
             Frame::Raft { lineage, seat, message } => {
                 self.on_message(Seat { peer, id: seat }, lineage, message, cx);
             }
-            Frame::Told(Told::RolledBack) if self.has_store_to_lose() => {
-                // GRP-18: this store is an older copy of itself, because others saw a later start
-                // of it.
-                self.notice(Notice::RolledBack(cx.me), cx);
-                self.lose_store(cx);
-            }
+            Frame::Told(Told::RolledBack) => self.on_told_rolled_back(peer, cx),
+            Frame::Signal(signal) => self.on_signal(peer, signal, cx),
             Frame::Spans { lineage, session, spans, .. } => {
-                let writes = self.bonds.get(&peer).is_some_and(|said| said.can_vote);
+                let writes = self.bonds.may_write(&peer);
                 let (commands, _, step) = self.parts(cx);
                 if writes && step.lineage() == Some(lineage) {
                     commands.spans.on_sent(session, spans);
@@ -309,9 +316,20 @@ impl Group {
 
     /// Feeds Raft, and carries out what it asks for.
     fn raft(&mut self, event: raft::Event, cx: &mut Cx<'_>) -> Option<Taken> {
-        let part = self.history.part_mut()?;
+        self.history.part_mut()?.handle(cx.now(), event, &mut self.actions);
+        self.execute_all(cx)
+    }
+
+    /// Gives Raft a directive, and carries out what it asks for.
+    fn direct(&mut self, directive: raft::Directive, cx: &mut Cx<'_>) {
+        if let Some(part) = self.history.part_mut() {
+            part.direct(cx.now(), directive, &mut self.actions);
+            self.execute_all(cx);
+        }
+    }
+
+    fn execute_all(&mut self, cx: &mut Cx<'_>) -> Option<Taken> {
         let mut actions = core::mem::take(&mut self.actions);
-        part.handle(cx.now(), event, &mut actions);
         let mut taken = None;
         for action in actions.drain() {
             match action {
@@ -348,10 +366,7 @@ impl Group {
             }
             raft::Action::Apply(run) => part.commit(&run),
             raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
-            raft::Action::Faulty { seat, .. } => {
-                self.notice(Notice::Faulty(seat.peer), cx);
-                self.bonds.refuse(&seat.peer, CloseCode::PROTOCOL_VIOLATION, cx);
-            }
+            raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
             raft::Action::ReadReady { id, index } => self.commands.on_read_ready(id, index),
             raft::Action::Truncated(from) => self.snapshots.on_truncated(from),
             raft::Action::Fetch { from, base } => {
@@ -411,7 +426,8 @@ impl Group {
 
     fn hand(&mut self, run: Run, cx: &mut Cx<'_>) {
         let (commands, _, mut step) = self.parts(cx);
-        if run.kind == Kind::Commands {
+        // The gap of a restore reaches the machine as one void command.
+        if run.commands() > 0 {
             return commands.hand(run, &mut step);
         }
         let control = commands.pass(&run);
@@ -419,7 +435,7 @@ impl Group {
             if let Some(part) = self.history.part_mut() {
                 part.on_voters(&run);
             }
-            self.changes |= Changes::SEEN;
+            self.changes |= Changes::ALL;
         }
         if let Some(control) = control {
             self.on_control(&run, control, cx);
@@ -467,6 +483,7 @@ impl Group {
                 self.on_bond(event, cx);
             }
             self.look_around(cx);
+            self.request_removals(cx);
             self.append_marks(cx);
             self.hand_over(cx);
             while self.ask(cx) {
@@ -479,6 +496,7 @@ impl Group {
             }
             if self.changes.take(Changes::PART) {
                 self.decide(cx);
+                self.watch_voters(cx);
             }
             if !self.changes.has(Changes::BONDS | Changes::PART) {
                 break;
@@ -489,36 +507,19 @@ impl Group {
         self.announce(cx);
         self.go_on_leaving(cx);
         if !self.is_closed() {
+            self.removals.settle(self.config.id, &self.history, &self.bonds, cx);
+            self.report_commit(cx);
             self.publish(cx);
-        }
-    }
-
-    /// Takes in which members are bonded.
-    fn look_around(&mut self, cx: &mut Cx<'_>) {
-        if !self.changes.take(Changes::BONDS) {
-            return;
-        }
-        self.changes |= Changes::SEEN;
-        self.history.note_company(&self.bonds, cx.now());
-        let met = self.history.part_mut().and_then(|part| part.meet(&self.bonds));
-        if let Some(met) = met {
-            self.raft(met, cx);
-        }
-        // A member that cannot read that this history stopped must not lead it.
-        let stopped = self.commands.stance().is_stopped();
-        let reads = |peer: &PeerId| !stopped || cx.reads_decisions(peer);
-        let members = self.history.part_mut().map(|part| part.link(&self.bonds, reads));
-        for event in members.into_iter().flatten() {
-            self.raft(event, cx);
-        }
-        if let Some(part) = self.history.part_mut() {
-            part.note_heartbeats(&self.bonds);
         }
     }
 
     fn publish(&mut self, cx: &mut Cx<'_>) {
         let changed = self.changes.take(Changes::STATUS);
+        let seeds = cx.shared.seeds.clone();
         let view = View {
+            seeds: seeds.as_ref(),
+            was_online: self.published.is_online(),
+            unconfirmed: self.history.leads() && self.history.delays_first_command(&self.bonds, cx),
             config: &self.config,
             bonds: &self.bonds,
             history: &self.history,

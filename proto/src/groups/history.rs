@@ -10,6 +10,7 @@
 //! what binds it: [`past`], [`company`], [`rivals`].
 
 mod announcing;
+mod bootstrap;
 mod company;
 mod founding;
 mod leaving;
@@ -23,10 +24,12 @@ mod starts;
 
 use alloc::vec::Vec;
 
-use self::{company::Company, past::Past, rivals::Rivals, rules::Own, starts::Starts};
+use self::{
+    bootstrap::Founding, company::Company, past::Past, rivals::Rivals, rules::Own, starts::Starts,
+};
 pub(super) use self::{
     founding::new_seat,
-    leaving::{Departure, Leaving},
+    leaving::{Departure, Leaving, Vote},
     operator::Operator,
     phase::{Part, Phase},
     rivals::{Stances, who_cannot_decide},
@@ -41,7 +44,7 @@ use super::{
         frames::{Announcement, Life},
     },
     changes::Changes,
-    config::{ConsensusConfig, GroupConfig},
+    config::GroupConfig,
     context::Cx,
     stance::Word,
 };
@@ -69,25 +72,6 @@ struct Store {
     life: Life,
 }
 
-/// The wait of a founder for members that know a history (GRP-10).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Founding {
-    /// The founder does not wait.
-    Idle,
-    /// The wait ends at this moment. Until the second one it is also for peers that are not linked yet.
-    Until(Instant, Option<Instant>),
-    /// The wait is over.
-    Due,
-}
-
-impl Founding {
-    /// GRP-11: true while peers are awaited that say they are in the group and are not linked. They may be about to
-    /// found as well.
-    const fn awaits_links(self) -> bool {
-        matches!(self, Self::Idle | Self::Until(_, Some(_)))
-    }
-}
-
 /// Histories as a member knows them, above all its own. See the module's documentation.
 #[derive(Debug)]
 pub(super) struct History {
@@ -100,6 +84,8 @@ pub(super) struct History {
     past: Past,
     company: Company,
     founding: Founding,
+    /// True if an operator asked for a bootstrap without waiting for seeds.
+    forced: bool,
     /// Another lineage that will not yield, and its leader.
     conflict: Option<(PeerId, Lineage)>,
     rivals: Rivals,
@@ -123,6 +109,7 @@ impl History {
             past: Past::new(),
             company: Company::new(),
             founding: Founding::Idle,
+            forced: false,
             conflict: None,
             rivals: Rivals::new(),
             tenure: 0,
@@ -130,13 +117,9 @@ impl History {
     }
 
     /// The next deadline.
-    pub(super) fn deadline(&self, timing: &ConsensusConfig) -> Option<Instant> {
-        let founding = match self.founding {
-            Founding::Until(at, links) => Some(links.map_or(at, |links| links.min(at))),
-            Founding::Idle | Founding::Due => None,
-        };
-        let own = [self.raft().and_then(Raft::deadline), founding, self.company.deadline(timing)];
-        earliest(own)
+    pub(super) fn deadline(&self, config: &GroupConfig) -> Option<Instant> {
+        let company = self.company.deadline(&config.timing, config.durable);
+        earliest([self.raft().and_then(Raft::deadline), self.founding.deadline(), company])
     }
 
     // --- views -----------------------------------------------------------------------------
@@ -210,6 +193,11 @@ impl History {
         self.starts.meet(Seat { peer, id: said.seat }, said.life)
     }
 
+    /// Forgets the starts of all stores, because the cluster was restored to an earlier state.
+    pub(super) fn forget_starts(&mut self) {
+        self.starts = Starts::new();
+    }
+
     /// Forgets what was told to a member, which may not have heard it.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.rivals.forget(peer);
@@ -243,16 +231,9 @@ impl History {
     // --- time ------------------------------------------------------------------------------
 
     /// Serves the deadlines that have passed, but for Raft's timers.
-    pub(super) fn on_timeout(&mut self, timing: &ConsensusConfig, now: Instant) -> Changes {
-        let mut changes = Changes::PART.when(self.rivals.may_go_on());
-        let founding = match self.founding {
-            Founding::Until(at, _) if at <= now => Founding::Due,
-            Founding::Until(at, Some(links)) if links <= now => Founding::Until(at, None),
-            other => other,
-        };
-        changes |= Changes::PART.when(founding != self.founding);
-        self.founding = founding;
-        changes | Changes::SEEN.when(self.company.on_timeout(timing, now))
+    pub(super) fn on_timeout(&mut self, config: &GroupConfig, now: Instant) -> Changes {
+        let changes = Changes::PART.when(self.founding.on_timeout(now) || self.rivals.may_go_on());
+        changes | Changes::SEEN.when(self.company.on_timeout(&config.timing, config.durable, now))
     }
 
     // --- deciding --------------------------------------------------------------------------
@@ -277,7 +258,7 @@ impl History {
 
     /// Puts founding off: somebody knows a history, or this member may not begin one.
     pub(super) fn stop_waiting(&mut self) {
-        if matches!(self.founding, Founding::Until(..)) {
+        if self.founding.deadline().is_some() {
             self.founding = Founding::Idle;
         }
     }
@@ -295,23 +276,28 @@ impl History {
         let mut claim = self.claim(votes);
         // GRP-55: a member that must not lead is no holder: it follows any leader it meets.
         claim.holds &= !stands_back;
+        let looking = !released && (cx.shared.is_searching() || bonds.awaited().len() > 0);
         let own = Own {
             claim,
             orphaned: self.is_orphaned(bonds),
             durable: config.durable,
             bound: self.is_bound(config),
-            looking: config.durable && cx.shared.looking && !released,
+            looking,
             waited: self.founding == Founding::Due || released,
-            shaking: bonds.is_shaking(self.founding.awaits_links(), cx),
+            connecting: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
+            abandoned: self.is_abandoned(bonds),
         };
-        let mut verdict = rules::decide(&own, &claims(bonds));
+        let mut verdict = rules::decide(&own, &claims(bonds, cx));
         let founds = matches!(verdict, Verdict::Wait | Verdict::Found) && !released;
         let follows = matches!(verdict, Verdict::Follow(_));
         if founds && !self.has_company() || stands_back && !follows {
             verdict = Verdict::Stay;
         }
         match verdict {
-            Verdict::Wait => self.wait(&config.timing, cx.now()),
+            Verdict::Wait => self.wait(&config.timing, cx),
+            Verdict::Stay if bonds.awaited().len() > 0 && !claim.holds && !claim.follows => {
+                self.founding = Founding::Delayed(cx.now() + limits::MEETING);
+            }
             Verdict::Found => {}
             _ => self.founding = Founding::Idle,
         }
@@ -319,16 +305,6 @@ impl History {
             self.past.follow();
         }
         verdict
-    }
-
-    /// GRP-10: a founder gives the others time to be met.
-    fn wait(&mut self, timing: &ConsensusConfig, now: Instant) {
-        let jitter = u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
-        let jitter = core::time::Duration::from_nanos(self.rng.below(jitter));
-        if self.founding == Founding::Idle {
-            let patience = timing.bootstrap_delay + timing.election_timeout + jitter;
-            self.founding = Founding::Until(now + patience, Some(now + limits::MEETING));
-        }
     }
 
     /// GRP-16: true if each voter that this copy lists is here under another seat, so that nobody
@@ -358,7 +334,7 @@ impl History {
     // --- the past --------------------------------------------------------------------------
 
     /// True if this member is a voter by its log.
-    fn holds(&self) -> bool {
+    pub(super) fn holds(&self) -> bool {
         self.raft().is_some_and(Raft::holds)
     }
 
@@ -407,7 +383,7 @@ impl History {
 }
 
 /// The claims of all bonded members.
-fn claims(bonds: &Bonds) -> Vec<rules::Claim> {
+fn claims(bonds: &Bonds, cx: &Cx<'_>) -> Vec<rules::Claim> {
     let here = bonds.peers().filter(|(_, said)| !said.left);
-    here.map(|(peer, said)| announcing::claim_of(peer, said)).collect()
+    here.map(|(peer, said)| announcing::claim_of(peer, said, cx.is_legacy(&peer))).collect()
 }

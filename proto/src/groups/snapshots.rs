@@ -159,6 +159,16 @@ impl Snapshots {
         self.freezing.wants_mark(log, fetched)
     }
 
+    /// The log size at which proposals are refused.
+    pub(super) fn log_limit(&self) -> u64 {
+        self.freezing.log_limit()
+    }
+
+    /// Sets whether a member of a released version may have to lead this log.
+    pub(super) const fn fix_log_limit(&mut self, fixed: bool) {
+        self.freezing.fix_log_limit(fixed);
+    }
+
     /// Notes that the mark is in the log.
     pub(super) fn marked(&mut self, at: LogIndex) {
         self.freezing.marked(at);

@@ -27,9 +27,18 @@ pub(in crate::groups) struct Weight {
     pub(in crate::groups) said: u32,
     /// True if the history has several voters.
     pub(in crate::groups) several: bool,
-    /// The number of commands in the log when the leaders first spoke.
-    pub(in crate::groups) commands: u64,
+    /// The number of voters, then the age. Released versions put their number of commands here, and
+    /// compare weights in the same way.
+    pub(in crate::groups) standing: u64,
     pub(in crate::groups) lineage: Reverse<Lineage>,
+}
+
+impl Weight {
+    pub(in crate::groups) fn new(said: u32, voters: usize, lineage: Lineage) -> Self {
+        let seniority = Lineage::LATEST.0 - lineage.created().0;
+        let standing = voters as u64 * (Lineage::LATEST.0 + 1) + seniority;
+        Self { said, several: voters > 1, standing, lineage: Reverse(lineage) }
+    }
 }
 
 /// An entry of the log about other histories.

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use super::{
-    Blocked, Cursor, Index, Member, Output, Status,
+    Blocked, Cursor, Index, Member, MissingSeeds, Output, Status,
     bonds::Bonds,
     config::GroupConfig,
     context::Cx,
@@ -34,6 +34,10 @@ pub(super) struct View<'a> {
     pub(super) history: &'a History,
     pub(super) faults: &'a Faults,
     pub(super) leaving: bool,
+    pub(super) seeds: Option<&'a MissingSeeds>,
+    /// True if this member leads, but may not accept the first command yet (GRP-65).
+    pub(super) unconfirmed: bool,
+    pub(super) was_online: bool,
     /// True while a snapshot is on its way to this member.
     pub(super) fetching: bool,
     /// The reason why this member has no snapshot that it needs.
@@ -51,6 +55,11 @@ impl Published {
     /// When positions that moved are published.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.due
+    }
+
+    /// True if the last status said that the member is online.
+    pub(super) fn is_online(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.online)
     }
 
     /// GRP-27: publishes what changed: positions at most once per heartbeat, everything else at
@@ -165,8 +174,14 @@ impl View<'_> {
             Phase::Loading { .. } => return Some(Blocked::Loading),
             Phase::Empty if bound() => return Some(self.history.without_history(self.bonds)),
             Phase::Empty if !self.history.has_company() => return Some(self.history.lonely()),
-            Phase::Empty if self.bonds.peers().next().is_none() => return Some(Blocked::Alone),
-            Phase::Empty => return Some(Blocked::NoLeader),
+            Phase::Empty => {
+                let alone = self.bonds.peers().next().is_none();
+                return self.awaited().or(Some(if alone {
+                    Blocked::Alone
+                } else {
+                    Blocked::NoLeader
+                }));
+            }
             Phase::Member(part) => part,
         };
         let raft = part.raft();
@@ -180,6 +195,13 @@ impl View<'_> {
             let waits = raft.log().commands() == 0 && self.config.founders != Founders::Anybody;
             if waits && !raft.founders_are_here() {
                 return Some(Blocked::Founders);
+            }
+            // A member that is just connecting does not take an online leader offline.
+            if self.unconfirmed
+                && (self.seeds.is_some() || !self.was_online)
+                && let Some(awaited) = self.awaited()
+            {
+                return Some(awaited);
             }
         } else if part.is_catching_up() || self.fetching {
             let refused = self.refused.map(|why| Blocked::Snapshot(why.into()));
@@ -195,13 +217,25 @@ impl View<'_> {
         })
     }
 
+    /// The seeds or members that a bootstrap waits for.
+    fn awaited(&self) -> Option<Blocked> {
+        if !self.config.can_vote {
+            return None;
+        }
+        let members = || {
+            (self.bonds.awaited().len() > 0)
+                .then(|| Blocked::AwaitingMembers(self.bonds.awaited().collect()))
+        };
+        self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(members)
+    }
+
     fn without_leader(&self, raft: &Raft) -> Blocked {
         if !raft.holds() {
             let led = self.bonds.peers().any(|(_, said)| said.leads || said.holds);
             return if !led && self.history.is_bound(self.config) {
                 self.history.without_history(self.bonds)
             } else {
-                Blocked::NoLeader
+                self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader)
             };
         }
         if raft.stands_back() {

@@ -505,10 +505,12 @@ pub enum OperatorError {
     #[error("{0} is no voter that could take over")]
     NotAVoter(PeerId),
     /// A voter that is said to be gone is linked.
-    #[error("{0} is said to be gone, but is linked")]
+    #[error("{0} is still connected; nothing changed: retire it, or stop it and retry")]
     NotGone(PeerId),
     /// A voter that is not said to be gone is not linked.
-    #[error("{0} is not linked, and was not said to be gone")]
+    #[error(
+        "voter {0} is unreachable but not listed as lost; nothing changed: start it or list it"
+    )]
     NotLinked(PeerId),
     /// Another survivor knows more: the call is to be made there.
     #[error("{0} has more of the log: recover there")]
@@ -525,6 +527,21 @@ pub enum OperatorError {
     /// The group was left.
     #[error("the group was left")]
     Closed,
+    /// The request needs a quorum.
+    #[error(
+        "the group has no quorum: restart the missing voters, or call `recover` if they are permanently lost"
+    )]
+    NoQuorum,
+    /// The leader runs a version that does not support the request.
+    #[error(
+        "leader {0} does not support this request; nothing changed: upgrade it or transfer leadership"
+    )]
+    LeaderTooOld(PeerId),
+    /// The snapshot that a recovery starts from could not be written.
+    #[error(
+        "the snapshot for the recovery could not be written; nothing changed: check the disk and retry"
+    )]
+    SnapshotFailed,
 }
 
 /// A number that groups count.

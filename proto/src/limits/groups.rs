@@ -26,15 +26,15 @@ pub const COMMIT_WORD: Duration = Duration::from_millis(1);
 pub const SPARE_HOLD: Duration = Duration::from_millis(4);
 /// Quick commits in a row from which entries wait like that; a short burst reaches all voters at once.
 pub const SPARE_AFTER: u32 = 16;
-/// Bytes of entries that a leader keeps before it refuses more: a snapshot makes room.
+/// Bytes of entries that a leader keeps before it refuses more, on top of three times its snapshot.
 pub const LOG_BYTES: u64 = 256 * 1024 * 1024;
 /// Linearizable reads that wait at one member.
 pub const READS: usize = 16 * 1024;
 
 // --- snapshots --------------------------------------------------------------------------------
 
-/// Bytes of entries behind the last snapshot at which the leader asks for another at the latest, unless the group
-/// says otherwise.
+/// Snapshot size from which the log has to outgrow the snapshot before the next one is taken. As the
+/// default of `snapshot_after`, it selects that rule; any other value is a fixed upper bound.
 pub const SNAPSHOT_AFTER_BYTES: u64 = 32 * 1024 * 1024;
 /// Bytes of entries for which a small state is not written again. A member that joins applies them all:
 /// some hundred thousand commands.
@@ -92,9 +92,19 @@ pub const GROUPS: usize = 4_096;
 pub const BONDS: usize = 1_024;
 /// Time for the handshake of a bond, and for the first frame of a channel.
 pub const BOND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for peers that say they are in a group to be linked before the group is founded without them: some round
-/// trips of a slow network, with a loss among them.
-pub const MEETING: Duration = Duration::from_secs(1);
+/// Wait between the end of the node's search and the bootstrap of a lone member, with the default bootstrap delay:
+/// time for a concurrent advertisement to arrive. Also the interval at which a delayed bootstrap is reconsidered.
+pub const MEETING: Duration = Duration::from_millis(400);
+/// Silence of a leader after which a follower probes it, and the time between probes, on a link without latency.
+pub const LEADER_PROBE: Duration = Duration::from_millis(115);
+/// Unanswered probes after which a follower suspects its leader.
+pub const LEADER_PROBES: u32 = 3;
+/// The most by which a slow response lengthens the time between probes.
+pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
+/// How long a slow response does so.
+pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
+/// Shortest time between two reports of a group's commit point.
+pub const COMMIT_REPORT: Duration = Duration::from_millis(50);
 /// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].
 pub const BOND_RETRY_MIN: Duration = Duration::from_millis(50);
 /// Longest wait before a bond is tried again. One that lived as long begins with the first.

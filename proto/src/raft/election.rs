@@ -90,6 +90,7 @@ impl Raft {
     pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Action>) {
         let term = self.hard.term.next();
         self.set_hard(HardState { term, vote: Some(self.seat()) });
+        self.voted = Some(now);
         self.state = State::Candidate(Ballot::of(self.seat()));
         self.leader = None;
         self.heard = None;
@@ -198,6 +199,7 @@ impl Raft {
             return self.send(from, reply, out);
         }
         self.rest(now);
+        self.voted = Some(now);
         if self.hard.vote.is_none() {
             self.set_hard(HardState { term, vote: Some(from) });
         }

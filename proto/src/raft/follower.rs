@@ -52,6 +52,7 @@ impl Raft {
         if self.leader != Some(from) || term > self.hard.term {
             self.step_down(term, now);
             self.leader = Some(from);
+            self.voted = None;
             self.beats = self.peers.get(&from).map_or(Duration::ZERO, |peer| beats(peer.heartbeat));
             self.ask_reads(out);
         }

@@ -64,7 +64,8 @@ impl Log {
     pub fn before_tail(&self, bytes: u64) -> LogIndex {
         let mut kept = 0;
         for run in self.runs.iter().rev() {
-            if kept >= bytes {
+            // Released versions cannot replay a gap.
+            if kept >= bytes || run.gap() > 0 {
                 return run.end().index;
             }
             kept += (run.data.len() + limits::RUN_COST) as u64;
@@ -213,6 +214,10 @@ impl Log {
 const NOBODY: Origin = Origin { session: 0, number: 0 };
 
 impl Origin {
+    /// The session of control entries that a restore appends. Their number is a count of skipped
+    /// command indexes (STORE-27).
+    pub(crate) const RESTORE: u64 = u64::MAX;
+
     /// The origin of the command that comes `count` commands later.
     #[must_use]
     pub const fn behind(self, count: u32) -> Self {
@@ -233,10 +238,17 @@ impl Run {
         Position { term: self.term, index: LogIndex(self.first.0 + self.count as u64 - 1) }
     }
 
-    /// The number of commands in the run.
+    /// The number of command indexes that the run uses: its commands, or the gap left by a restore.
     #[must_use]
     pub fn commands(&self) -> u64 {
-        if self.kind == Kind::Commands { u64::from(self.count) } else { 0 }
+        if self.kind == Kind::Commands { u64::from(self.count) } else { self.gap() }
+    }
+
+    /// The number of command indexes that a restore skipped at this entry (STORE-27).
+    #[must_use]
+    pub fn gap(&self) -> u64 {
+        let skips = self.kind == Kind::Control && self.origin.session == Origin::RESTORE;
+        if skips { self.origin.number.min(limits::RESTORE_INDEX) } else { 0 }
     }
 
     /// The entries behind `index`, which is one of them but not the last.

@@ -2,7 +2,7 @@
 
 use super::{
     Action, Founders, Kind, Membership, Message, Raft, Run, Seat, State, Voters,
-    progress::Progress, vocabulary::encode,
+    progress::Progress, replication::Leader, vocabulary::encode,
 };
 use crate::{core::Outbox, time::Instant};
 
@@ -54,12 +54,21 @@ impl Raft {
         }
         let State::Leader(leader) = &self.state else { return None };
         let current = &self.history.latest().voters;
-        let stays = |seat: &&Seat| leader.member(seat).is_none_or(|member| member.can_vote);
+        let timeout = self.config.election_timeout;
+        let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
+        let unreachable =
+            |seat: &Seat| other(seat).is_some_and(|it| it.is_unreachable(timeout, now));
+        let stays = |seat: &&Seat| {
+            leader.member(seat).is_none_or(|member| member.can_vote)
+                && !other(seat).is_some_and(|member| member.evicted)
+        };
         let mut wanted: alloc::vec::Vec<Seat> = current.iter().filter(stays).copied().collect();
         let mut ready: alloc::vec::Vec<Seat> = leader
             .members
             .iter()
-            .filter(|member| !member.voter && member.linked && member.can_vote)
+            .filter(|member| {
+                !member.voter && member.can_vote && !member.is_unreachable(timeout, now)
+            })
             .filter(|member| member.caught_up)
             .map(|member| member.seat)
             .collect();
@@ -78,10 +87,13 @@ impl Raft {
         };
         let mut at = 0;
         while at < wanted.len() {
-            if !dead(&wanted[at]) {
+            if !unreachable(&wanted[at]) {
                 at += 1;
             } else if let Some(new) = ready.pop() {
+                // Adding the learner instead would raise the quorum while a voter is missing.
                 wanted[at] = new;
+            } else if !dead(&wanted[at]) {
+                at += 1;
             } else if wanted.len() > SPARE {
                 wanted.remove(at);
             } else {
@@ -93,8 +105,41 @@ impl Raft {
         {
             wanted.push(new);
         }
+        self.drop_silent(&mut wanted, leader, now);
         let wanted = Voters::new(wanted);
         (!wanted.is_empty() && wanted != *current).then_some(wanted)
+    }
+
+    /// RAFT-19: drops the unreachable voters that would endanger the quorum of a new set.
+    fn drop_silent(&self, wanted: &mut alloc::vec::Vec<Seat>, leader: &Leader, now: Instant) {
+        let (timeout, current) = (self.config.election_timeout, &self.history.latest().voters);
+        let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
+        let unreachable =
+            |seat: &Seat| other(seat).is_some_and(|it| it.is_unreachable(timeout, now));
+        // An even set needs one vote less without its silent voter, whose replacement may have come first.
+        let silent = |seat: &Seat| other(seat).is_some_and(|it| now.since(it.heard) > timeout);
+        if wanted.len() > SPARE
+            && wanted.len().is_multiple_of(2)
+            && let Some(at) = wanted.iter().position(silent)
+        {
+            wanted.remove(at);
+        }
+        // A change to a set without a reachable quorum could never commit.
+        while wanted.len() < current.len()
+            && wanted.iter().filter(|seat| unreachable(seat)).count() * 2 >= wanted.len()
+            && let Some(at) = wanted.iter().position(unreachable)
+        {
+            wanted.remove(at);
+        }
+    }
+
+    /// The linked members that have caught up with this leader.
+    pub(crate) fn caught_up(&self) -> impl Iterator<Item = Seat> + '_ {
+        let members = match &self.state {
+            State::Leader(leader) => &leader.members[..],
+            _ => &[],
+        };
+        members.iter().filter(|member| member.linked && member.caught_up).map(|member| member.seat)
     }
 
     /// RAFT-14: true if the change that follows the first command can list the founders.

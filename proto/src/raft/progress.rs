@@ -29,6 +29,8 @@ pub(super) struct Progress {
     pub(super) voter: bool,
     /// True if the member's peer is present under another seat (RAFT-09).
     pub(super) superseded: bool,
+    /// True if an operator asked to remove this voter, and it has not responded since.
+    pub(super) evicted: bool,
     /// True if the last of many quick commits did not need this voter (RAFT-22).
     pub(super) spare: bool,
     /// True if the last messages left no entry unsent: the member is not catching up.
@@ -64,6 +66,11 @@ impl Progress {
         self.linked && self.can_vote
     }
 
+    /// True if the member is disconnected, or has not responded within `timeout`.
+    pub(super) fn is_unreachable(&self, timeout: Duration, now: Instant) -> bool {
+        !self.linked || now.since(self.heard) > timeout
+    }
+
     /// A member of which nothing is known yet; `last` is the first guess at where the logs agree.
     pub(super) fn new(seat: Seat, last: LogIndex, now: Instant) -> Self {
         Self {
@@ -72,6 +79,7 @@ impl Progress {
             linked: false,
             voter: false,
             superseded: false,
+            evicted: false,
             spare: false,
             level: false,
             pace: Pace::Probe { asked: None },

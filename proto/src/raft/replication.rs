@@ -24,8 +24,6 @@ pub(super) struct Leader {
     /// The latest round: a question to all members whether this one still leads.
     pub(super) round: u64,
     pub(super) heartbeat_at: Instant,
-    /// When to look again whether the voters need a change, even if nothing happens until then.
-    pub(super) quorum_at: Instant,
     /// The successor that is to take over, and when the attempt ends.
     pub(super) transfer: Option<(Seat, Instant)>,
     /// True if something happened that may call for other voters.
@@ -46,7 +44,6 @@ impl Leader {
             sets: Vec::new(),
             round: 0,
             heartbeat_at: now + config.heartbeat,
-            quorum_at: now + config.election_timeout,
             transfer: None,
             unsettled: true,
             urgent: LogIndex(0),
@@ -59,7 +56,7 @@ impl Leader {
     pub(super) fn deadline(&self) -> Instant {
         let transfer = self.transfer.map(|(_, at)| at);
         let others = transfer.into_iter().chain(self.word_at);
-        others.fold(self.heartbeat_at.min(self.quorum_at), Instant::min)
+        others.fold(self.heartbeat_at, Instant::min)
     }
 
     /// True if idle members are to hear of the commit index now. The timer is moved only when it
@@ -192,7 +189,7 @@ impl Raft {
         if leader.transfer.is_some() || self.store.is_behind() {
             return Some(Refused::Transferring);
         }
-        if self.log.weight() >= limits::LOG_BYTES {
+        if self.log.weight() >= self.log_limit {
             return Some(Refused::LogFull);
         }
         let first = kind == Kind::Commands && self.log.commands() == 0;
@@ -225,11 +222,11 @@ impl Raft {
         };
         // RAFT-11: a change that leaves a set of one counts for nothing before that voter has it on
         // its disk: after a crash it would vote alone again, and elect itself without what others have.
-        let agreed = if self.leaves_one_unwritten() {
-            kept
-        } else {
-            LogIndex(leader.sets.iter().map(in_set).min().unwrap_or(0))
-        };
+        // Earlier entries wait too, so that the first command is never committed on that voter alone.
+        if self.leaves_one_unwritten() {
+            return false;
+        }
+        let agreed = LogIndex(leader.sets.iter().map(in_set).min().unwrap_or(0));
         let ours = self.log.term_at(agreed) == Some(self.hard.term);
         if agreed <= self.commit || !ours {
             return false;
@@ -400,12 +397,10 @@ impl Raft {
         if leader.transfer.is_some_and(|(_, at)| at <= now) {
             leader.transfer = None;
         }
-        if leader.quorum_at <= now {
-            leader.quorum_at = now + self.config.election_timeout;
-            leader.unsettled = true;
-        }
         if leader.heartbeat_at <= now {
             leader.heartbeat_at = now + self.config.heartbeat;
+            // A voter may have become unreachable without any event.
+            leader.unsettled = true;
             for learner in leader.members.iter_mut().filter(|member| !member.voter) {
                 learner.doubt(self.config.election_timeout, now);
             }
@@ -452,6 +447,7 @@ impl Raft {
             return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
         }
         member.heard = now;
+        member.evicted = false;
         member.round = member.round.max(ack.round);
         match ack.outcome {
             Outcome::Matched { received, durable } => {

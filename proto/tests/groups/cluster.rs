@@ -1,5 +1,8 @@
 //! A few nodes' cores of groups, the links between them, their disks, machines and clients.
 
+#[path = "cluster/links.rs"]
+mod links;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -112,6 +115,10 @@ pub(crate) struct Cluster {
     pub(crate) links: BTreeMap<(usize, usize), u64>,
     /// Pairs that may not be.
     pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// Pairs that have never had each other in their catalogs.
+    pub(crate) strangers: BTreeSet<(usize, usize)>,
+    /// Hosts whose process is stopped, with their links up.
+    pub(crate) paused: BTreeSet<usize>,
     /// The other end of each end.
     ends: BTreeMap<End, End>,
     wires: BTreeMap<End, VecDeque<(Instant, Parcel)>>,
@@ -159,7 +166,7 @@ impl Cluster {
         cluster
     }
 
-    /// Hosts that are all up and alone.
+    /// Hosts that are all up, and do not know of each other.
     pub(crate) fn apart(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
         let mut bytes = [7; 32];
         bytes[..8].copy_from_slice(&seed.to_be_bytes());
@@ -194,6 +201,8 @@ impl Cluster {
             invariants: Invariants::default(),
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
+            strangers: BTreeSet::new(),
+            paused: BTreeSet::new(),
             ends: BTreeMap::new(),
             wires: BTreeMap::new(),
             drained: BTreeMap::new(),
@@ -211,6 +220,7 @@ impl Cluster {
                 cluster.cut.insert((a, b));
             });
         }
+        cluster.strangers.clone_from(&cluster.cut);
         (0..hosts).for_each(|at| cluster.start(at));
         cluster
     }
@@ -233,7 +243,8 @@ impl Cluster {
             draft.groups().extend([id].into_iter().chain(former));
         });
         let config = host.config.clone();
-        let all: Vec<_> = self.hosts.iter().map(|it| it.entry.signed().clone()).collect();
+        let all: Vec<_> =
+            self.known_to(at).into_iter().map(|it| self.hosts[it].entry.signed().clone()).collect();
         all.into_iter().for_each(|entry| self.hosts[at].catalog.set(entry));
         self.know(at, &entry);
         if let Some(former) = former {
@@ -248,7 +259,7 @@ impl Cluster {
 
     /// Everybody has this entry of a host.
     pub(crate) fn know(&mut self, at: usize, entry: &SignedPeerEntry) {
-        for other in 0..self.hosts.len() {
+        for other in self.known_to(at) {
             self.hosts[other].catalog.set(entry.clone());
             if other != at {
                 self.feed(other, Event::PeerChanged(peer(at)));
@@ -282,77 +293,6 @@ impl Cluster {
         self.input(at, Input::Join(Box::new(config.clone())));
         if config.durable {
             self.load(at);
-        }
-    }
-
-    // --- links -----------------------------------------------------------------------------
-
-    pub(crate) fn link(&mut self, a: usize, b: usize) {
-        let both = a != b && self.hosts[a].is_up() && self.hosts[b].is_up();
-        if !both || self.cut.contains(&pair(a, b)) || self.links.contains_key(&pair(a, b)) {
-            return;
-        }
-        self.next_link += 1;
-        let number = self.next_link;
-        self.links.insert(pair(a, b), number);
-        let mut binding = [0; 32];
-        binding[..8].copy_from_slice(&number.to_be_bytes());
-        let link = LinkId(number);
-        for (at, of) in [(a, b), (b, a)] {
-            let side = if at < of { Side::Dialer } else { Side::Listener };
-            let path = Path { link, rtt: us(1_000), side };
-            self.hosts[at].paths.set(peer(of), Some(path));
-            self.feed(at, Event::Connected { peer: peer(of), link, binding });
-        }
-    }
-
-    pub(crate) fn unlink(&mut self, a: usize, b: usize) {
-        if self.links.remove(&pair(a, b)).is_none() {
-            return;
-        }
-        for (at, of) in [(a, b), (b, a)] {
-            let mine = |end: &End, other: &End| end.0 == at && other.0 == of;
-            let lost: Vec<End> =
-                self.ends.iter().filter(|(end, other)| mine(end, other)).map(|(e, _)| *e).collect();
-            self.hosts[at].paths.set(peer(of), None);
-            for end in lost {
-                self.ends.remove(&end);
-                self.wires.remove(&end);
-                self.drained.remove(&end);
-                let reason = DownReason::Lost;
-                self.feed(at, Event::ChannelDown { channel: end.1, reason });
-            }
-            self.feed(at, Event::Disconnected { peer: peer(of) });
-        }
-    }
-
-    /// Links everybody with everybody.
-    pub(crate) fn heal(&mut self) {
-        self.cut.clear();
-        for a in 0..self.hosts.len() {
-            (a + 1..self.hosts.len()).for_each(|b| self.link(a, b));
-        }
-    }
-
-    /// Cuts these hosts off from the others.
-    pub(crate) fn partition(&mut self, side: &[usize]) {
-        for a in 0..self.hosts.len() {
-            for b in a + 1..self.hosts.len() {
-                if side.contains(&a) != side.contains(&b) {
-                    self.unlink(a, b);
-                    self.cut.insert((a, b));
-                }
-            }
-        }
-    }
-
-    /// These hosts can be linked with each other.
-    pub(crate) fn join(&mut self, side: &[usize]) {
-        for a in side {
-            for b in side {
-                self.cut.remove(&pair(*a, *b));
-                self.link(*a, *b);
-            }
         }
     }
 
@@ -567,7 +507,12 @@ impl Cluster {
         let jobs = hosts().filter_map(|(at, host)| Some((host.machine.next()?, 2, (at, nobody))));
         let later = hosts().filter_map(|(at, h)| Some((h.later.front()?.0, 4, (at, nobody))));
         let wires = wires.chain(later);
-        let next = wires.chain(timers).chain(disks).chain(jobs).min();
+        let next = wires
+            .chain(timers)
+            .chain(disks)
+            .chain(jobs)
+            .filter(|(.., who)| !self.paused.contains(&who.0))
+            .min();
         let Some((at, what, who)) = next.filter(|(at, ..)| *at <= end) else { return false };
         self.now = self.now.max(at);
         let host = who.0;

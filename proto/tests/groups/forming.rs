@@ -39,6 +39,7 @@ pub(crate) fn durable_members_form_too() {
 pub(crate) fn nobody_founds_while_others_are_about_to_be_linked() {
     for seed in 0..50 {
         let mut cluster = Cluster::apart(seed, 3, |_| GroupConfig { durable: true, ..config() });
+        cluster.introduce(0, 1);
         cluster.join(&[0, 2]);
         cluster.join(&[1, 2]);
         cluster.run(SECOND / 5);

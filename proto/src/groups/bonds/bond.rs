@@ -117,6 +117,8 @@ pub(in crate::groups) struct Bond {
     pub(in crate::groups) theirs: Option<Announcement>,
     /// The peer's heartbeat interval when it leads, if it told that.
     pub(in crate::groups) heartbeat: Option<Duration>,
+    /// True if the peer may write without a vote.
+    pub(super) writes: bool,
     pub(super) count: Count,
     pub(in crate::groups) since: Instant,
 }
@@ -141,6 +143,7 @@ impl Bond {
             further: [[None, None], [None, None]],
             theirs: None,
             heartbeat: None,
+            writes: false,
             count: Count::default(),
             since,
         }

@@ -12,6 +12,7 @@
 //! | bond | 8 `HEARTBEAT` | both, once | nanoseconds; only to who can read it |
 //! | bond | 9 `WORD` | both | a [`Word`], only to members that read it |
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
+//! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
 //! | commands | 18 `TAKEN` | acceptor | lineage, number, attempt, place |
@@ -53,6 +54,7 @@ const TOLD: u8 = 7;
 pub(super) const HEARTBEAT: u8 = 8;
 const WORD: u8 = 9;
 const SPANS: u8 = 10;
+const SIGNAL: u8 = 11;
 const COMMANDS: u8 = 16;
 const OPEN_SESSION: u8 = 17;
 const TAKEN: u8 = 18;
@@ -133,6 +135,13 @@ pub(in crate::groups) struct Announcement {
     pub(in crate::groups) left: bool,
 }
 
+impl Announcement {
+    /// True if the member has a store: only stores count their starts.
+    pub(in crate::groups) const fn is_durable(&self) -> bool {
+        self.life.boot > 0
+    }
+}
+
 /// Why a leader refuses commands. None of them is in its log, and nothing behind them of the same
 /// attempt will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,6 +179,23 @@ pub(in crate::groups) enum Told {
     RolledBack,
     /// The receiver's state behind this entry is not the sender's, which a majority has.
     Diverged { lineage: Lineage, at: LogIndex },
+}
+
+/// A message between members that have the ability `LIFECYCLE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::groups) enum Signal {
+    /// A liveness probe (GRP-61).
+    Ping,
+    /// The response to a probe.
+    Pong,
+    /// The sender may write on this bond even while it cannot vote (GRP-62).
+    Writes,
+    /// Asks the leader to remove an unreachable voter (GRP-63).
+    Remove(PeerId),
+    /// Asks the leader whether the sender can leave (GRP-24).
+    Leaving,
+    /// The response if no voter set lists the receiver.
+    Released,
 }
 
 /// The description of a snapshot that can be fetched.
@@ -214,6 +240,8 @@ pub(in crate::groups) enum Frame {
     Told(Told),
     /// A message from the leader of another lineage.
     Word(Word),
+    /// See [`Signal`].
+    Signal(Signal),
     /// Spans of the commands that follow on a channel of this class, by their numbers in a session.
     Spans { class: Class, lineage: Lineage, session: u64, spans: Spans },
 
@@ -243,7 +271,11 @@ impl Frame {
     /// The class of the channels on which the frame travels.
     pub(in crate::groups) const fn class(&self) -> Class {
         match self {
-            Self::Raft { .. } | Self::Digest { .. } | Self::Told(_) | Self::Word(_) => Class::Bond,
+            Self::Raft { .. }
+            | Self::Digest { .. }
+            | Self::Told(_)
+            | Self::Word(_)
+            | Self::Signal(_) => Class::Bond,
             Self::Spans { class, .. } => *class,
             Self::Commands { .. }
             | Self::OpenSession { .. }
@@ -276,7 +308,7 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
     let limit = match (class, accepted, kind) {
         (Class::Bond, _, ANNOUNCE) => PROOF + 160,
         (Class::Bond, true, READY) | (Class::Snapshot, true, FETCH_MANIFEST) => 0,
-        (Class::Bond, _, RAFT | DIGEST | TOLD) => 96,
+        (Class::Bond, _, RAFT | DIGEST | TOLD | SIGNAL) => 96,
         (Class::Bond, _, HEARTBEAT) => 10,
         (Class::Bond, _, WORD) => 128,
         (Class::Bond, _, SPANS) | (Class::Commands, true, OWN_SPANS) => 48 + trace::LIST_BYTES,
@@ -398,6 +430,10 @@ pub(in crate::groups) fn put_frame(
             encode(scratch, &(lineage, session, spans));
             (if *class == Class::Bond { SPANS } else { OWN_SPANS }, Bytes::new())
         }
+        Frame::Signal(signal) => {
+            encode(scratch, signal);
+            (SIGNAL, Bytes::new())
+        }
         Frame::Word(word) => {
             encode(scratch, word);
             (WORD, Bytes::new())
@@ -482,6 +518,7 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
             let class = if kind == SPANS { Class::Bond } else { Class::Commands };
             Frame::Spans { class, lineage, session, spans }
         }
+        SIGNAL => Frame::Signal(wire::decode(payload)?),
         WORD => Frame::Word(wire::decode(payload)?),
         COMMANDS => {
             let ((lineage, session, number, count, attempt), data) = first(payload)?;

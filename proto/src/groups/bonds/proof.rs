@@ -1,6 +1,7 @@
 //! The ids of a group, and the proofs that go with announcements.
 
 use super::*;
+use crate::discovery::PeerEntry;
 
 impl Bonds {
     /// GRP-01: members of earlier versions know the group under this id.

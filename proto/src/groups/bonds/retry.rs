@@ -16,11 +16,6 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// True until an attempt has failed.
-    pub(super) fn is_first(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// Counts a failure, and returns the wait until the next attempt.
     pub(super) fn after(&mut self, declined: bool) -> Duration {
         if declined && self.failures == 0 && self.early < EARLY {

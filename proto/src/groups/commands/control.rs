@@ -67,7 +67,7 @@ mod tests {
             Control::Decided(Decision::Stops(crate::groups::stance::Weight {
                 said: 1,
                 several: true,
-                commands: 300,
+                standing: 300,
                 lineage: core::cmp::Reverse(Lineage([3; 16])),
             })),
         ];

@@ -103,6 +103,7 @@ impl Intake {
                     self.put(sessions, handed, run.origin.session, place);
                     index.0 += u64::from(count);
                 }
+                Kind::Control if run.gap() > 0 => index.0 += run.gap(),
                 Kind::Control => self.rebuild_control(sessions, handed, run),
                 Kind::Noop | Kind::Membership => {}
             }

@@ -152,14 +152,14 @@ const STANCE: [u8; 10] = *b"mosaik say";
 fn frozen_stance(stance: &Stance) -> Vec<(u64, Session)> {
     let weights = [(1, stance.claimed), (2, stance.stopped)];
     let freeze = |(kind, weight): (u8, Option<Weight>)| {
-        let Weight { said, several, commands, lineage: Reverse(lineage) } = weight?;
+        let Weight { said, several, standing, lineage: Reverse(lineage) } = weight?;
         let mut peer = [0; 32];
         peer[..10].copy_from_slice(&STANCE);
         (peer[10], peer[11]) = (kind, u8::from(several));
         peer[12..16].copy_from_slice(&said.to_be_bytes());
         peer[16..].copy_from_slice(&lineage.0);
         let (peer, used) = (PeerId::from_bytes(peer), LogIndex(u64::MAX));
-        let session = Session { peer, nonce: commands, next: 0, used, places: Places::default() };
+        let session = Session { peer, nonce: standing, next: 0, used, places: Places::default() };
         Some((u64::MAX - 2 + u64::from(kind), session))
     };
     weights.into_iter().filter_map(freeze).collect()
@@ -178,7 +178,7 @@ fn thawed_stance(live: &mut Vec<(u64, Session)>) -> Stance {
         let weight = Weight {
             said: u32::from_be_bytes([a, b, c, d]),
             several: bytes[11] > 0,
-            commands: *nonce,
+            standing: *nonce,
             lineage: Reverse(Lineage(lineage)),
         };
         let place = if bytes[10] == 1 { &mut stance.claimed } else { &mut stance.stopped };

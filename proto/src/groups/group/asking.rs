@@ -34,7 +34,7 @@ impl Group {
         data: Bytes,
         cx: &mut Cx<'_>,
     ) -> Result<LogIndex, Why> {
-        if self.is_stalled() {
+        if self.is_stalled() || kind == Kind::Commands && self.delays_first_command(cx) {
             return Err(Why::NotLeader);
         }
         let asker = self.bonds.get(&peer).map(|said| Seat { peer, id: said.seat });
@@ -42,6 +42,12 @@ impl Group {
             Some(taken) => taken.map_err(Why::from),
             None => Err(Why::NotLeader),
         }
+    }
+
+    /// GRP-65: true while the first command has to wait. With founders, Raft has its own rule first.
+    fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
+        self.history.delays_first_command(&self.bonds, cx)
+            && self.history.raft().is_some_and(raft::Raft::founders_are_here)
     }
 
     /// GRP-50: true if this member leads alone, and its store refuses to write: commands wait outside of the
@@ -64,17 +70,26 @@ impl Group {
         if self.faults.is_fenced() {
             return;
         }
-        if self.snapshots.wants_mark(raft)
-            && let Some(at) = self.append_control(&Control::Mark, cx)
-        {
-            self.snapshots.marked(at);
+        if self.snapshots.wants_mark(raft) {
+            // A full log must not refuse the entry that compacts it.
+            self.limit_log(u64::MAX);
+            if let Some(at) = self.append_control(&Control::Mark, cx) {
+                self.snapshots.marked(at);
+            }
         }
+        self.limit_log(self.snapshots.log_limit());
         let Some(raft) = self.history.raft() else { return };
         let commands = raft.log().commands();
         if self.snapshots.wants_comparison(commands)
             && self.append_control(&Control::Compare, cx).is_some()
         {
             self.snapshots.compares_at(commands);
+        }
+    }
+
+    const fn limit_log(&mut self, bytes: u64) {
+        if let Some(part) = self.history.part_mut() {
+            part.limit_log(bytes);
         }
     }
 
@@ -89,7 +104,8 @@ impl Group {
         } else if self.history.is_given_up() {
             Some(Rejection::StoreFailed)
         } else {
-            (!self.config.can_vote).then_some(Rejection::ReadOnly)
+            (!self.config.can_vote && !self.options.writes_without_vote)
+                .then_some(Rejection::ReadOnly)
         };
         self.commands.refuse(rejection);
     }
@@ -109,6 +125,10 @@ impl Group {
             let (commands, _, mut step) = self.parts(cx);
             commands.ask(leader, lineage, &mut step);
             return false;
+        }
+        if self.delays_first_command(cx) {
+            self.bonds.expire_awaited(&self.config, cx);
+            return asked;
         }
         while let Some(wish) = self.commands.next_wish(leader, cx.now()) {
             asked = true;
@@ -242,7 +262,7 @@ impl Group {
 
     /// Answers all requests, because the group is left.
     pub(super) fn end_requests(&mut self, cx: &mut Cx<'_>) {
-        for request in self.operator.end() {
+        for request in self.operator.end().chain(self.removals.end()) {
             self.reply(request, Err(OperatorError::Closed), cx);
         }
     }
@@ -262,8 +282,9 @@ impl Group {
 
     /// GRP-17: goes on without voters that the operator calls lost for good.
     pub(super) fn recover(&mut self, request: RequestId, gone: &BTreeSet<PeerId>, cx: &mut Cx<'_>) {
-        if let Some(result) = self.history.release(&self.config, &self.bonds) {
+        if let Some(result) = self.history.release(&self.config, &self.bonds, cx) {
             if result.is_ok() {
+                self.bonds.clear_awaited();
                 // An empty copy is left first, which takes a store a while.
                 self.found(cx);
             }
@@ -285,7 +306,7 @@ impl Group {
             return self.reply(request, result, cx);
         }
         match self.freeze_for_fork(cx) {
-            Some(snapshot) => self.operator.recover(request, self.until(cx), snapshot),
+            Some(snapshot) => self.operator.recover(request, snapshot),
             None => self.reply(request, Err(OperatorError::TimedOut), cx),
         }
     }
@@ -294,7 +315,7 @@ impl Group {
         let (handed, commands) = (self.commands.handed(), self.commands.index());
         let snapshot = self.history.frozen_base(handed, commands)?;
         let head = head::encode(&snapshot, &self.commands.encoded_sessions(handed))?;
-        if self.snapshots.is_busy() {
+        if self.snapshots.is_busy() || self.operator.is_recovering() {
             return None;
         }
         self.output(Output::Freeze { snapshot: Box::new(snapshot.clone()), head }, cx);

@@ -3,12 +3,14 @@
 use super::{Group, PROBE};
 use crate::{
     groups::{
-        Loaded, Notice, Output, Rejection, StoreFault,
+        CommitPoint, Index, Loaded, Notice, Output, Rejection, Report, StoreFault,
         changes::Changes,
+        commit_point::CommitReports,
         context::Cx,
-        history::{Departure, LOST_STORE, Leaving, Part, Phase, Verdict},
+        history::{LOST_STORE, Part, Phase, Verdict},
     },
     ids::PeerId,
+    limits,
     raft::{self, Lineage, LogIndex, Snapshot, Stored, Write},
 };
 
@@ -18,6 +20,7 @@ impl Group {
     /// Decides by all announcements whether to found, fork, follow or stay, and does so.
     pub(super) fn decide(&mut self, cx: &mut Cx<'_>) {
         self.history.look(&self.config, &self.bonds);
+        self.bonds.expire_awaited(&self.config, cx);
         if self.history.is_loading() || self.leaving.has_begun() {
             return self.history.stop_waiting();
         }
@@ -27,7 +30,7 @@ impl Group {
         match verdict {
             Verdict::Found => self.found(cx),
             Verdict::Fork => self.fork(cx),
-            Verdict::Drop => self.leave_lineage(cx),
+            Verdict::Drop => self.leave_lineage(0, cx),
             Verdict::Follow(lineage) => self.follow(lineage, cx),
             Verdict::Stay | Verdict::Wait | Verdict::Conflict(..) => {}
         }
@@ -52,8 +55,8 @@ impl Group {
     }
 
     /// True if this member may vote, by the will of its host.
-    fn votes(&self) -> bool {
-        self.config.can_vote && (!self.leaving.has_begun() || self.config.durable)
+    pub(super) fn votes(&self) -> bool {
+        self.config.can_vote && !self.leaving.resigns()
     }
 
     /// Tells the others what this member is, if that changed.
@@ -69,8 +72,8 @@ impl Group {
 
     /// GRP-10: begins a history.
     pub(super) fn found(&mut self, cx: &mut Cx<'_>) {
-        self.leave_lineage(cx);
-        if let Some(part) = self.history.found(&self.config, cx.now()) {
+        self.leave_lineage(0, cx);
+        if let Some(part) = self.history.found(&self.config, cx.env.now) {
             self.enter(part, cx);
             self.raft(raft::Event::Timeout, cx);
         }
@@ -78,7 +81,15 @@ impl Group {
 
     /// GRP-15: takes part in a history that another member has.
     fn follow(&mut self, lineage: Lineage, cx: &mut Cx<'_>) {
-        self.leave_lineage(cx);
+        let mine = self.history.part().map(Part::lineage);
+        let heirs = self
+            .bonds
+            .peers()
+            .filter(|(_, said)| said.lineage == Some(lineage) && said.parent == mine);
+        // A restore skips indexes, so a far higher count proves nothing.
+        let limit = self.history.part().map_or(0, Part::at_stake) + limits::RESTORE_GAP / 2;
+        let inherited = heirs.map(|(_, said)| said.commands).filter(|count| *count < limit).max();
+        self.leave_lineage(inherited.unwrap_or(0), cx);
         if let Some(part) = self.history.follow(lineage, &self.config, cx.now()) {
             self.enter(part, cx);
         }
@@ -116,27 +127,28 @@ impl Group {
 
     // --- leaving a history -----------------------------------------------------------------
 
-    /// Leaves a lineage for another, and says what is lost by it.
-    fn leave_lineage(&mut self, cx: &mut Cx<'_>) {
+    /// Leaves the lineage for one that has its first `inherited` commands, and reports what is lost.
+    fn leave_lineage(&mut self, inherited: u64, cx: &mut Cx<'_>) {
         let Some(part) = self.history.part() else { return };
         let (lineage, lost) = (part.lineage(), part.raft().log().commands());
         if lost > 0 {
             self.notice(Notice::Superseded { lineage, lost }, cx);
         }
+        if part.at_stake() > inherited {
+            self.notice(Notice::WritesDiscarded { lineage, through: Index(part.at_stake()) }, cx);
+        }
         self.begin_anew(cx);
     }
 
-    /// Leaves a lineage that the operator gave up for another.
+    /// Discards this replica with everything in it.
     pub(super) fn give_up(&mut self, cx: &mut Cx<'_>) {
-        let Some(part) = self.history.part() else { return };
-        let (lineage, lost) = (part.lineage(), part.raft().log().commands());
-        self.notice(Notice::Superseded { lineage, lost }, cx);
-        self.begin_anew(cx);
+        self.leave_lineage(0, cx);
     }
 
     /// GRP-19: begins as an empty member under a new seat. With a store that takes a while.
     fn begin_anew(&mut self, cx: &mut Cx<'_>) {
         self.history.keep_loss();
+        self.commit_reports = CommitReports::default();
         if !self.commands.index().is_zero() {
             self.output(Output::Reset, cx);
             if !self.config.restartable {
@@ -186,6 +198,26 @@ impl Group {
             // longest ago.
             let boot = self.history.mark();
             self.output(Output::RememberBoot { seat: LOST_STORE, boot }, cx);
+        }
+    }
+
+    /// GRP-64: applies the log up to the commit point that the host stored.
+    pub(in crate::groups) fn on_commit_point(&mut self, point: CommitPoint, cx: &mut Cx<'_>) {
+        if self.history.part().is_some_and(|part| part.lineage() == point.lineage) {
+            self.direct(raft::Directive::Committed(point.position), cx);
+            self.changes |= Changes::SEEN;
+        }
+    }
+
+    /// GRP-64: gives the host the commit point to store, when that is due.
+    pub(super) fn report_commit(&mut self, cx: &mut Cx<'_>) {
+        let (part, closed) =
+            (self.history.part().filter(|_| self.config.durable), self.is_closed());
+        // A host does not have to take reports.
+        if let Some(point) = self.commit_reports.poll(part, closed, cx.now())
+            && cx.shared.reports.len() < limits::GROUPS
+        {
+            cx.shared.reports.push_back(Report::Committed { group: self.config.id, point });
         }
     }
 
@@ -252,55 +284,5 @@ impl Group {
     fn end_without_store(&mut self, cx: &mut Cx<'_>) {
         self.history.give_up_store();
         self.end_calls(Rejection::StoreFailed, cx);
-    }
-
-    // --- leaving the group -----------------------------------------------------------------
-
-    /// GRP-24: a voter in memory has its removal committed, as long as another voter stays; what it
-    /// knows is gone with it. One with a store keeps its seat, and only sees to it that another leads: a
-    /// group whose members all stop must find its voters again.
-    pub(super) fn leave(&mut self, cx: &mut Cx<'_>) {
-        if self.leaving.has_begun() {
-            return;
-        }
-        let end = cx.now() + self.config.timing.leave_timeout;
-        let led = self.history.leads();
-        self.leaving = Leaving::Until { end, led };
-        self.judge_calls();
-        self.changes |= Changes::BONDS | Changes::STATUS;
-        if !self.config.durable {
-            self.raft(raft::Event::CanVote(false), cx);
-        } else {
-            self.raft(raft::Event::Transfer(None), cx);
-        }
-    }
-
-    pub(super) fn leaving_timeout(&mut self, cx: &mut Cx<'_>) {
-        if self.leaving.deadline().is_some_and(|end| end <= cx.now()) {
-            self.close(cx);
-        }
-    }
-
-    /// Leaves when nobody counts on this member any more.
-    pub(super) fn go_on_leaving(&mut self, cx: &mut Cx<'_>) {
-        if !self.leaving.has_begun() {
-            return;
-        }
-        let (durable, idle) = (self.config.durable, self.commands.is_idle());
-        match self.leaving.judge(&self.history, durable, idle, &self.bonds) {
-            Departure::Later => {}
-            Departure::HandOver => {
-                self.raft(raft::Event::Transfer(None), cx);
-            }
-            Departure::Now => self.close(cx),
-        }
-    }
-
-    fn close(&mut self, cx: &mut Cx<'_>) {
-        self.leaving = Leaving::Over;
-        self.announce(cx);
-        self.end_requests(cx);
-        self.end_calls(Rejection::Closed, cx);
-        self.output(Output::Closed, cx);
     }
 }

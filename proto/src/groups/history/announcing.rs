@@ -64,6 +64,7 @@ impl History {
             established: false,
             commands: 0,
             parent: None,
+            legacy: false,
         };
         if let Some(part) = self.part() {
             let raft = part.raft();
@@ -80,7 +81,7 @@ impl History {
 }
 
 /// The claim of a bonded member.
-pub(super) fn claim_of(peer: PeerId, said: &Announcement) -> Claim {
+pub(super) fn claim_of(peer: PeerId, said: &Announcement, legacy: bool) -> Claim {
     Claim {
         peer,
         seat: said.seat,
@@ -92,5 +93,6 @@ pub(super) fn claim_of(peer: PeerId, said: &Announcement) -> Claim {
         established: said.established,
         commands: said.commands,
         parent: said.parent,
+        legacy,
     }
 }

@@ -56,24 +56,31 @@ impl Company {
     }
 
     /// When the next member counts as away, or is forgotten.
-    pub(super) fn deadline(&self, timing: &ConsensusConfig) -> Option<Instant> {
+    pub(super) fn deadline(&self, timing: &ConsensusConfig, durable: bool) -> Option<Instant> {
+        let forgets = self.forgets(durable);
         let next = |presence: &Presence| match presence {
             Presence::Here => None,
             Presence::Late(since) => Some(*since + timing.election_timeout),
-            Presence::Away(since) => Some(*since + timing.dead_voter_timeout),
+            Presence::Away(since) => forgets.then(|| *since + timing.dead_voter_timeout),
         };
         self.0.values().filter_map(next).min()
     }
 
     /// Serves the deadlines that have passed. True if something changed.
-    pub(super) fn on_timeout(&mut self, timing: &ConsensusConfig, now: Instant) -> bool {
+    pub(super) fn on_timeout(
+        &mut self,
+        timing: &ConsensusConfig,
+        durable: bool,
+        now: Instant,
+    ) -> bool {
+        let forgets = self.forgets(durable);
         let mut changed = false;
         self.0.retain(|_, presence| {
             match *presence {
                 Presence::Late(since) if since + timing.election_timeout <= now => {
                     *presence = Presence::Away(since);
                 }
-                Presence::Away(since) if since + timing.dead_voter_timeout <= now => {
+                Presence::Away(since) if forgets && since + timing.dead_voter_timeout <= now => {
                     changed = true;
                     return false;
                 }
@@ -83,6 +90,19 @@ impl Company {
             true
         });
         changed
+    }
+
+    /// True if absent members expire. A durable minority keeps waiting, however long the partition lasts.
+    fn forgets(&self, durable: bool) -> bool {
+        !durable || {
+            let (here, away) = self.count();
+            here > away
+        }
+    }
+
+    /// The number of members, including this one and `others`.
+    pub(super) fn size_with(&self, others: impl Iterator<Item = PeerId>) -> usize {
+        1 + self.0.len() + others.filter(|peer| !self.0.contains_key(peer)).count()
     }
 
     /// Numbers of members that are here, this one included, and that are away.
@@ -153,10 +173,12 @@ mod tests {
         company.look(&BTreeSet::from([peer(2)]), at(2));
         company.look(&BTreeSet::new(), at(5));
         assert_eq!(company.count(), (3, 0), "they may be back in a moment");
-        assert_eq!(company.deadline(&timing), Some(at(4)));
-        assert!(!company.on_timeout(&timing, at(3)) && company.on_timeout(&timing, at(7)));
-        assert_eq!((company.count(), company.deadline(&timing)), ((1, 2), Some(at(62))));
-        assert!(company.on_timeout(&timing, at(62)));
+        assert_eq!(company.deadline(&timing, false), Some(at(4)));
+        assert!(
+            !company.on_timeout(&timing, false, at(3)) && company.on_timeout(&timing, false, at(7))
+        );
+        assert_eq!((company.count(), company.deadline(&timing, false)), ((1, 2), Some(at(62))));
+        assert!(company.on_timeout(&timing, false, at(62)));
         assert_eq!(company.count(), (1, 1));
         company.look(&BTreeSet::from([peer(2)]), at(63));
         assert_eq!(company.count(), (2, 0));

@@ -3,7 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{
-    Founding, History, LOST_STORE,
+    History, LOST_STORE,
+    bootstrap::Founding,
     phase::{Part, Phase},
     starts::Starts,
 };
@@ -12,17 +13,17 @@ use crate::{
     ids::PeerId,
     raft::{self, Lineage, Membership, Raft, Run, Seat, SeatId, Snapshot, Stored, sole},
     rng::Rng,
-    time::Instant,
+    time::{Instant, Now, UnixMillis},
 };
 
 impl History {
     /// GRP-10: the part of the sole voter of a new lineage. Only an empty member founds: one with a copy
     /// leaves that first.
-    pub(in crate::groups) fn found(&mut self, config: &GroupConfig, now: Instant) -> Option<Part> {
+    pub(in crate::groups) fn found(&mut self, config: &GroupConfig, now: Now) -> Option<Part> {
         let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
         self.founding = Founding::Idle;
-        let lineage = self.new_lineage();
-        let raft = Raft::found(raft_config(config, seat, lineage), self.fresh_rng(), now);
+        let lineage = Lineage::new(half(&mut self.rng), now.wall);
+        let raft = Raft::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
         self.company.write_off();
         Some(Part::new(raft, sole(seat), 0).founded())
     }
@@ -46,7 +47,7 @@ impl History {
         let log = raft.log();
         let behind = log.runs().map(Run::commands).sum::<u64>();
         let (last, commands) = (log.base(), log.commands() - behind);
-        let lineage = self.new_lineage();
+        let lineage = self.successor_lineage()?;
         Some(Snapshot { lineage, last, membership: sole(seat), commands })
     }
 
@@ -56,7 +57,7 @@ impl History {
         handed: raft::LogIndex,
         commands: Index,
     ) -> Option<Snapshot> {
-        let lineage = self.new_lineage();
+        let lineage = self.successor_lineage()?;
         let (raft, seat) = (self.raft()?, self.store.seat?);
         let last = raft::Position { term: raft.log().term_at(handed)?, index: handed };
         Some(Snapshot { lineage, last, membership: sole(seat), commands: commands.0 })
@@ -89,7 +90,7 @@ impl History {
         let Snapshot { lineage, membership, commands, .. } = stored.base.clone();
         let config = raft_config(config, self.store.seat?, lineage);
         let raft = Raft::new(config, stored, self.fresh_rng(), now);
-        Some(Part::new(raft, membership, commands))
+        Some(Part::new(raft, membership, commands).resumed())
     }
 
     /// Takes part in a history from now on.
@@ -150,8 +151,10 @@ impl History {
         }
     }
 
-    fn new_lineage(&mut self) -> Lineage {
-        Lineage(half(&mut self.rng))
+    /// The id of a fork. It keeps the cluster's age, and counts as just older than its parent.
+    fn successor_lineage(&mut self) -> Option<Lineage> {
+        let created = self.part()?.lineage().created();
+        Some(Lineage::new(half(&mut self.rng), UnixMillis(created.0.saturating_sub(1))))
     }
 
     fn fresh_rng(&mut self) -> Rng {

@@ -8,9 +8,10 @@ use crate::{
         OperatorError,
         bonds::{Bonds, frames::Announcement},
         config::GroupConfig,
+        context::Cx,
     },
     ids::{PeerId, RequestId},
-    raft::{Lineage, Role, Seat, Snapshot},
+    raft::{Lineage, LogIndex, Role, Seat, Snapshot},
     time::Instant,
 };
 
@@ -38,16 +39,15 @@ pub(in crate::groups) struct Operator {
     /// A request that this history goes on though it stopped.
     resuming: Option<Waiting>,
     /// A recovery that waits for this snapshot.
-    recovering: Option<(Waiting, Snapshot)>,
+    recovering: Option<(RequestId, Snapshot)>,
 }
 
 impl Operator {
     /// When the first request has waited for too long.
     pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
         let yielding = self.yielding.iter().map(|yielding| &yielding.waiting);
-        let recovering = self.recovering.iter().map(|(waiting, _)| waiting);
         let others = self.transfer.iter().chain(&self.resuming);
-        others.chain(yielding).chain(recovering).map(|waiting| waiting.until).min()
+        others.chain(yielding).map(|waiting| waiting.until).min()
     }
 
     /// Takes the requests that waited for too long. A recovery ends with its snapshot.
@@ -66,9 +66,9 @@ impl Operator {
     pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         let Self { transfer, yielding, resuming, recovering } = core::mem::take(self);
         let yielding = yielding.map(|yielding| yielding.waiting);
-        let recovering = recovering.map(|(waiting, _)| waiting);
-        let all = [transfer, yielding, resuming, recovering];
-        all.into_iter().flatten().map(|waiting| waiting.request)
+        let all =
+            [transfer, yielding, resuming].into_iter().flatten().map(|waiting| waiting.request);
+        all.chain(recovering.map(|(request, _)| request))
     }
 
     /// Notes a request for another leader. Returns the one before.
@@ -100,19 +100,26 @@ impl Operator {
     }
 
     /// Notes a recovery that waits until this snapshot is frozen.
-    pub(in crate::groups) fn recover(
-        &mut self,
-        request: RequestId,
-        until: Instant,
-        snapshot: Snapshot,
-    ) {
-        self.recovering = Some((Waiting { request, until }, snapshot));
+    pub(in crate::groups) fn recover(&mut self, request: RequestId, snapshot: Snapshot) {
+        self.recovering = Some((request, snapshot));
+    }
+
+    /// True while a recovery waits for its snapshot.
+    pub(in crate::groups) const fn is_recovering(&self) -> bool {
+        self.recovering.is_some()
+    }
+
+    /// Takes the recovery whose snapshot at this index could not be written.
+    pub(in crate::groups) fn recovery_failed(&mut self, at: LogIndex) -> Option<RequestId> {
+        self.recovering
+            .take_if(|(_, snapshot)| snapshot.last.index == at)
+            .map(|(request, _)| request)
     }
 
     /// Takes the recovery that waits for what was frozen.
     pub(in crate::groups) fn recovered(&mut self, frozen: &Snapshot) -> Option<RequestId> {
         let waits = self.recovering.take_if(|(_, snapshot)| snapshot == frozen);
-        waits.map(|(waiting, _)| waiting.request)
+        waits.map(|(request, _)| request)
     }
 
     /// Notes a request to give this history up for another.
@@ -193,18 +200,22 @@ impl History {
         }
     }
 
-    /// GRP-55: releases a member that is bound, so that it may begin anew, as the operator says.
-    /// `None` if there is something to recover from instead.
+    /// GRP-55, GRP-60: lets a member without data bootstrap although it waits for others. `None` if it
+    /// does not wait, or has data to recover from.
     pub(in crate::groups) fn release(
         &mut self,
         config: &GroupConfig,
         bonds: &Bonds,
+        cx: &Cx<'_>,
     ) -> Option<Result<(), OperatorError>> {
-        let empty = !self.is_loading()
-            && self
-                .raft()
-                .is_none_or(|raft| raft.leader().is_none() && raft.log().last().index.0 == 0);
-        if !empty || !self.is_bound(config) || !config.can_vote {
+        let stuck = self.leader().is_none() || self.leads() && self.delays_first_command(bonds, cx);
+        let empty = !self.is_loading() && self.raft().is_none_or(|raft| raft.log().commands() == 0);
+        let waits = self.is_bound(config)
+            || cx.shared.seeds.is_some()
+            || bonds.awaited().len() > 0
+            || !self.has_company()
+            || self.must_stand_back(bonds);
+        if !(stuck && empty && waits && config.can_vote) {
             return None;
         }
         let knows = |(peer, said): (PeerId, &Announcement)| {
@@ -214,6 +225,7 @@ impl History {
             return Some(Err(OperatorError::BehindAnother(peer)));
         }
         self.past.release();
+        self.forced = true;
         Some(Ok(()))
     }
 }

@@ -8,8 +8,8 @@ use crate::{
     groups::{bonds::Bonds, index::Index},
     ids::PeerId,
     raft::{
-        Action, Event, Lineage, LogIndex, Membership, Message, Position, Raft, Role, Run, Seat,
-        Snapshot,
+        Action, Directive, Event, Lineage, LogIndex, Membership, Message, Position, Raft, Role,
+        Run, Seat, Snapshot,
     },
     time::Instant,
     wire,
@@ -42,6 +42,8 @@ pub(in crate::groups) struct Part {
     established: bool,
     /// True if this member founded the lineage in this life, and so saw all of its log.
     founded: bool,
+    /// True if the log came from a store without a commit point: any part of it may be committed.
+    commit_unknown: bool,
     /// Commands known to be committed.
     committed: u64,
     /// The voters in force behind the last entry that was handed over.
@@ -73,6 +75,7 @@ impl Part {
             parent: None,
             established: false,
             founded: false,
+            commit_unknown: false,
             committed,
             voters,
             linked: Vec::new(),
@@ -85,6 +88,12 @@ impl Part {
     /// Makes this the part of the founder.
     pub(super) const fn founded(mut self) -> Self {
         self.founded = true;
+        self
+    }
+
+    /// Marks a part that was loaded from a store.
+    pub(super) const fn resumed(mut self) -> Self {
+        self.commit_unknown = true;
         self
     }
 
@@ -117,6 +126,17 @@ impl Part {
     /// Commands known to be committed.
     pub(in crate::groups) const fn committed(&self) -> u64 {
         self.committed
+    }
+
+    /// The commands that count as lost if this replica is discarded.
+    pub(in crate::groups) fn at_stake(&self) -> u64 {
+        if self.commit_unknown { self.raft.log().commands() } else { self.committed }
+    }
+
+    /// True if a committed or later voter set lists the peer.
+    pub(in crate::groups) fn lists(&self, peer: &PeerId) -> bool {
+        let mut sets = self.voters.sets().chain(self.raft.membership().sets());
+        sets.any(|set| set.iter().any(|seat| seat.peer == *peer))
     }
 
     /// True if no other member can have the log: it is that of a founder whom nobody joined.
@@ -156,9 +176,25 @@ impl Part {
         self.raft.handle(now, event, out);
     }
 
+    /// Gives Raft a directive.
+    pub(in crate::groups) fn direct(
+        &mut self,
+        now: Instant,
+        directive: Directive,
+        out: &mut Outbox<Action>,
+    ) {
+        self.raft.direct(now, directive, out);
+    }
+
+    /// Sets the log size at which proposals are refused.
+    pub(in crate::groups) const fn limit_log(&mut self, bytes: u64) {
+        self.raft.limit_log(bytes);
+    }
+
     /// Counts the commands of a run that is committed.
     pub(in crate::groups) fn commit(&mut self, run: &Run) {
         self.committed += run.commands();
+        self.commit_unknown = false;
     }
 
     /// Takes in another role or leader.
@@ -221,8 +257,8 @@ impl Part {
         })
     }
 
-    /// Events by which Raft learns of the members of its lineage that are bonded. `reads` says whether one may
-    /// lead as far as its version is concerned.
+    /// Events by which Raft learns of the members of its lineage that are bonded. `reads` says whether one is
+    /// eligible as a voter.
     pub(in crate::groups) fn link(
         &mut self,
         bonds: &Bonds,

@@ -3,7 +3,6 @@
 //! [`stance`](crate::groups::stance).
 
 use alloc::{collections::BTreeMap, vec::Vec};
-use core::cmp::Reverse;
 
 use super::{History, phase::Part};
 use crate::{
@@ -134,7 +133,7 @@ impl History {
         cx: &mut Cx<'_>,
     ) -> Option<Control> {
         let Stances { applied, logged } = stances;
-        let weight = self.weight(applied);
+        let weight = self.weight_against((peer, lineage), applied, bonds, cx);
         let weight = *self.rivals.weighs.entry(lineage).or_insert(weight);
         let weight = applied.claimed.map_or(weight, |claimed| claimed.max(weight));
         let theirs = self.rivals.heard.get(&peer).copied();
@@ -154,18 +153,32 @@ impl History {
         }
     }
 
-    /// The weight of this history now.
+    /// The weight of this lineage now.
     pub(in crate::groups) fn weight(&self, applied: Stance) -> Weight {
-        let (several, commands, lineage) = match self.part() {
-            Some(part) => {
-                let raft = part.raft();
-                let several = raft.membership().sets().any(|set| set.len() > 1);
-                (several, raft.log().commands(), part.lineage())
-            }
-            None => (false, 0, Lineage::default()),
-        };
         let said = applied.claimed.map_or(0, |claimed| claimed.said);
-        Weight { said, several, commands, lineage: Reverse(lineage) }
+        Weight::new(said, self.voters(), self.part().map(Part::lineage).unwrap_or_default())
+    }
+
+    fn voters(&self) -> usize {
+        self.raft().map_or(0, |raft| raft.membership().voters.len())
+    }
+
+    /// The weight to tell one rival. Any value is safe, because both sides compare the same two.
+    fn weight_against(
+        &self,
+        (peer, rival): Met,
+        applied: Stance,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> Weight {
+        let weight = self.weight(applied);
+        // A released leader states its number of commands, which any standing exceeds. Give way unless this
+        // side is clearly larger.
+        let theirs = bonds.peers().filter(|(_, said)| said.holds && said.lineage == Some(rival));
+        if cx.is_legacy(&peer) && self.voters() <= theirs.count().max(2) {
+            return Weight { standing: 0, ..weight };
+        }
+        weight
     }
 }
 

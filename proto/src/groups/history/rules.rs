@@ -10,6 +10,7 @@ use core::cmp::Reverse;
 use crate::{
     ids::PeerId,
     raft::{Lineage, SeatId},
+    time::UnixMillis,
 };
 
 /// The claim of a member, by which histories are chosen.
@@ -32,15 +33,28 @@ pub(in crate::groups) struct Claim {
     pub(in crate::groups) commands: u64,
     /// The lineage that this one was made from, because it could not go on.
     pub(in crate::groups) parent: Option<Lineage>,
+    /// True if the member ranks lineages by their commands, as released versions do.
+    pub(in crate::groups) legacy: bool,
 }
 
 /// GRP-12: the rank of a lineage. The highest wins.
-pub(super) type Rank = (bool, u64, Reverse<Lineage>);
+pub(super) type Rank = (bool, u64, Reverse<(UnixMillis, Lineage)>);
 
 impl Claim {
-    /// The rank of the claimed lineage.
-    pub(super) fn rank(&self) -> Option<Rank> {
-        Some((self.established, self.commands, Reverse(self.lineage?)))
+    /// The rank of the claimed lineage. Two leaders must use the same order, or both could yield.
+    fn rank(&self, legacy: bool) -> Option<Rank> {
+        let lineage = self.lineage?;
+        let (commands, created) = if legacy {
+            (self.commands, UnixMillis(0))
+        } else {
+            (self.commands.min(1), lineage.created())
+        };
+        Some((self.established, commands, Reverse((created, lineage))))
+    }
+
+    /// True if the claimed lineage stopped after a split brain (GRP-14).
+    const fn is_stopped(&self) -> bool {
+        self.holds && self.established && self.commands == 0
     }
 
     /// The lineage that the member leads.
@@ -61,12 +75,14 @@ pub(in crate::groups) struct Own {
     /// True if the member had a history that others may have, or met one (GRP-55): it begins none
     /// by itself.
     pub(super) bound: bool,
-    /// True while the host still looks for members (GRP-56).
+    /// True while the node searches, or waits for seeds or known members (GRP-56, GRP-60).
     pub(in crate::groups) looking: bool,
     /// True if the member met nobody that knows a history for as long as a founder waits.
     pub(in crate::groups) waited: bool,
-    /// True if a linked peer has not said yet what it knows.
-    pub(super) shaking: bool,
+    /// True while a peer in the catalog advertises the group and has no bond yet.
+    pub(super) connecting: bool,
+    /// True if the other voters replaced this lineage before its first commit (GRP-65).
+    pub(super) abandoned: bool,
 }
 
 /// The decision about this member's part.
@@ -90,12 +106,20 @@ pub(in crate::groups) enum Verdict {
 
 /// Decides by the rules GRP-10 to 16 in `docs/spec/groups.md`.
 pub(in crate::groups) fn decide(own: &Own, peers: &[Claim]) -> Verdict {
+    let replacement =
+        || best(peers.iter().filter(|peer| peer.leads && peer.lineage != own.claim.lineage));
+    if own.claim.holds
+        && own.abandoned
+        && let Some(lineage) = replacement()
+    {
+        return Verdict::Follow(lineage);
+    }
     if own.claim.holds { holder(&own.claim, peers) } else { copy(own, peers) }
 }
 
 /// The best of the lineages that these claims name.
 fn best<'a>(claims: impl Iterator<Item = &'a Claim>) -> Option<Lineage> {
-    claims.max_by_key(|claim| claim.rank()).and_then(|claim| claim.lineage)
+    claims.max_by_key(|claim| claim.rank(false)).and_then(|claim| claim.lineage)
 }
 
 /// Decides for a voter: it stays, but for a provisional lineage that meets a better one and for one
@@ -113,7 +137,7 @@ fn holder(own: &Claim, peers: &[Claim]) -> Verdict {
         };
     }
     if !own.established {
-        let above = |peer: &&Claim| peer.rank() > own.rank();
+        let above = |peer: &&Claim| peer.rank(peer.legacy) > own.rank(peer.legacy);
         let mut above: Vec<&Claim> = others().filter(above).collect();
         if own.commands == 0 && above.is_empty() {
             // A lineage without commands loses nothing by making room for voters that wait for
@@ -135,10 +159,15 @@ fn copy(own: &Own, peers: &[Claim]) -> Verdict {
     if mine.is_some() && peers.iter().any(|peer| peer.led() == mine) {
         return Verdict::Stay;
     }
-    if let Some(led) = best(peers.iter().filter(|peer| peer.leads)) {
+    // A replica does not leave for an unrelated cluster while its own may just be electing a leader.
+    let held = || peers.iter().any(|peer| peer.holds && peer.lineage == mine);
+    let loyal = own.claim.commands > 0 && (own.connecting || held());
+    let eligible = |peer: &&Claim| !(own.connecting && peer.is_stopped());
+    let leaders = peers.iter().filter(|peer| peer.leads && (!loyal || peer.parent == mine));
+    if let Some(led) = best(leaders.filter(eligible)) {
         return Verdict::Follow(led);
     }
-    let holders = || peers.iter().filter(|peer| peer.holds);
+    let holders = || peers.iter().filter(|peer| peer.holds).filter(eligible);
     if let Some(held) = best(holders()) {
         // A copy waits for the next leader, whoever that is; an empty member helps to elect it.
         return if mine.is_none() { Verdict::Follow(held) } else { Verdict::Stay };
@@ -154,8 +183,7 @@ fn copy(own: &Own, peers: &[Claim]) -> Verdict {
     if own.bound || own.looking {
         return Verdict::Stay;
     }
-    let at_once = !own.shaking && may_found_at_once(&own.claim, peers);
-    if own.waited || at_once { Verdict::Found } else { Verdict::Wait }
+    if own.waited || may_found_at_once(&own.claim, peers) { Verdict::Found } else { Verdict::Wait }
 }
 
 /// GRP-16: of those that have a copy of a lost lineage the most advanced one makes it the beginning
@@ -199,6 +227,7 @@ mod tests {
             established: false,
             commands: 0,
             parent: None,
+            legacy: false,
         }
     }
 
@@ -222,7 +251,8 @@ mod tests {
             bound: false,
             looking: false,
             waited: false,
-            shaking: false,
+            connecting: false,
+            abandoned: false,
         }
     }
 
@@ -253,8 +283,6 @@ mod tests {
             "a copy says that a voter may be about to come back"
         );
         assert_eq!(decide(&own(copy_of(1, L, 0)), &[empty(2)]), Verdict::Wait);
-        let shaking = Own { shaking: true, ..own(empty(1)) };
-        assert_eq!(decide(&shaking, &[empty(2)]), Verdict::Wait, "another may know more");
     }
 
     #[test]
@@ -288,7 +316,16 @@ mod tests {
         assert_eq!(meets(leader(1, M, 0), leader(2, L, 0)), Verdict::Follow(L), "the smaller id");
         assert_eq!(meets(leader(1, L, 0), leader(2, M, 0)), Verdict::Stay);
         let open = |peer, lineage, n| Claim { established: false, ..leader(peer, lineage, n) };
-        assert_eq!(meets(open(1, L, 2), open(2, M, 3)), Verdict::Follow(M), "more commands");
+        let [old, new] = [(9, 1), (1, 2)].map(|(id, at)| Lineage::new([id; 16], UnixMillis(at)));
+        assert_eq!(meets(open(1, new, 9), open(2, old, 1)), Verdict::Follow(old), "the older");
+        assert_eq!(meets(open(1, old, 1), open(2, new, 9)), Verdict::Stay);
+        assert_eq!(meets(open(1, old, 0), open(2, new, 1)), Verdict::Follow(new), "no data");
+        let legacy = Claim { legacy: true, ..open(2, new, 3) };
+        assert_eq!(
+            meets(open(1, old, 2), legacy),
+            Verdict::Follow(new),
+            "its order: more commands"
+        );
         assert_eq!(meets(open(1, L, 9), leader(2, M, 3)), Verdict::Follow(M), "established");
         assert_eq!(meets(leader(1, L, 3), open(2, M, 9)), Verdict::Stay);
         assert_eq!(meets(open(1, M, 1), voter(2, L, 3)), Verdict::Stay, "leaders only speak");
@@ -307,6 +344,7 @@ mod tests {
         let mine = copy_of(1, L, 5);
         assert_eq!(decide(&own(mine), &[leader(2, L, 5), leader(3, M, 9)]), Verdict::Stay);
         assert_eq!(decide(&own(mine), &[leader(3, M, 0)]), Verdict::Follow(M));
+        assert_eq!(decide(&own(mine), &[voter(2, L, 5), leader(3, M, 9)]), Verdict::Stay);
         assert_eq!(decide(&own(empty(1)), &[leader(3, M, 0), leader(2, L, 1)]), Verdict::Follow(L));
         assert_eq!(decide(&own(empty(1)), &[voter(2, L, 9), leader(3, M, 0)]), Verdict::Follow(M));
     }

@@ -40,6 +40,8 @@ pub(super) struct Freezing {
     marked: Option<LogIndex>,
     /// Freezes that failed since the last that did not.
     failures: u64,
+    /// True if the log limit does not grow with the snapshot.
+    fixed_limit: bool,
     serving: Serving,
 }
 
@@ -54,6 +56,7 @@ impl Freezing {
             freezing: None,
             marked: None,
             failures: 0,
+            fixed_limit: false,
             serving: Serving::default(),
         }
     }
@@ -98,7 +101,22 @@ impl Freezing {
     /// it: neither should take much longer than the other, nor should snapshots be written more than commands are.
     fn due(&self) -> u64 {
         let held = self.held.as_ref().map_or(0, |held| held.bytes);
+        if self.after == limits::SNAPSHOT_AFTER_BYTES && held > self.after {
+            // Geometric growth keeps all snapshots together below twice the final size.
+            return held.saturating_add(held / 4).min(self.log_limit() / 2);
+        }
         self.after.min(limits::SNAPSHOT_AFTER_LEAST_BYTES.max(held / 2))
+    }
+
+    /// The log size at which proposals are refused.
+    pub(super) fn log_limit(&self) -> u64 {
+        let held = self.held.as_ref().filter(|_| !self.fixed_limit).map_or(0, |held| held.bytes);
+        limits::LOG_BYTES.saturating_add(held.saturating_mul(3))
+    }
+
+    /// Keeps the log within [`limits::LOG_BYTES`], beyond which a released version could not lead.
+    pub(super) const fn fix_log_limit(&mut self, fixed: bool) {
+        self.fixed_limit = fixed;
     }
 
     /// Bytes by which the log may grow while the present snapshot is fetched: some round trips, and
@@ -106,7 +124,7 @@ impl Freezing {
     fn patience(&self) -> u64 {
         let trips = self.after.max(limits::FETCH_WINDOW as u64) * limits::SNAPSHOT_PATIENCE;
         let bytes = self.held.as_ref().map_or(0, |held| held.bytes);
-        trips.saturating_add(bytes).min(limits::LOG_BYTES / 4 * 3)
+        trips.max(self.due()).saturating_add(bytes).min(self.log_limit() / 4 * 3)
     }
 
     /// Notes that the mark is in the log.

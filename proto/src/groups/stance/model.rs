@@ -42,7 +42,7 @@ impl History {
     fn weight(&self) -> Weight {
         let said = self.log.claimed.map_or(0, |claimed| claimed.said);
         let lineage = Reverse(Lineage([self.id; 16]));
-        Weight { said, several: self.several, commands: self.commands, lineage }
+        Weight { said, several: self.several, standing: self.commands, lineage }
     }
 
     /// The stance by the leader's whole log.

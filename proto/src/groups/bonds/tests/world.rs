@@ -184,7 +184,7 @@ impl Side {
             self.act(|bonds, cx| match timer {
                 Timer::Bond(_, peer) => bonds.on_timer(&peer, cx),
                 Timer::Tickets(_, peer) => bonds.check_tickets(&peer, cx),
-                Timer::Group(_) => {}
+                Timer::Group(_) | Timer::Probe(_) => {}
             });
         }
     }

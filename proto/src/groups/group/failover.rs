@@ -1,0 +1,73 @@
+//! Fast failover: probing the leader, and electing as soon as a quorum has none (GRP-61).
+
+use core::cmp::Reverse;
+
+use super::Group;
+use crate::{
+    groups::context::{Cx, Timer},
+    ids::PeerId,
+    limits,
+    raft::{Directive, Raft, Seat},
+};
+
+impl Group {
+    /// Reacts to the current voters and leader: dials the former, probes or replaces the latter.
+    pub(super) fn watch_voters(&mut self, cx: &mut Cx<'_>) {
+        let voters = self.history.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect();
+        self.bonds.pin(others, cx);
+        let fast = self.config.timing.has_fast_failover() && self.history.holds();
+        // Fewer than three voters cannot replace their leader.
+        let probes =
+            |leader: &PeerId| fast && voters.len() > 2 && *leader != cx.me && !cx.is_legacy(leader);
+        let leader = self.history.leader().filter(probes);
+        self.probe(leader, cx);
+        if fast
+            && voters.len() > 1
+            && self.history.raft().is_some_and(|raft| self.is_best_candidate(raft))
+        {
+            self.direct(Directive::Campaign, cx);
+        }
+    }
+
+    /// Sets the leader to probe.
+    pub(super) fn probe(&mut self, leader: Option<PeerId>, cx: &mut Cx<'_>) {
+        let (group, now) = (self.config.id, cx.now());
+        if let Some(former) =
+            core::mem::replace(&mut self.probed, leader).filter(|it| Some(*it) != leader)
+        {
+            cx.shared.probes.unwatch(&former, &group);
+        }
+        if let Some(leader) = leader
+            && cx.shared.probes.watch(leader, group, now)
+        {
+            cx.set_timer(Timer::Probe(leader), Some(now + limits::LEADER_PROBE));
+        }
+    }
+
+    /// Forgets a leader that does not respond to probes. Its next message makes it the leader again.
+    pub(in crate::groups) fn suspect_leader(&mut self, cx: &mut Cx<'_>) {
+        self.direct(Directive::SuspectLeader, cx);
+    }
+
+    /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.
+    /// Having one candidate avoids a split vote.
+    fn is_best_candidate(&self, raft: &Raft) -> bool {
+        if raft.leader().is_some() || !self.votes() {
+            return false;
+        }
+        let leaderless = |seat: &Seat| {
+            let said = self.bonds.get(&seat.peer)?;
+            let ours = said.seat == seat.id && said.lineage == Some(raft.lineage()) && !said.left;
+            (ours && !said.leads && said.follows.is_none()).then_some((
+                said.end,
+                said.can_vote,
+                Reverse(seat.peer),
+            ))
+        };
+        let (me, voters) = (raft.seat(), raft.membership());
+        let mine = (raft.log().last(), true, Reverse(me.peer));
+        voters.has_majority(|seat| *seat == me || leaderless(seat).is_some(), |_| false)
+            && voters.seats().iter().filter_map(leaderless).all(|other| other < mine)
+    }
+}

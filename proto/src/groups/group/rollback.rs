@@ -1,0 +1,60 @@
+//! Members that restart from an older copy of their storage (GRP-18).
+
+use super::Group;
+use crate::{
+    groups::{
+        Notice,
+        bonds::frames::{Frame, Told},
+        context::Cx,
+    },
+    ids::PeerId,
+    raft::{Fault, Raft},
+    wire::CloseCode,
+};
+
+impl Group {
+    /// Handles a member whose boot number shows an older copy. Only a voter rejects it; any other member
+    /// accepts a restored cluster, and drops its own replica.
+    pub(super) fn on_older_start(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        if self.history.holds() {
+            return self.reject_copy(peer, cx);
+        }
+        let lineage = self.history.raft().map(Raft::lineage);
+        if self.bonds.get(&peer).is_some_and(|said| said.leads && said.lineage == lineage) {
+            self.notice(Notice::RolledBack(peer), cx);
+            self.history.forget_starts();
+            self.give_up(cx);
+        }
+    }
+
+    /// Sets this member's storage aside if a voter reports that it is an older copy.
+    pub(super) fn on_told_rolled_back(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        if self.has_store_to_lose() && self.bonds.get(&peer).is_some_and(|said| said.holds) {
+            self.notice(Notice::RolledBack(cx.me), cx);
+            self.lose_store(cx);
+        }
+    }
+
+    /// Handles a member whose messages contradict this log.
+    pub(super) fn on_faulty(&mut self, peer: PeerId, fault: Fault, cx: &mut Cx<'_>) {
+        if fault == Fault::LostStore {
+            // A copy of a running member has a valid boot number, but lacks acknowledged entries.
+            return self.reject_copy(peer, cx);
+        }
+        self.notice(Notice::Faulty(peer), cx);
+        if fault == Fault::ContradictsCommit {
+            // A quorum of older copies elected the leader. This replica can never follow it.
+            self.history.forget_starts();
+            self.give_up(cx);
+        } else {
+            self.bonds.refuse(&peer, CloseCode::PROTOCOL_VIOLATION, cx);
+        }
+    }
+
+    fn reject_copy(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        self.notice(Notice::RolledBack(peer), cx);
+        self.bonds.send(&peer, &Frame::Told(Told::RolledBack), cx);
+        // Close gracefully, so that the peer reads the frame first.
+        self.bonds.refuse(&peer, CloseCode::GRACEFUL_SHUTDOWN, cx);
+    }
+}

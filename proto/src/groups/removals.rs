@@ -1,0 +1,81 @@
+//! Operators' requests to remove a voter, until they are committed or time out (GRP-63).
+
+use alloc::vec::Vec;
+
+use super::{ConsensusConfig, OperatorError, Output, bonds::Bonds, context::Cx, history::History};
+use crate::{
+    ids::{GroupId, PeerId, RequestId},
+    time::Instant,
+};
+
+/// Election timeouts that a removal may take: the voter has to fall silent, and may have been the leader.
+const ELECTIONS: u32 = 4;
+
+/// The pending removals. The host bounds its requests.
+#[derive(Debug, Default)]
+pub(super) struct Removals(Vec<Removal>);
+
+#[derive(Debug)]
+struct Removal {
+    request: RequestId,
+    peer: PeerId,
+    retry: Instant,
+    until: Instant,
+}
+
+impl Removals {
+    pub(super) fn push(
+        &mut self,
+        request: RequestId,
+        peer: PeerId,
+        timing: &ConsensusConfig,
+        now: Instant,
+    ) {
+        let until = now + timing.election_timeout.saturating_mul(ELECTIONS);
+        self.0.push(Removal { request, peer, retry: now, until });
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.0.iter().map(|removal| removal.retry).min()
+    }
+
+    /// The next voter whose removal is to be requested from the leader.
+    pub(super) fn next_due(&mut self, timing: &ConsensusConfig, now: Instant) -> Option<PeerId> {
+        let due = self.0.iter_mut().find(|removal| removal.retry <= now)?;
+        due.retry = now + timing.heartbeat_interval;
+        Some(due.peer)
+    }
+
+    /// Responds to the requests that have ended.
+    pub(super) fn settle(
+        &mut self,
+        group: GroupId,
+        history: &History,
+        bonds: &Bonds,
+        cx: &mut Cx<'_>,
+    ) {
+        self.0.retain(|&Removal { request, peer, until, .. }| {
+            let resigned = peer == cx.me && !history.is_loading() && !history.holds();
+            let removed =
+                history.part().is_some_and(|part| !part.is_catching_up() && !part.lists(&peer));
+            let result = match history.leader() {
+                _ if resigned => Ok(()),
+                Some(_) if removed => Ok(()),
+                _ if cx.now() < until => return true,
+                None => Err(OperatorError::NoQuorum),
+                Some(_) if bonds.get(&peer).is_some() => Err(OperatorError::NotGone(peer)),
+                Some(leader) if leader != cx.me && peer != cx.me && cx.is_legacy(&leader) => {
+                    Err(OperatorError::LeaderTooOld(leader))
+                }
+                Some(_) => Err(OperatorError::TimedOut),
+            };
+            cx.output(group, Output::Reply { request, result });
+            false
+        });
+    }
+
+    /// Takes all requests, because the group is closed.
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        core::mem::take(&mut self.0).into_iter().map(|removal| removal.request)
+    }
+}
