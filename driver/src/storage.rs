@@ -37,19 +37,23 @@
 //! 3. `chain.rs`, `segment.rs`, `snapshot_file.rs`: how bytes prove that they are the ones written.
 //! 4. `wal.rs` and `active.rs` (writing), `recovery.rs` (reading back); [`disk`], the files underneath.
 //! 5. `thread.rs`, `queue.rs` and `worker.rs`: group commit, and what becomes of a store that fails.
+//! 6. `hint.rs` and `copy.rs`: the commit point and copy detection; `scan.rs`: reading for a backup.
 
 mod active;
 mod aside;
 mod chain;
 mod contents;
+mod copy;
 pub(crate) mod directory;
 pub mod disk;
 mod error;
+mod hint;
 mod holder;
 mod memory;
 mod queue;
 mod record;
 mod recovery;
+pub(crate) mod scan;
 mod segment;
 mod snapshot_file;
 mod state;
@@ -58,9 +62,14 @@ mod wal;
 mod worker;
 
 use bytes::Bytes;
-use mosaik_proto::raft::{Position, Seat, SeatId, Snapshot, Stored, Write};
+use mosaik_proto::{
+    groups::{CommitPoint, Index},
+    raft::{Kind, Position, Run, Seat, SeatId, Snapshot, Stored, Write},
+};
 
+pub(crate) use self::queue::Hints;
 pub use self::{
+    copy::Copied,
     error::{Damage, StoreError},
     memory::InMemoryLogStore,
     queue::{Busy, Report, Task},
@@ -85,6 +94,14 @@ pub struct Loaded {
     pub fresh: bool,
     /// Bytes that a crash left half-written and that were cut off; nobody was told of them.
     pub cut: u64,
+}
+
+impl Loaded {
+    /// The last command in the log, ignoring a gap that a restore left after it.
+    pub(crate) fn last_command(&self) -> Index {
+        let runs = self.stored.runs.iter().rev().skip_while(|run| run.kind != Kind::Commands);
+        Index(self.stored.base.commands + runs.map(Run::commands).sum::<u64>())
+    }
 }
 
 /// Keeps what one member of one lineage must not forget. All calls block.
@@ -164,6 +181,23 @@ pub trait LogStore: Send + 'static {
     /// # Errors
     /// The snapshot cannot be opened.
     fn open_snapshot(&mut self) -> Result<Option<Box<dyn SnapshotReader>>, StoreError>;
+
+    /// Stores the commit point, so that the member can serve local reads after a restart without a
+    /// quorum. Best effort: it needs no sync, and losing it only makes those reads older.
+    fn save_commit(&mut self, point: CommitPoint) {
+        let _ = point;
+    }
+
+    /// The last point passed to [`save_commit`](Self::save_commit), or an earlier one. Called after
+    /// [`load`](Self::load).
+    fn saved_commit(&self) -> Option<CommitPoint> {
+        None
+    }
+
+    /// Whether [`load`](Self::load) found the store to be a copy of another.
+    fn copied(&self) -> Option<Copied> {
+        None
+    }
 
     /// Does work that can wait. Called when nothing else is to do for a while.
     ///

@@ -10,9 +10,11 @@ use std::{
 };
 
 use mosaik_proto::{
+    NetworkId,
     groups::GroupKey,
     ids::{GroupId, UniqueId},
 };
+use serde::{Deserialize, Serialize};
 
 use crate::{
     storage::{StoreError, directory::Owner},
@@ -22,11 +24,14 @@ use crate::{
 /// The file that says whose store a directory is.
 const LABEL: &str = "group";
 
+/// The file that holds [`About`].
+const ABOUT: &str = "about";
+
 /// The line in the label that says that there is, or was, a log.
 const BEGUN: &str = "A log was begun here. To begin anew, remove the whole directory.";
 
 /// The owner of a store: a group and its machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Label {
     group: GroupId,
     /// An id that all groups of one key have in common.
@@ -119,7 +124,7 @@ impl Label {
 
     /// Reads a directory's label; nothing if an earlier version made the directory, or the file is
     /// no label.
-    fn read(path: &Path) -> Option<Self> {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
         let text = fs::read_to_string(path.join(LABEL)).ok()?;
         let field = |name: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -142,6 +147,11 @@ impl Label {
         }
     }
 
+    /// Labels a directory that has a log.
+    pub(crate) fn write_begun(&self, path: &Path) -> io::Result<()> {
+        self.try_write(path, BEGUN)
+    }
+
     fn try_write(&self, path: &Path, more: &str) -> io::Result<()> {
         let Self { group, key, machine } = self;
         let text = format!(
@@ -157,8 +167,34 @@ impl Label {
     }
 }
 
+/// What tools show about a store. Released versions record neither field.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct About {
+    pub(crate) network: Option<NetworkId>,
+    pub(crate) name: Option<String>,
+}
+
+impl About {
+    pub(crate) fn read(path: &Path) -> Self {
+        let text = fs::read_to_string(path.join(ABOUT)).unwrap_or_default();
+        let (network, rest) = text.split_once('\n').unwrap_or_default();
+        let network = network.strip_prefix("network: ").and_then(|id| store_id(id.as_ref()));
+        let name = rest.strip_prefix("name: ").and_then(|name| name.strip_suffix('\n'));
+        Self { network, name: name.map(str::to_owned) }
+    }
+
+    /// Updates the file if it differs. Needs no sync, because every start repeats it.
+    pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
+        let Some(network) = self.network.filter(|_| Self::read(path) != *self) else {
+            return Ok(());
+        };
+        let name = self.name.as_ref().map(|name| format!("name: {name}\n")).unwrap_or_default();
+        fs::write(path.join(ABOUT), format!("network: {network}\n{name}"))
+    }
+}
+
 /// The group whose store has this name; nothing if it is no store's.
-pub(super) fn store_id(name: &OsStr) -> Option<GroupId> {
+pub(crate) fn store_id(name: &OsStr) -> Option<GroupId> {
     let name = name.to_str()?;
     name.parse::<GroupId>().ok().filter(|id| id.to_string() == name)
 }

@@ -21,11 +21,11 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{Short, ids::GroupId};
+use mosaik_proto::{NetworkId, Short, ids::GroupId};
 
 use super::{
     former::Former,
-    label::{Label, Labels, misplaced, store_id},
+    label::{About, Label, Labels, misplaced, store_id},
 };
 use crate::storage::{
     Wal,
@@ -38,6 +38,7 @@ pub(crate) struct Place {
     /// The data directory.
     home: PathBuf,
     label: Label,
+    about: About,
     former: Former,
     labels: Arc<Labels>,
 }
@@ -53,7 +54,18 @@ struct Others {
 
 impl Place {
     pub(crate) fn new(home: PathBuf, former: Former, labels: Arc<Labels>) -> Self {
-        Self { home, label: Label::new(&former.key, former.machine), former, labels }
+        Self {
+            home,
+            label: Label::new(&former.key, former.machine),
+            about: About::default(),
+            former,
+            labels,
+        }
+    }
+
+    /// Sets the network and the declared name to record in the store. The name must not be a secret.
+    pub(crate) fn described(self, network: NetworkId, name: Option<String>) -> Self {
+        Self { about: About { network: Some(network), name }, ..self }
     }
 
     /// The group's store, which need not exist yet.
@@ -171,7 +183,11 @@ impl Owner for Place {
     }
 
     fn claim(&self, path: &Path) -> io::Result<()> {
-        self.label.claim(path)
+        self.label.claim(path)?;
+        if let Err(error) = self.about.write(path) {
+            tracing::debug!(?path, %error, "cannot record the name of the group");
+        }
+        Ok(())
     }
 
     fn note_begun(&self, path: &Path) {
@@ -189,7 +205,7 @@ fn has_log(path: &Path) -> bool {
 }
 
 /// The lock of a store, unless somebody uses it.
-fn lock(path: &Path) -> io::Result<Option<File>> {
+pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
     let file = File::options()
         .read(true)
         .write(true)

@@ -23,9 +23,12 @@ fn pass_on(report: Report, snapshots: &Snapshots) {
     let Snapshots { store, out, .. } = snapshots;
     match report {
         Report::Persisted(_) if store.is_wiping() => {}
-        Report::Persisted(ticket) => out.report(Input::Persisted(ticket)),
+        Report::Persisted(ticket) => {
+            out.report(Input::Persisted(ticket));
+            store.persisted();
+        }
         Report::Loaded(Ok(loaded)) => {
-            store.opened();
+            store.opened(&loaded);
             snapshots.on_loaded(*loaded);
         }
         Report::Loaded(Err(error)) | Report::Failed(error) => {

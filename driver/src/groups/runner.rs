@@ -102,6 +102,9 @@ impl<M: StateMachine> Runner<M> {
             return None;
         }
         if run.void {
+            if run.first > state.applied.index().next() {
+                site.snapshots.store.set_gap_end(run.first);
+            }
             state.applied = Cursor::new(run.term, Index(run.first.0 + u64::from(run.count) - 1));
             // The size of a void run is not known here, so it counts as the most there can be.
             site.applied(state.applied, run.through(), limits::APPLY_BYTES);
@@ -177,6 +180,7 @@ impl<M: StateMachine> Runner<M> {
         self.answers = Answers::default();
         let state = &mut *self.hosted.write();
         state.applied = Cursor::default();
+        site.snapshots.store.set_gap_end(Index::ZERO);
         site.reset();
         if self.untouched && state.failed.is_none() {
             return;
@@ -328,7 +332,7 @@ impl<M: StateMachine> Run for Runner<M> {
                 match self.restore(&whole.snapshot, &whole.bytes) {
                     Ok(restored) => {
                         self.replace(restored, site);
-                        snapshots::report_loaded(loaded, Some(&whole), &site.out);
+                        snapshots::report_loaded(loaded, Some(&whole), &site.snapshots);
                     }
                     Err(why) => snapshots::refused(&why, &site.out),
                 }

@@ -271,7 +271,7 @@ impl Snapshots {
                 return self.store.submit(Task::OpenSnapshot);
             }
         }
-        report_loaded(loaded, None, &self.out);
+        report_loaded(loaded, None, self);
     }
 
     /// Forgets all snapshots, because the history is another one.
@@ -373,12 +373,12 @@ pub(crate) fn refused(why: &str, out: &Outgoing) {
 }
 
 /// Tells the core what the store holds.
-pub(crate) fn report_loaded(loaded: storage::Loaded, whole: Option<&Whole>, out: &Outgoing) {
+pub(crate) fn report_loaded(loaded: storage::Loaded, whole: Option<&Whole>, to: &Snapshots) {
     let snapshot = whole.map(|whole| FrozenHead {
         head: whole.bytes.slice(..head_length(&whole.bytes).unwrap_or(0).min(whole.bytes.len())),
         bytes: whole.bytes.len() as u64,
         digest: whole.digest,
     });
     let storage::Loaded { seat, boot, boots, stored, .. } = loaded;
-    out.report(Input::Loaded(Box::new(Loaded { seat, boot, boots, stored, snapshot })));
+    to.out.loaded(Loaded { seat, boot, boots, stored, snapshot }, to.store.saved_commit());
 }

@@ -6,13 +6,14 @@ use std::{
 };
 
 use mosaik_proto::{
+    groups::{CommitPoint, Index},
     limits,
     raft::{Seat, Ticket, Write},
 };
 
 use crate::{
     background::Background,
-    storage::{Busy, LogStore, Report, StoreThread, Task},
+    storage::{Busy, Hints, Loaded, LogStore, Report, StoreThread, Task},
     sync::cell::{Watched, lock},
 };
 
@@ -24,6 +25,19 @@ struct State {
     backlog: VecDeque<Task>,
     /// True from when a wipe was asked for until the new store is there.
     wiping: bool,
+    hints: Hints,
+    /// The last command of a store that was just restored, until that is reported.
+    restored: Option<Index>,
+    /// The index after the last gap that the machine passed.
+    gap_end: Index,
+}
+
+/// Counts of writes, for callers that wait for the disk.
+#[derive(Clone, Copy, Debug, Default)]
+struct Writes {
+    submitted: u64,
+    durable: u64,
+    wipes: u64,
 }
 
 /// The store of one group.
@@ -33,11 +47,17 @@ pub(crate) struct Store {
     state: Mutex<State>,
     /// True until the store is closed.
     open: Watched<bool>,
+    writes: Watched<Writes>,
 }
 
 impl Store {
     pub(super) fn new(background: Background) -> Self {
-        Self { background, state: Mutex::default(), open: Watched::default() }
+        Self {
+            background,
+            state: Mutex::default(),
+            open: Watched::default(),
+            writes: Watched::default(),
+        }
     }
 
     /// Opens a store in the background, where `report` is called.
@@ -54,7 +74,24 @@ impl Store {
 
     /// Writes, and reports the ticket when that is durable.
     pub(crate) fn write(&self, ticket: Ticket, write: Write) {
+        self.writes.change_if(|writes| {
+            writes.submitted += 1;
+            false
+        });
         self.submit(Task::Write(ticket, write));
+    }
+
+    /// Waits until all writes submitted so far are durable. False if the store was wiped instead.
+    pub(super) async fn flushed(&self) -> bool {
+        let Writes { submitted, wipes, .. } = self.writes.read(|writes| *writes);
+        self.writes.until(|now| (now.durable >= submitted).then_some(now.wipes == wipes)).await
+    }
+
+    /// Stores the commit point in the background.
+    pub(crate) fn save_commit(&self, point: CommitPoint) {
+        if let Some(thread) = &lock(&self.state).thread {
+            thread.save_commit(point);
+        }
     }
 
     pub(crate) fn remember_boot(&self, seat: Seat, boot: u64) {
@@ -75,6 +112,8 @@ impl Store {
             state.backlog.clear();
             state.wiping = true;
         }
+        self.writes
+            .change(|writes| (writes.durable, writes.wipes) = (writes.submitted, writes.wipes + 1));
         self.submit(Task::Wipe);
     }
 
@@ -112,6 +151,23 @@ impl Store {
         self.open.until(|open| (!*open).then_some(())).await;
     }
 
+    // --- restores --------------------------------------------------------------------------
+
+    /// The index at which the log continued after the last restore, and the last command of the copy
+    /// that the store began as. Versions below the first or above the second may be from a lost future.
+    pub(crate) fn restore_marks(&self) -> (Index, Option<Index>) {
+        let state = lock(&self.state);
+        (state.gap_end, state.hints.copied.map(|copied| copied.through))
+    }
+
+    pub(super) fn set_gap_end(&self, index: Index) {
+        lock(&self.state).gap_end = index;
+    }
+
+    pub(super) fn take_restored(&self) -> Option<Index> {
+        lock(&self.state).restored.take()
+    }
+
     // --- what its reports need -------------------------------------------------------------
 
     /// True while a wipe is under way: reports until then are about the old store.
@@ -120,8 +176,24 @@ impl Store {
     }
 
     /// Notes that the store was opened, also after a wipe.
-    pub(super) fn opened(&self) {
-        lock(&self.state).wiping = false;
+    pub(super) fn opened(&self, loaded: &Loaded) {
+        let state = &mut *lock(&self.state);
+        state.wiping = false;
+        state.hints = state.thread.as_ref().map(StoreThread::hints).unwrap_or_default();
+        // Only a restore puts entries into a store before its first start.
+        let restored = loaded.fresh && !loaded.stored.runs.is_empty();
+        let copied = state.hints.copied.is_some_and(|copied| copied.first_start);
+        state.restored = (restored || copied).then(|| loaded.last_command());
+    }
+
+    /// The commit point that the store held when it was opened.
+    pub(super) fn saved_commit(&self) -> Option<CommitPoint> {
+        lock(&self.state).hints.commit
+    }
+
+    /// Counts a write that became durable, unless a wipe has counted it already.
+    pub(super) fn persisted(&self) {
+        self.writes.change(|writes| writes.durable = writes.submitted.min(writes.durable + 1));
     }
 
     /// Hands over further tasks, because one is done and there may be room.

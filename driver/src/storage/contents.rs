@@ -7,6 +7,16 @@ use super::{
     state::{Misfit, State},
 };
 
+/// Accumulates the records of a log, in order.
+pub(super) trait Fold {
+    /// The value at the beginning of a segment: the entries are in earlier ones.
+    fn at(state: State) -> Self;
+
+    fn state(&self) -> &State;
+
+    fn apply(&mut self, record: Record) -> Result<(), Misfit>;
+}
+
 /// State and entries after the records so far.
 #[derive(Clone, Debug)]
 pub(super) struct Contents {
@@ -16,14 +26,17 @@ pub(super) struct Contents {
     log: Log,
 }
 
-impl Contents {
-    /// Contents at the beginning of a segment: the entries are in earlier ones.
-    pub(super) fn at(state: State) -> Self {
+impl Fold for Contents {
+    fn at(state: State) -> Self {
         let log = Log::behind(state.last(), 0);
         Self { state, log }
     }
 
-    pub(super) fn apply(&mut self, record: Record) -> Result<(), Misfit> {
+    fn state(&self) -> &State {
+        &self.state
+    }
+
+    fn apply(&mut self, record: Record) -> Result<(), Misfit> {
         record.apply_to(&mut self.state)?;
         let last = self.state.last();
         match record {
@@ -48,7 +61,9 @@ impl Contents {
         }
         Ok(())
     }
+}
 
+impl Contents {
     /// The start of a Raft core; `None` if entries behind the base are missing.
     pub(super) fn stored(&self) -> Option<Stored> {
         let State { hard, base, .. } = &self.state;

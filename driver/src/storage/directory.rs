@@ -30,15 +30,21 @@ pub(crate) trait Owner: Send + Sync + fmt::Debug {
 
 /// A directory of this machine.
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(crate) struct Directory {
     path: PathBuf,
+    writable: bool,
     lock: Option<File>,
     owner: Option<Box<dyn Owner>>,
 }
 
 impl Directory {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), lock: None, owner: None }
+        Self { path: path.to_owned(), writable: true, lock: None, owner: None }
+    }
+
+    /// A directory whose files are opened for reading only.
+    pub(crate) fn read_only(path: &Path) -> Self {
+        Self { writable: false, ..Self::new(path) }
     }
 
     pub(super) fn of(path: &Path, owner: Box<dyn Owner>) -> Self {
@@ -111,7 +117,7 @@ impl Disk for Directory {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = OpenOptions::new().read(true).write(true).open(self.path.join(name))?;
+        let file = OpenOptions::new().read(true).write(self.writable).open(self.path.join(name))?;
         Ok(Box::new(file))
     }
 

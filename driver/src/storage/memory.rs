@@ -9,7 +9,10 @@ use mosaik_proto::{
 };
 
 use super::{
-    Loaded, LogStore, SnapshotReader, StoreError, contents::Contents, record::Record, state::State,
+    Loaded, LogStore, SnapshotReader, StoreError,
+    contents::{Contents, Fold as _},
+    record::Record,
+    state::State,
 };
 
 /// A store in memory. A member with this store comes back as another seat.

@@ -12,12 +12,13 @@ use std::{
 use bytes::Bytes;
 use event_listener::Listener as _;
 use mosaik_proto::{
+    groups::CommitPoint,
     limits,
     raft::{Position, Seat, Snapshot, Ticket, Write},
     time::Instant,
 };
 
-use super::{Loaded, SnapshotReader, StoreError};
+use super::{Copied, Loaded, SnapshotReader, StoreError};
 use crate::sync::cell::{Watched, lock};
 
 /// A request to a store. Requests are carried out in their order.
@@ -75,9 +76,18 @@ pub enum Report {
 #[error("the store takes no more tasks at present")]
 pub struct Busy(pub Box<Task>);
 
+/// What a store knew when it was opened, in addition to [`Loaded`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Hints {
+    pub(crate) commit: Option<CommitPoint>,
+    pub(crate) copied: Option<Copied>,
+}
+
 /// The tasks of a store, and its worker `W` while that has nothing to do.
 pub(super) struct Queue<W> {
     waiting: Mutex<Waiting<W>>,
+    /// Set before each successful [`Report::Loaded`].
+    pub(super) hints: Mutex<Hints>,
     /// The store is closed, or was given up.
     over: Watched<bool>,
 }
@@ -85,6 +95,8 @@ pub(super) struct Queue<W> {
 struct Waiting<W> {
     tasks: VecDeque<Task>,
     bytes: usize,
+    /// The commit point to store next; a later one replaces it.
+    commit: Option<CommitPoint>,
     /// True if the store that is wiped next is to be set aside.
     keeps: bool,
     /// True if the handle is gone.
@@ -110,13 +122,14 @@ impl<W> Queue<W> {
         let waiting = Waiting {
             tasks: VecDeque::new(),
             bytes: 0,
+            commit: None,
             keeps: false,
             closed: false,
             rest: None,
             alarm: None,
             ended: None,
         };
-        Self { waiting: Mutex::new(waiting), over: Watched::default() }
+        Self { waiting: Mutex::new(waiting), hints: Mutex::default(), over: Watched::default() }
     }
 
     /// Adds a task, within the limits. Returns the worker if that was at rest: the caller sends it to work.
@@ -130,6 +143,17 @@ impl<W> Queue<W> {
         waiting.bytes += bytes;
         waiting.tasks.push_back(task);
         Ok(waiting.wake())
+    }
+
+    /// Queues a commit point. Returns the worker if it was idle, as [`submit`](Self::submit) does.
+    pub(super) fn submit_commit(&self, point: CommitPoint) -> Option<Box<W>> {
+        let mut waiting = lock(&self.waiting);
+        waiting.commit = Some(point);
+        waiting.wake()
+    }
+
+    pub(super) fn take_commit(&self) -> Option<CommitPoint> {
+        lock(&self.waiting).commit.take()
     }
 
     /// Takes as many tasks as one sync may cover. False when the handle is gone and no task is left.
@@ -155,7 +179,7 @@ impl<W> Queue<W> {
         until: Option<Instant>,
     ) -> Result<Option<Instant>, Box<W>> {
         let waiting = &mut *lock(&self.waiting);
-        if !waiting.tasks.is_empty() || waiting.closed {
+        if !waiting.tasks.is_empty() || waiting.commit.is_some() || waiting.closed {
             return Err(worker);
         }
         waiting.rest = Some(Rest { worker, until });

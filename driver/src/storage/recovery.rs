@@ -9,7 +9,7 @@ use super::{
     active::{Active, Open, found},
     aside,
     chain::Chain,
-    contents::Contents,
+    contents::{Contents, Fold},
     disk::{Disk, DiskFile, read_full, remove, write_full},
     error::Damage,
     memory::seat_of,
@@ -29,9 +29,7 @@ pub(super) fn recover(disk: &dyn Disk, staged: Option<&str>) -> Result<(Open, Lo
     // cut.
     disk.sync_names().map_err(StoreError::io("syncing the directory"))?;
     let names = disk.list().map_err(StoreError::io("listing the directory"))?;
-    let mut numbers: Vec<u64> =
-        names.iter().filter_map(|name| segment::number_of(name, ".wal")).collect();
-    numbers.sort_unstable();
+    let numbers = segment_numbers(&names);
     let (contents, mut sealed, active, cut) = if numbers.is_empty() {
         // STORE-20: a log that was begun and is gone is damage; it is not begun again as if there
         // had been none.
@@ -83,13 +81,21 @@ pub(super) fn recover(disk: &dyn Disk, staged: Option<&str>) -> Result<(Open, Lo
     Ok((Open { state, active, sealed, next_snapshot, writing, stale }, loaded))
 }
 
+/// The numbers of the segments among these files, in ascending order.
+pub(super) fn segment_numbers(names: &[String]) -> Vec<u64> {
+    let mut numbers: Vec<u64> =
+        names.iter().filter_map(|name| segment::number_of(name, ".wal")).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
 type Read = (Contents, VecDeque<(u64, LogIndex)>, Active, u64);
 
 /// Reads the segments that count, and repairs the end of the last.
 fn read(disk: &dyn Disk, numbers: &[u64]) -> Result<Read, StoreError> {
     let mut segments = open_segments(disk, numbers)?;
     let mut sealed = VecDeque::new();
-    let mut replay: Option<Replay> = None;
+    let mut replay: Option<Replay<Contents>> = None;
     while let Some(mut segment) = segments.pop() {
         let last = segments.is_empty();
         let mut now = Replay::begin(replay.take(), &mut segment)?;
@@ -110,7 +116,7 @@ fn read(disk: &dyn Disk, numbers: &[u64]) -> Result<Read, StoreError> {
 /// Opens the segments that follow each other up to the newest, which comes first. Segments before a
 /// gap or before the founding of the store are left over from a compaction or a wipe: if any were
 /// needed, the entries would not be complete.
-fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segment>, StoreError> {
+pub(super) fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segment>, StoreError> {
     let mut segments: Vec<Segment> = Vec::new();
     for number in numbers.iter().rev() {
         let newer = segments.last().map(|segment| segment.header.clone());
@@ -131,8 +137,8 @@ fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segment>, Store
 }
 
 /// The state that the segments read so far amount to.
-struct Replay {
-    contents: Contents,
+pub(super) struct Replay<F> {
+    pub(super) contents: F,
     chain: Chain,
     /// The highest entry of the present segment, and whether all before it were dropped in it.
     highest: LogIndex,
@@ -141,16 +147,16 @@ struct Replay {
     whole: (u64, Chain),
 }
 
-impl Replay {
+impl<F: Fold> Replay<F> {
     /// Begins a segment: its checkpoint says what the segments before it amount to.
-    fn begin(before: Option<Self>, segment: &mut Segment) -> Result<Self, StoreError> {
+    pub(super) fn begin(before: Option<Self>, segment: &mut Segment) -> Result<Self, StoreError> {
         let Some((Record::Checkpoint(state), true)) = segment.next()? else {
             return Err(segment.damaged(Damage::Record));
         };
         let contents = match before {
-            None if state.seat == segment.header.seat => Contents::at(*state),
+            None if state.seat == segment.header.seat => F::at(*state),
             Some(Self { contents, chain, .. })
-                if chain == segment.header.chain && contents.state == *state =>
+                if chain == segment.header.chain && *contents.state() == *state =>
             {
                 contents
             }
@@ -162,7 +168,7 @@ impl Replay {
 
     /// STORE-06: reads a segment. Up to the mark everything is whole; in all segments but the last,
     /// up to the end.
-    fn read(&mut self, segment: &mut Segment, last: bool) -> Result<(), StoreError> {
+    pub(super) fn read(&mut self, segment: &mut Segment, last: bool) -> Result<(), StoreError> {
         let both = segment.marks.iter().all(Option::is_some);
         let mark = segment.mark().filter(|_| last || both);
         let mark = mark.ok_or_else(|| segment.damaged(Damage::Marks))?;
@@ -193,7 +199,9 @@ impl Replay {
     fn is_at(&self, mark: &Mark) -> bool {
         self.whole.0 == mark.at && self.whole.1.0 == mark.chain
     }
+}
 
+impl Replay<Contents> {
     /// Cuts the torn tail of the last segment, and makes everything before it durable.
     ///
     /// STORE-08: whole records behind the mark may never have reached the disk, although they can

@@ -139,12 +139,13 @@ const READING: &str = "reading a segment";
 impl Segment {
     /// Reads the pages in front of the records.
     pub(super) fn open(name: String, file: Box<dyn DiskFile>) -> Result<Self, StoreError> {
-        let length = file.length().map_err(StoreError::io(READING))?;
         let mut pages = vec![0; RECORDS_AT as usize];
         let read = read_full(&*file, &mut pages, 0).map_err(StoreError::io(READING))?;
         if read < pages.len() {
             return Err(StoreError::damaged(&name, read as u64, Damage::Length));
         }
+        // After the marks, so that it covers them even if the file is growing.
+        let length = file.length().map_err(StoreError::io(READING))?;
         let header = read_header(&name, &pages)?;
         let blank = |from: usize, to: usize| pages[from..to].iter().all(|byte| *byte == 0);
         let mut marks = [None; 2];
@@ -158,6 +159,12 @@ impl Segment {
         let (at, chain) = (RECORDS_AT, header.chain);
         let (buffer, buffer_at) = (Vec::new(), at);
         Ok(Self { name, file, header, marks, length, at, chain, buffer, buffer_at })
+    }
+
+    /// Returns to the first record.
+    pub(super) fn rewind(&mut self) {
+        (self.at, self.chain) = (RECORDS_AT, self.header.chain);
+        (self.buffer, self.buffer_at) = (Vec::new(), RECORDS_AT);
     }
 
     /// The mark that was written last.

@@ -180,13 +180,24 @@ impl Reader {
         expected: &Snapshot,
         at: &SnapshotFile,
     ) -> Result<(Self, Chain), StoreError> {
+        match disk.open(&at.name()) {
+            Ok(file) => Self::of(file.into(), seat, expected, at),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                Err(StoreError::damaged(&at.name(), 0, Damage::Snapshot))
+            }
+            Err(error) => Err(StoreError::io("opening a snapshot")(error)),
+        }
+    }
+
+    /// As [`open`](Self::open), for a file that is already open.
+    pub(super) fn of(
+        file: Arc<dyn DiskFile>,
+        seat: SeatId,
+        expected: &Snapshot,
+        at: &SnapshotFile,
+    ) -> Result<(Self, Chain), StoreError> {
         let name = at.name();
         let damaged = |place: u64| StoreError::damaged(&name, place, Damage::Snapshot);
-        let file: Arc<dyn DiskFile> = match disk.open(&name) {
-            Ok(file) => file.into(),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Err(damaged(0)),
-            Err(error) => return Err(StoreError::io("opening a snapshot")(error)),
-        };
         let key = key(seat, at.number);
         let mut header = [0; HEADER + CHECK];
         let read = read_full(&*file, &mut header, 0).map_err(StoreError::io(READING))?;

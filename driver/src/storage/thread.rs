@@ -10,14 +10,14 @@
 
 use std::{io, sync::Arc};
 
-use mosaik_proto::{limits, time::Instant};
+use mosaik_proto::{groups::CommitPoint, limits, time::Instant};
 
 use super::{
     LogStore,
-    queue::{Busy, Ended, Queue, Report, Task},
+    queue::{Busy, Ended, Hints, Queue, Report, Task},
     worker::{Next, Worker},
 };
-use crate::background::Background;
+use crate::{background::Background, sync::cell::lock};
 
 /// The handle of a store. When it is dropped, what waits is still written; a disk that does not
 /// answer is waited for [`limits::STORE_CLOSE`] long and then left alone.
@@ -59,6 +59,16 @@ impl StoreThread {
         let worker = self.desk.queue.submit(task)?;
         worker.into_iter().for_each(|worker| self.desk.call(worker));
         Ok(())
+    }
+
+    /// Queues a call of [`LogStore::save_commit`]. Never blocks.
+    pub(crate) fn save_commit(&self, point: CommitPoint) {
+        self.desk.queue.submit_commit(point).into_iter().for_each(|worker| self.desk.call(worker));
+    }
+
+    /// The hints that belong to the last [`Report::Loaded`].
+    pub(crate) fn hints(&self) -> Hints {
+        *lock(&self.desk.queue.hints)
     }
 
     /// Has the next [`Task::Wipe`] keep the store's files, because it was damaged or rolled back:

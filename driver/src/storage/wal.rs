@@ -5,9 +5,11 @@
 use std::{
     mem::take,
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use mosaik_proto::{
+    groups::CommitPoint,
     limits,
     raft::{Position, Seat, Snapshot, Write},
 };
@@ -16,8 +18,10 @@ use super::{
     Loaded, LogStore, SnapshotReader, StoreError,
     active::{Open, found},
     aside,
+    copy::{self, Copied},
     directory::{Directory, Owner},
     disk::{Disk, remove},
+    hint,
     memory::seat_of,
     record::Record,
     recovery,
@@ -29,7 +33,7 @@ use super::{
 /// A store in a directory of its own. It survives crashes, and notices when its files were changed.
 ///
 /// Nothing is read or created before [`load`](LogStore::load). A directory has one user at a time.
-/// Restoring it from a copy counts as losing it.
+/// Use [`backup`](crate::backup) instead of copying it.
 #[derive(Debug)]
 pub struct Wal {
     disk: Box<dyn Disk>,
@@ -41,6 +45,11 @@ pub struct Wal {
     staged: Option<Staged>,
     /// True if a record refers to the staged snapshot, and may not be durable.
     spent: bool,
+    /// True if the commit point was written and not synced.
+    commit_dirty: bool,
+    /// True for the store of a group, which records its identity to detect copies.
+    owned: bool,
+    copied: Option<Copied>,
 }
 
 impl Wal {
@@ -57,6 +66,7 @@ impl Wal {
     pub(crate) fn owned_by(mut self, owner: Box<dyn Owner>) -> Self {
         if let Some(path) = self.path.as_ref().filter(|_| self.open.is_none()) {
             self.disk = Box::new(Directory::of(path, owner));
+            self.owned = true;
         }
         self
     }
@@ -65,7 +75,17 @@ impl Wal {
     #[must_use]
     pub fn on(disk: Box<dyn Disk>) -> Self {
         let segment_bytes = limits::SEGMENT_BYTES;
-        Self { disk, path: None, segment_bytes, open: None, staged: None, spent: false }
+        Self {
+            disk,
+            path: None,
+            segment_bytes,
+            open: None,
+            staged: None,
+            spent: false,
+            commit_dirty: false,
+            owned: false,
+            copied: None,
+        }
     }
 
     /// Sets another size of segments than [`limits::SEGMENT_BYTES`].
@@ -128,6 +148,9 @@ impl Wal {
             let _ = open.sync(&*self.disk);
             let _ = open.active.finish();
         }
+        if take(&mut self.commit_dirty) {
+            let _ = hint::sync_commit(&*self.disk);
+        }
     }
 }
 
@@ -141,6 +164,9 @@ impl LogStore for Wal {
         self.spent = false;
         open.sweep(&*self.disk);
         self.disk.note_begun();
+        if let Some(dir) = self.path.as_ref().filter(|_| self.owned) {
+            self.copied = copy::detect(dir, loaded.seat, loaded.last_command(), SystemTime::now());
+        }
         self.open = Some(open);
         Ok(loaded)
     }
@@ -224,6 +250,22 @@ impl LogStore for Wal {
         let Some(file) = file else { return Ok(None) };
         let (reader, _) = Reader::open(&*self.disk, *seat, base, file)?;
         Ok(Some(Box::new(reader)))
+    }
+
+    fn save_commit(&mut self, point: CommitPoint) {
+        let Some(open) = &self.open else { return };
+        match hint::save_commit(&*self.disk, open.state.seat, point) {
+            Ok(()) => self.commit_dirty = true,
+            Err(error) => tracing::debug!(%error, "cannot store the commit point"),
+        }
+    }
+
+    fn saved_commit(&self) -> Option<CommitPoint> {
+        hint::saved_commit(&*self.disk, self.open.as_ref()?.state.seat)
+    }
+
+    fn copied(&self) -> Option<Copied> {
+        self.copied
     }
 
     fn settle(&mut self) -> Result<(), StoreError> {

@@ -26,9 +26,9 @@ use mosaik_proto::{
 
 use super::{
     Damage, LogStore, StoreError,
-    queue::{Queue, Report, Task},
+    queue::{Hints, Queue, Report, Task},
 };
-use crate::background::Background;
+use crate::{background::Background, sync::cell::lock};
 
 /// A change that is not durable yet: a store that is opened again has to take it again.
 enum Owed {
@@ -134,6 +134,7 @@ impl Worker {
             let rests = tasks.is_empty();
             tasks.drain(..).for_each(|task| self.carry_out(task));
             self.commit();
+            self.save_commit();
             if !goes_on {
                 // The store gets one more try for writes that could not be made so far.
                 if self.trouble.is_some() && self.seat.is_some() && !self.owed.is_empty() {
@@ -202,6 +203,10 @@ impl Worker {
         })?;
         match known {
             None => {
+                let hints = self.call(|store| {
+                    Ok(Hints { commit: store.saved_commit(), copied: store.copied() })
+                })?;
+                *lock(&self.queue.hints) = hints;
                 self.seat = Some(loaded.seat);
                 let early = (!self.owed.is_empty()).then(|| loaded.stored.clone());
                 (self.report)(Report::Loaded(Ok(loaded)));
@@ -356,6 +361,16 @@ impl Worker {
     fn note(&mut self, result: Result<(), StoreError>) {
         if let Err(error) = result {
             self.fail(error);
+        }
+    }
+
+    fn save_commit(&mut self) {
+        if let Some(point) = self.queue.take_commit().filter(|_| self.trouble.is_none()) {
+            let saved = self.call(|store| {
+                store.save_commit(point);
+                Ok(())
+            });
+            self.note(saved);
         }
     }
 

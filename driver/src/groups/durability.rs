@@ -1,0 +1,55 @@
+//! What backup and restore need from running groups.
+
+use std::{future::poll_fn, pin::pin, sync::Arc};
+
+use futures_util::future::{Either, join_all, select};
+use mosaik_proto::{
+    groups::{Notice, Output},
+    ids::GroupId,
+    limits,
+};
+
+use super::{cell::GroupCell, reads::Verdict, registry::Registry};
+use crate::sync::cell::Watched;
+
+impl GroupCell {
+    /// Raises [`Notice::Restored`] if the store that was just loaded comes from a backup or a copy.
+    pub(crate) fn report_restore(&self) {
+        if let Some(through) = self.store.take_restored() {
+            self.output(Output::Notice(Notice::Restored { through }));
+        }
+    }
+
+    /// Waits until every write acknowledged so far, by any member, is on this member's disk.
+    async fn flush(&self) -> bool {
+        let Ok((mut read, _)) = self.callers.reads.join() else { return false };
+        self.out.announce();
+        // A member may apply entries that only the others have written yet.
+        poll_fn(|cx| read.poll(cx)).await == Verdict::Ready && self.store.flushed().await
+    }
+}
+
+impl Registry {
+    /// STORE-24: brings the stores of all groups up to date. Returns the groups for which that failed.
+    pub(crate) async fn backup_barrier(&self) -> Vec<GroupId> {
+        let (background, over) = (&self.shared.background, Arc::new(Watched::new(false)));
+        let timed_out = || {
+            let over = Arc::clone(&over);
+            async move { over.until(|over| over.then_some(())).await }
+        };
+        let (deadline, alarm) = (background.now() + limits::BACKUP_BARRIER, Arc::clone(&over));
+        background.call_at(deadline, timed_out(), move || alarm.change(|over| *over = true));
+        let mut flushes = Vec::new();
+        for cell in self.cells().into_iter().filter(|cell| cell.settings.durable) {
+            let timed_out = timed_out();
+            flushes.push(async move {
+                let (flush, timed_out) = (pin!(cell.flush()), pin!(timed_out));
+                let flushed = matches!(select(flush, timed_out).await, Either::Left((true, _)));
+                (!flushed).then(|| *cell.id())
+            });
+        }
+        let failed = join_all(flushes).await;
+        over.change(|over| *over = true);
+        failed.into_iter().flatten().collect()
+    }
+}

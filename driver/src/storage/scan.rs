@@ -1,0 +1,145 @@
+//! Reads a store without locking or changing it, even while its owner appends and compacts (STORE-23).
+//!
+//! The files are opened first, so compaction cannot take them away. One pass over the segments finds
+//! the final state and the truncations; a second one yields the entries that survived.
+
+use mosaik_proto::{
+    limits,
+    raft::{Log, LogIndex, Position, Run, Snapshot, Term},
+};
+
+use super::{
+    Damage, SnapshotReader, StoreError,
+    contents::Fold,
+    disk::Disk,
+    hint,
+    record::Record,
+    recovery::{Replay, open_segments, segment_numbers},
+    segment::Segment,
+    snapshot_file::Reader,
+    state::{Misfit, State},
+};
+
+/// A store as it was at one moment.
+pub(crate) struct Scan {
+    pub(crate) base: Snapshot,
+    pub(crate) term: Term,
+    /// The last entry that is known to be committed.
+    pub(crate) committed: LogIndex,
+    pub(crate) snapshot: Option<Box<dyn SnapshotReader>>,
+    outline: Outline,
+    /// The segments that the second pass has not finished, oldest last.
+    segments: Vec<Segment>,
+    /// Run records read in the second pass.
+    runs: u64,
+}
+
+impl Scan {
+    /// `None` if the directory has no log.
+    pub(crate) fn open(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
+        // A file that changes just while it is opened looks damaged or missing.
+        let mut attempts = (1..limits::BACKUP_ATTEMPTS).map(|_| Self::try_open(disk));
+        attempts.find(|scan| matches!(scan, Ok(Some(_)))).unwrap_or_else(|| Self::try_open(disk))
+    }
+
+    fn try_open(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
+        let names = disk.list().map_err(StoreError::io("listing the directory"))?;
+        let mut segments = open_segments(disk, &segment_numbers(&names))?;
+        let snapshots = names.iter().filter(|name| name.ends_with(".snap"));
+        let snapshots: Vec<_> =
+            snapshots.filter_map(|name| Some((name, disk.open(name).ok()?))).collect();
+        // Read before the log, which then contains the entry.
+        let point = segments.first().and_then(|it| hint::saved_commit(disk, it.header.seat));
+        let mut replay: Option<Replay<Outline>> = None;
+        for (newer, segment) in segments.iter_mut().enumerate().rev() {
+            let mut next = Replay::begin(replay.take(), segment)?;
+            next.read(segment, newer == 0)?;
+            segment.rewind();
+            replay = Some(next);
+        }
+        let Some(Replay { contents: outline, .. }) = replay else { return Ok(None) };
+        let State { seat, base, file, hard, .. } = outline.state.clone();
+        if outline.missing > base.last.index {
+            return Err(StoreError::damaged("the log", 0, Damage::Entries));
+        }
+        let snapshot = file.map(|file| {
+            let (reader, _) = match snapshots.into_iter().find(|(name, _)| **name == file.name()) {
+                Some((_, opened)) => Reader::of(opened.into(), seat, &base, &file)?,
+                None => Reader::open(disk, seat, &base, &file)?,
+            };
+            Ok(Box::new(reader) as Box<dyn SnapshotReader>)
+        });
+        let snapshot = snapshot.transpose()?;
+        let point = point.filter(|point| point.lineage == base.lineage);
+        let committed = point.map_or(base.last.index, |point| point.position.index);
+        Ok(Some(Self { base, term: hard.term, committed, snapshot, outline, segments, runs: 0 }))
+    }
+
+    /// The next entries after the snapshot.
+    pub(crate) fn next_run(&mut self) -> Result<Option<Run>, StoreError> {
+        while self.runs < self.outline.runs {
+            let gone = || StoreError::damaged("the log", 0, Damage::Entries);
+            match self.segments.last_mut().ok_or_else(gone)?.next()? {
+                Some((Record::Run(run), _)) => {
+                    self.runs += 1;
+                    let kept = self.outline.kept_through(self.runs);
+                    if let Some(run) = clip(run, self.base.last.index.next(), kept) {
+                        return Ok(Some(run));
+                    }
+                }
+                Some(_) => {}
+                None => drop(self.segments.pop()),
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The entries of a run within `from..=to`.
+fn clip(run: Run, from: LogIndex, to: LogIndex) -> Option<Run> {
+    let from = from.max(run.first);
+    let mut log = Log::behind(Position { term: run.term, index: run.first.prev() }, 0);
+    log.append(run);
+    log.slice(from, to, usize::MAX).pop()
+}
+
+/// The result of the first pass: everything except the entries.
+struct Outline {
+    state: State,
+    /// Entries up to here are in segments that were removed.
+    missing: LogIndex,
+    runs: u64,
+    /// Truncations: the number of run records before each, and the last entry that it kept. Both rise.
+    cuts: Vec<(u64, LogIndex)>,
+}
+
+impl Outline {
+    /// The last entry that survived all truncations after run record `number`, counted from 1.
+    fn kept_through(&self, number: u64) -> LogIndex {
+        let next = self.cuts.partition_point(|(runs, _)| *runs < number);
+        self.cuts.get(next).map_or(LogIndex(u64::MAX), |(_, kept)| *kept)
+    }
+}
+
+impl Fold for Outline {
+    fn at(state: State) -> Self {
+        Self { missing: state.last().index, state, runs: 0, cuts: Vec::new() }
+    }
+
+    fn state(&self) -> &State {
+        &self.state
+    }
+
+    fn apply(&mut self, record: Record) -> Result<(), Misfit> {
+        let before = self.state.last().index;
+        record.apply_to(&mut self.state)?;
+        self.runs += u64::from(matches!(record, Record::Run(_)));
+        let last = self.state.last().index;
+        if last < before {
+            self.missing = self.missing.min(last);
+            self.cuts.truncate(self.cuts.partition_point(|(_, kept)| *kept < last));
+            self.cuts.push((self.runs, last));
+        }
+        Ok(())
+    }
+}
