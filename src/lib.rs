@@ -59,6 +59,7 @@ pub use collection_traits::{CollectionReader, CollectionWriter, ReaderOf, Writer
 pub use function_traits::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf};
 pub use futures;
 pub use mosaik_collections::CollectionConfig;
+pub use mosaik_driver::backup;
 #[cfg(feature = "dht")]
 pub use mosaik_driver::book::Dht;
 pub use mosaik_driver::functions::{CallContext, Function, FunctionId};

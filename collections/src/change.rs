@@ -65,7 +65,8 @@ pub enum Change<K, V> {
         /// The version without it.
         version: Version,
     },
-    /// Some changes are not known here any more. This is the whole content; what is not in it is gone.
+    /// The watcher missed changes, or the collection was restored from a backup or a copy. This is the
+    /// whole content; it replaces everything seen before.
     Reset {
         /// All keys with their values, in order.
         entries: Vec<(K, V)>,
@@ -144,6 +145,8 @@ struct Watcher<C: Content> {
     seen: Index,
     /// The copy that it was seen in: after a history was left for another, places mean something else.
     copy: u64,
+    /// True while `seen` is a version from the caller, which may predate a rollback of the storage.
+    resumed: bool,
     next: VecDeque<(Index, Held<C>)>,
 }
 
@@ -164,7 +167,8 @@ pub(crate) fn watch<C: Content>(
 ) -> Changes<C::Key, C::Value> {
     let (copy, present) = collection.read_at(|replica, at| (replica.copy(), at));
     let seen = since.map_or(present, |version| version.0);
-    let watcher = Watcher { collection, seen, copy, next: VecDeque::new() };
+    let watcher =
+        Watcher { collection, seen, copy, resumed: since.is_some(), next: VecDeque::new() };
     let versions = stream::unfold(watcher, |mut watcher| async move {
         let changes = watcher.next().await?;
         Some((changes, watcher))
@@ -188,7 +192,7 @@ impl<C: Content> Watcher<C> {
             }
             // Listen first, and look then: no change falls in between.
             let changed = self.collection.group_when().committed().changed();
-            match self.look(certain) {
+            match self.look(std::mem::take(&mut certain)) {
                 Found::Reset(version, entries) => {
                     let reset = Change::Reset { entries: entries.collect(), version };
                     return Some(VecDeque::from([reset]));
@@ -217,13 +221,18 @@ impl<C: Content> Watcher<C> {
     }
 
     fn look(&mut self, certain: bool) -> Found<impl Iterator<Item = (C::Key, C::Value)> + use<C>> {
-        let Self { collection, seen, copy, next } = self;
+        let Self { collection, seen, copy, resumed, next } = self;
+        let admin = collection.admin();
         collection.read_at(|replica, at| {
             let same = *copy == replica.copy();
-            if same && at < *seen && !certain {
+            // A replica that starts over is empty at first; the reset waits until it has caught up.
+            if (!same || at < *seen) && !certain {
                 return Found::Ahead;
             }
-            let behind = if same && at >= *seen { replica.since(*seen, at) } else { None };
+            let (restored, copied) = admin.restore_marks();
+            let ambiguous = std::mem::take(resumed) && copied.is_some_and(|last| *seen > last);
+            let continuous = same && !ambiguous && (restored..=at).contains(seen);
+            let behind = if continuous { replica.since(*seen, at) } else { None };
             (*seen, *copy) = (at, replica.copy());
             if let Some(changes) = behind {
                 next.extend(changes);

@@ -50,6 +50,7 @@ mod commands;
 #[doc(hidden)]
 pub mod control;
 mod crowd;
+mod durability;
 mod encoding;
 mod error;
 mod executor;

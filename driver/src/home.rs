@@ -16,6 +16,7 @@
 
 mod holder;
 mod lock;
+pub(crate) mod swap;
 
 use std::{
     fs, io,
@@ -168,7 +169,7 @@ impl Home {
                 if home.waits().is_none() {
                     return;
                 }
-                let tenure = match Lock::take(&home.dir, &me) {
+                let tenure = match try_take(&home.dir, &me) {
                     Ok(Ok(lock)) => Tenure::Held(lock),
                     Ok(Err(busy)) => Tenure::Waits(why(&home.dir, &busy)),
                     Err(error) => Tenure::Waits(format!("{}: {error}", home.dir.display())),
@@ -184,9 +185,33 @@ impl Home {
     }
 }
 
+/// The id of the node that owns a directory.
+pub(crate) fn peer(dir: &Path) -> Option<PeerId> {
+    let public = fs::read_to_string(dir.join(PEER)).ok().and_then(|text| text.trim().parse().ok());
+    public.or_else(|| Some(SecretKey::load(dir.join(KEY)).ok()?.public()))
+}
+
+/// Describes the process that is using a directory.
+pub(crate) fn user(dir: &Path) -> io::Result<Option<String>> {
+    Ok(Busy::find(dir, &Holder::me())?.map(|busy| busy.name()))
+}
+
+/// True if a directory contains more than a new volume or a node without groups does.
+pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
+    let expected = [KEY, PEER, lock::LOCK, lock::HOLDER, swap::STAGING, "lost+found"];
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        if !expected.contains(&&*name) && !name.starts_with("control.") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 fn why(dir: &Path, busy: &Busy) -> String {
     let dir = dir.display();
-    let who = busy.holder.as_ref().map_or_else(|| "somebody else".to_owned(), Holder::name);
+    let who = busy.name();
     let hint = if busy.locked {
         "; the lock of a machine that is gone may take some minutes to end".to_owned()
     } else {
@@ -211,7 +236,7 @@ fn make(dir: &Path) -> io::Result<()> {
 fn take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
     let mut waited = Duration::ZERO;
     loop {
-        let busy = match Lock::take(dir, me)? {
+        let busy = match try_take(dir, me)? {
             Err(busy) => busy,
             lock => return Ok(lock),
         };
@@ -226,6 +251,15 @@ fn take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
         thread::sleep(SOON);
         waited += SOON;
     }
+}
+
+/// Takes the lock if it is free, and finishes a restore that was interrupted.
+fn try_take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
+    let lock = Lock::take(dir, me)?;
+    if lock.is_ok() {
+        swap::finish(dir)?;
+    }
+    Ok(lock)
 }
 
 /// True if a node of this process has the directory and is about to leave it.

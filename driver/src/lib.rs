@@ -12,10 +12,11 @@
 //! 3. [`streams`], [`groups`], [`discovery`] and `network`: what applications hold, each feature with what
 //!    it shares with the loop; `sync`, the primitives between them.
 //! 4. `background`: where all that blocks is done. [`book`]: how nodes of one host find each other. [`storage`]: what groups keep on disk. `home`: the
-//!    data directory of a node.
+//!    data directory of a node. [`backup`]: saving and restoring it.
 #![forbid(unsafe_code)]
 
 mod background;
+pub mod backup;
 pub mod book;
 mod buffers;
 mod clock;

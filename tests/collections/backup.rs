@@ -1,1 +1,6 @@
-//! Backup and restore.
+//! Backup, restore, offline recovery, and reads after a restart without a quorum.
+
+mod files;
+mod hosts;
+mod restoring;
+mod saving;

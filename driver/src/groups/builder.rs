@@ -307,7 +307,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let former_id = former.id();
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
-            Box::new(Place::new(path.to_owned(), former, Arc::clone(labels)).into_store())
+            let place = Place::new(path.to_owned(), former, Arc::clone(labels));
+            Box::new(place.described(shared.network, self.name.as_deref()).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
             Keep::Home => shared.home.as_ref().map(|home| in_directory(home.dir())),

@@ -1,15 +1,15 @@
 //! What backup and restore need from running groups.
 
-use std::{future::poll_fn, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
-    groups::{Notice, Output},
+    groups::{Index, Notice, Output},
     ids::GroupId,
     limits,
 };
 
-use super::{cell::GroupCell, reads::Verdict, registry::Registry};
+use super::{admin::Admin, cell::GroupCell, registry::Registry};
 use crate::sync::cell::Watched;
 
 impl GroupCell {
@@ -21,11 +21,19 @@ impl GroupCell {
     }
 
     /// Waits until every write acknowledged so far, by any member, is on this member's disk.
-    async fn flush(&self) -> bool {
-        let Ok((mut read, _)) = self.callers.reads.join() else { return false };
-        self.out.announce();
+    pub(super) async fn flush(self: &Arc<Self>) -> bool {
         // A member may apply entries that only the others have written yet.
-        poll_fn(|cx| read.poll(cx)).await == Verdict::Ready && self.store.flushed().await
+        Admin { cell: Arc::clone(self) }.sync().await.is_ok() && self.store.flushed().await
+    }
+}
+
+impl Admin {
+    /// For watchers of collections: indexes below the first value precede a restore, and indexes above
+    /// the second may have been used twice.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restore_marks(&self) -> (Index, Option<Index>) {
+        self.cell.store.restore_marks()
     }
 }
 
@@ -41,11 +49,11 @@ impl Registry {
         background.call_at(deadline, timed_out(), move || alarm.change(|over| *over = true));
         let mut flushes = Vec::new();
         for cell in self.cells().into_iter().filter(|cell| cell.settings.durable) {
-            let timed_out = timed_out();
+            let (id, timed_out) = (*cell.id(), timed_out());
             flushes.push(async move {
                 let (flush, timed_out) = (pin!(cell.flush()), pin!(timed_out));
                 let flushed = matches!(select(flush, timed_out).await, Either::Left((true, _)));
-                (!flushed).then(|| *cell.id())
+                (!flushed).then_some(id)
             });
         }
         let failed = join_all(flushes).await;

@@ -64,7 +64,8 @@ impl Place {
     }
 
     /// Sets the network and the declared name to record in the store. The name must not be a secret.
-    pub(crate) fn described(self, network: NetworkId, name: Option<String>) -> Self {
+    pub(crate) fn described(self, network: NetworkId, name: Option<&str>) -> Self {
+        let name = name.map(str::to_owned);
         Self { about: About { network: Some(network), name }, ..self }
     }
 

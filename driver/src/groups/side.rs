@@ -176,7 +176,11 @@ impl<R: Runtime> Side<R> {
     // --- actions ---------------------------------------------------------------------------
 
     pub(crate) fn report(&self, report: Report) {
-        if let Report::Spans { group, spans } = report
+        if let Report::Committed { group, point } = report
+            && let Some(cell) = self.groups.get(&group)
+        {
+            cell.store.save_commit(point);
+        } else if let Report::Spans { group, spans } = report
             && let Some(cell) = self.groups.get(&group)
         {
             cell.callers.tracer.arrived(0, spans);
@@ -234,6 +238,7 @@ fn event(cell: &GroupCell, message: Message) -> Option<Event> {
         Message::Input(input) => Some(Event::Group { group: *cell.id(), input }),
         Message::Fact(fact) => Some(Event::Groups(fact)),
         Message::StoreRead => {
+            cell.report_restore();
             cell.shown.on_store_read();
             None
         }

@@ -19,8 +19,8 @@ use std::{
 use super::holder::{Fate, Holder};
 use crate::sync::cell::lock;
 
-const LOCK: &str = "lock";
-const HOLDER: &str = "holder";
+pub(super) const LOCK: &str = "lock";
+pub(super) const HOLDER: &str = "holder";
 /// Attempts at a name that another process takes, or is about to write, and the time between them.
 const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(50);
@@ -101,6 +101,23 @@ impl Drop for Lock {
 }
 
 impl Busy {
+    /// Finds the user of a directory without creating or changing a file.
+    pub(super) fn find(dir: &Path, me: &Holder) -> io::Result<Option<Self>> {
+        let locked = match File::open(dir.join(LOCK)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            file => match file?.try_lock_shared() {
+                Ok(()) => return Ok(None),
+                Err(error) => matches!(error, TryLockError::WouldBlock),
+            },
+        };
+        let busy = Self::judge(Holder::read(&dir.join(HOLDER))?, me, locked);
+        Ok((locked || busy.here).then_some(busy))
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.holder.as_ref().map_or_else(|| "somebody else".to_owned(), Holder::name)
+    }
+
     fn judge(holder: Option<Holder>, me: &Holder, locked: bool) -> Self {
         let here = holder.as_ref().is_some_and(|holder| match holder.fate(me) {
             Fate::Lives => true,

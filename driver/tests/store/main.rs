@@ -3,6 +3,7 @@
 
 #[path = "../../../tests/support/asked_store.rs"]
 mod asked_store;
+mod backups;
 mod crashes;
 mod files;
 mod flips;

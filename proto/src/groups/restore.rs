@@ -12,7 +12,7 @@ use super::{
     snapshots::head,
 };
 use crate::{
-    limits,
+    Digest, limits,
     raft::{HardState, Kind, Lineage, Origin, Position, Run, Seat, Snapshot, Term, Write, sole},
     time::UnixMillis,
     wire,
@@ -21,7 +21,9 @@ use crate::{
 /// Converts a snapshot and the entries after it, in order, for a new cluster.
 #[derive(Debug)]
 pub struct Restore {
-    parent: Lineage,
+    old: Lineage,
+    /// True if surviving members of the old lineage should follow the new one.
+    succeeds: bool,
     base: Snapshot,
     last: Position,
     commands: u64,
@@ -33,7 +35,16 @@ impl Restore {
     pub fn new(old: &Snapshot, seat: Seat, lineage: Lineage) -> Self {
         let Snapshot { last, commands, .. } = *old;
         let base = Snapshot { lineage, last, membership: sole(seat), commands };
-        Self { parent: old.lineage, base, last, commands }
+        Self { old: old.lineage, succeeds: false, base, last, commands }
+    }
+
+    /// Makes the new cluster the successor of the old one, as a recovery does (GRP-17). Otherwise it is
+    /// unrelated, so that a trial restore cannot attract members of the original.
+    #[must_use]
+    pub fn into_successor(mut self) -> Self {
+        let older = UnixMillis(self.old.created().0.saturating_sub(1));
+        self.base.lineage = Lineage::new(self.base.lineage.0, older);
+        Self { succeeds: true, ..self }
     }
 
     /// The base of the new log.
@@ -54,17 +65,14 @@ impl Restore {
     pub fn entry(&mut self, run: Run) -> Run {
         self.last = run.end();
         self.commands += run.commands();
-        let affects_sessions = || {
-            use Control::{Fork, OpenSession, Skip};
-            matches!(
-                Control::decode(&run.data),
-                Some(OpenSession { .. } | Skip { .. } | Fork { .. })
-            )
-        };
-        if run.commands() > 0 || run.kind == Kind::Control && affects_sessions() {
-            run
-        } else {
-            Run::empty(run.term, run.first, Kind::Noop)
+        if run.commands() > 0 {
+            return run;
+        }
+        match Control::decode(&run.data).filter(|_| run.kind == Kind::Control) {
+            Some(Control::OpenSession { .. } | Control::Skip { .. }) => run,
+            // An earlier fork still ends sessions, but must not name a parent.
+            Some(Control::Fork { .. }) => Run { data: Control::Fork { from: Lineage::default() }.encode(), ..run },
+            _ => Run::empty(run.term, run.first, Kind::Noop),
         }
     }
 
@@ -74,12 +82,14 @@ impl Restore {
         let term = term.max(self.last.term).max(Term(1));
         let skipping = |number| Origin { session: Origin::RESTORE, number };
         let gap = next_index(self.commands, now) - self.commands;
+        // The origin identifies a restore from a file (STORE-29).
+        let fork = if self.succeeds { Origin::default() } else { skipping(0) };
         let entries = [
             (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
             (Kind::Control, skipping(gap), Bytes::new()),
             // Released versions do not know the gap, so they have to join from a later snapshot.
             (Kind::Control, Origin::default(), Control::Mark.encode()),
-            (Kind::Control, skipping(0), Control::Fork { from: self.parent }.encode()),
+            (Kind::Control, fork, Control::Fork { from: self.parent() }.encode()),
         ];
         let mut index = self.last.index;
         let runs = entries.map(|(kind, origin, data)| {
@@ -88,6 +98,16 @@ impl Restore {
         });
         let hard = Some(HardState { term, vote: None });
         Write { runs: Vec::from(runs), hard, ..Write::default() }
+    }
+
+    /// The parent to announce. Restores of the same log derive the same one, and so recognize each other.
+    fn parent(&self) -> Lineage {
+        let mut parent = self.old;
+        if !self.succeeds {
+            let digest = Digest::hash(&wire::encode(&(self.old, self.last)));
+            parent.0.copy_from_slice(&digest.as_bytes()[..16]);
+        }
+        parent
     }
 }
 

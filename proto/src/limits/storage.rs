@@ -44,3 +44,5 @@ pub const RESTORE_GAP: u64 = 1 << 40;
 /// The highest command index that a restore derives from the clock. Leaves room below 2^53, up to which
 /// JSON numbers are exact.
 pub const RESTORE_INDEX: u64 = 1 << 52;
+/// How long a restored member waits for other restores of the same backup before it leads.
+pub const RESTORE_DELAY: Duration = Duration::from_secs(1);

@@ -1,0 +1,59 @@
+//! Backup, restore and offline recovery of a node's groups and collections.
+//!
+//! A backup is one checksummed file with the snapshot and log of every group in a data directory.
+//! Each group is captured at one moment; different groups are captured one after another. The file
+//! is not encrypted. It contains neither the node's secret key nor the keys of its groups.
+//!
+//! | task | function | the node is |
+//! |---|---|---|
+//! | back up every acknowledged write | [`Network::backup`](crate::Network::backup) | running |
+//! | back up what a directory contains | [`save`] | running or stopped |
+//! | check a backup | [`verify`] | |
+//! | show the groups of a directory | [`list`] | running or stopped |
+//! | create a new cluster from a backup | [`restore`] | stopped |
+//! | continue without the other voters | [`force_new_cluster`] | stopped |
+//!
+//! The functions of this module block. They stream the data, so memory use does not depend on its size.
+//!
+//! # Restoring a cluster
+//!
+//! Stop all writers, restore on one host and start it. Then start the other hosts with empty data
+//! directories; they join and become voters. Readers can keep running. The restored cluster is
+//! unrelated to the original and does not replace one that is still running.
+//!
+//! Empty hosts that were started first, and hosts restored from the same file, also merge into one
+//! cluster, unless they accept writes before they meet.
+//!
+//! ```no_run
+//! # use mosaik_driver::backup::{self, RestoreOptions};
+//! backup::save("data", "monday.backup", |_| {})?;
+//! backup::restore("monday.backup", "new-data", &RestoreOptions::default(), |progress| {
+//!     println!("{:?}: {} of {} bytes", progress.phase, progress.done, progress.total);
+//! })?;
+//! # Ok::<(), backup::Error>(())
+//! ```
+//!
+//! The restored node raises [`Notice::Restored`](crate::groups::Notice::Restored), and watchers of
+//! collections get a `Reset`. Command indexes, and with them versions and fencing tokens, continue at
+//! the time of the restore in microseconds since 1970. That exceeds every earlier index, provided that
+//! the clock is right and a previously restored cluster averaged under a million writes per second.
+
+mod error;
+mod file;
+mod item;
+mod manifest;
+mod online;
+mod rebuild;
+mod restoring;
+mod saving;
+mod source;
+
+#[cfg(feature = "conformance")]
+pub use self::rebuild::restore_disk;
+pub use self::{
+    error::Error,
+    manifest::{GroupInfo, Manifest, Phase, Progress},
+    online::Saved,
+    restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
+    saving::{list, save, verify},
+};

@@ -1,0 +1,136 @@
+//! Errors of backup and restore.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use mosaik_proto::{NetworkId, ids::GroupId};
+
+use crate::storage::StoreError;
+
+/// Why a backup or restore failed. Existing data is unchanged, except after
+/// [`Interrupted`](Self::Interrupted).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The operating system reported an error.
+    #[error("cannot access {path:?}: {error}; nothing was changed")]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// The storage of a group cannot be read or written.
+    #[error("cannot use the storage in {path:?}: {error}; nothing was changed")]
+    Store {
+        /// The group's directory.
+        path: PathBuf,
+        /// The cause.
+        error: StoreError,
+    },
+    /// The directory contains no data of any group.
+    #[error("{dir:?} contains no group data; check that it is the node's data directory")]
+    NoGroups {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// The directory contains no data of the requested group.
+    #[error("{dir:?} contains no data of group {group}; nothing was changed")]
+    NoSuchGroup {
+        /// The data directory.
+        dir: PathBuf,
+        /// The requested group.
+        group: GroupId,
+    },
+    /// The node has no data directory.
+    #[error("this node has no data directory; back up a node that was built with `with_data_dir`")]
+    NoDataDir,
+    /// The file to read, or to overwrite, is not a backup.
+    #[error("{file:?} is not a mosaik backup; nothing was changed. Choose a different file")]
+    NotABackup {
+        /// The file.
+        file: PathBuf,
+    },
+    /// A later version of mosaik wrote the backup.
+    #[error(
+        "{file:?} has the newer backup format {version}; nothing was changed. Upgrade mosaik to read it"
+    )]
+    NewerFormat {
+        /// The backup.
+        file: PathBuf,
+        /// The version of its format.
+        version: u32,
+    },
+    /// The backup ends early.
+    #[error("{file:?} is truncated; nothing was changed. Copy it again or use a different backup")]
+    Truncated {
+        /// The backup.
+        file: PathBuf,
+    },
+    /// The backup differs from what was written.
+    #[error(
+        "{file:?} is corrupt at byte {offset}; nothing was changed. Copy it again or use a different backup"
+    )]
+    Corrupt {
+        /// The backup.
+        file: PathBuf,
+        /// The start of the first invalid frame.
+        offset: u64,
+    },
+    /// The backup was taken in a different network.
+    #[error(
+        "the backup is from network {found}, expected {expected}; nothing was changed. Check the file and the directory"
+    )]
+    OtherNetwork {
+        /// The network that was asked for, or that of the data directory.
+        expected: NetworkId,
+        /// The network of the backup.
+        found: NetworkId,
+    },
+    /// A process is using the data directory.
+    #[error("{dir:?} is in use by {}; nothing was changed. Stop the node first", holder.escape_debug())]
+    InUse {
+        /// The data directory.
+        dir: PathBuf,
+        /// A description of the process.
+        holder: String,
+    },
+    /// The directory is not empty, and replacing its data was not requested.
+    #[error(
+        "{dir:?} is not empty; nothing was changed. Restore into an empty directory, or use the replace option, which keeps the old files"
+    )]
+    NotEmpty {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// The peer that is to become the only voter cannot be determined.
+    #[error("cannot determine the node id of {dir:?}: {reason}; nothing was changed")]
+    Identity {
+        /// The data directory.
+        dir: PathBuf,
+        /// The cause.
+        reason: String,
+    },
+    /// The new data is complete, but moving it into place failed.
+    #[error(
+        "the new data in {dir:?} is complete but not yet in place: {error}. Fix the cause and start the node, which finishes the restore"
+    )]
+    Interrupted {
+        /// The data directory.
+        dir: PathBuf,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+}
+
+impl Error {
+    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |error| Self::Io { path: path.to_owned(), error }
+    }
+
+    pub(super) fn store(path: &Path) -> impl Fn(StoreError) -> Self + Copy {
+        move |error| Self::Store { path: path.to_owned(), error }
+    }
+}

@@ -1,0 +1,128 @@
+//! Writes the store of a new cluster from the items of an old one.
+
+use bytes::BytesMut;
+use mosaik_proto::{
+    PeerId,
+    groups::{CommitPoint, Restore, head_length},
+    limits,
+    raft::{Lineage, Seat, Snapshot, Term, Write},
+    time::UnixMillis,
+};
+
+use super::item::Item;
+use crate::storage::{LogStore, StoreError};
+
+const BAD_HEAD: StoreError = StoreError::Misfit("the head of the snapshot is malformed");
+
+/// The conversion of one group.
+pub(super) struct Rebuild {
+    restore: Restore,
+    term: Term,
+    now: UnixMillis,
+    stage: Stage,
+    unsynced: u64,
+}
+
+enum Stage {
+    /// Collecting the head of the snapshot, which may span several chunks.
+    Head(BytesMut),
+    Snapshot,
+    Entries,
+}
+
+impl Rebuild {
+    /// Opens the empty store `to`, whose owner `peer` becomes the only voter.
+    pub(super) fn begin(
+        to: &mut dyn LogStore,
+        base: &Snapshot,
+        term: Term,
+        peer: PeerId,
+        now: UnixMillis,
+    ) -> Result<Self, StoreError> {
+        let id = to.load()?.seat;
+        // The id of a new store is random.
+        let restore = Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now));
+        Ok(Self { restore, term, now, stage: Stage::Head(BytesMut::new()), unsynced: 0 })
+    }
+
+    /// See [`Restore::into_successor`].
+    pub(super) fn into_successor(self) -> Self {
+        Self { restore: self.restore.into_successor(), ..self }
+    }
+
+    pub(super) fn add(&mut self, to: &mut dyn LogStore, item: Item) -> Result<(), StoreError> {
+        match item {
+            Item::Group(_) => Ok(()),
+            Item::Chunk(chunk) => self.add_chunk(to, &chunk),
+            Item::Run(run) => {
+                self.begin_entries(to)?;
+                // Segments roll over only after a sync.
+                if self.unsynced >= limits::SEGMENT_BYTES {
+                    self.unsynced = 0;
+                    to.sync()?;
+                }
+                self.unsynced += run.data.len() as u64;
+                to.write(&Write { runs: vec![self.restore.entry(run)], ..Write::default() })
+            }
+        }
+    }
+
+    pub(super) fn finish(mut self, to: &mut dyn LogStore) -> Result<(), StoreError> {
+        self.begin_entries(to)?;
+        let write = self.restore.finish(self.term, self.now);
+        to.write(&write)?;
+        to.sync()?;
+        if let Some(last) = write.runs.last() {
+            to.save_commit(CommitPoint {
+                lineage: self.restore.base().lineage,
+                position: last.end(),
+            });
+        }
+        Ok(())
+    }
+
+    fn add_chunk(&mut self, to: &mut dyn LogStore, chunk: &[u8]) -> Result<(), StoreError> {
+        let Stage::Head(bytes) = &mut self.stage else { return to.snapshot_chunk(chunk) };
+        bytes.extend_from_slice(chunk);
+        let length = head_length(bytes).ok_or(BAD_HEAD)?;
+        if length <= bytes.len() {
+            let head = self.restore.head(&bytes.split_to(length).freeze()).ok_or(BAD_HEAD)?;
+            to.begin_snapshot(self.restore.base())?;
+            to.snapshot_chunk(&head)?;
+            to.snapshot_chunk(bytes)?;
+            self.stage = Stage::Snapshot;
+        }
+        Ok(())
+    }
+
+    fn begin_entries(&mut self, to: &mut dyn LogStore) -> Result<(), StoreError> {
+        match std::mem::replace(&mut self.stage, Stage::Entries) {
+            Stage::Entries => return Ok(()),
+            Stage::Snapshot => to.finish_snapshot()?,
+            // The store refuses the reset if the base needs a snapshot.
+            Stage::Head(_) => {}
+        }
+        to.write(&Write { reset: Some(self.restore.base().clone()), ..Write::default() })
+    }
+}
+
+/// Restores the store on `from` into the empty store `to`, without a backup file. For simulators.
+///
+/// # Errors
+/// [`NoGroups`](super::Error::NoGroups) if `from` has no data, or the error of either store.
+#[cfg(feature = "conformance")]
+pub fn restore_disk(
+    from: &dyn crate::storage::disk::Disk,
+    to: &mut dyn LogStore,
+    peer: PeerId,
+    now: UnixMillis,
+) -> Result<(), super::Error> {
+    let path = std::path::Path::new("simulated disk");
+    let failed = super::Error::store(path);
+    let scan = crate::storage::scan::Scan::open(from).map_err(failed)?;
+    let scan = scan.filter(|scan| scan.base.lineage != Lineage::default());
+    let scan = scan.ok_or_else(|| super::Error::NoGroups { dir: path.to_owned() })?;
+    let mut rebuild = Rebuild::begin(to, &scan.base, scan.term, peer, now).map_err(failed)?;
+    super::source::contents(scan).try_for_each(|item| rebuild.add(to, item?)).map_err(failed)?;
+    rebuild.finish(to).map_err(failed)
+}

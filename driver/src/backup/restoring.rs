@@ -1,0 +1,250 @@
+//! The operations that turn a data directory into a new cluster.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
+
+use super::{
+    error::Error,
+    file,
+    item::Item,
+    manifest::{GroupInfo, Manifest, Phase, Progress},
+    rebuild::Rebuild,
+    saving::{now, verify},
+    source::{self, Source},
+};
+use crate::{
+    groups::{label::About, place},
+    home::{self, swap::Swap},
+    storage::Wal,
+};
+
+/// Options of [`restore`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct RestoreOptions {
+    replace: bool,
+    network: Option<NetworkId>,
+    peer: Option<PeerId>,
+}
+
+impl RestoreOptions {
+    /// Allows a directory that is not empty. All its groups move to a subdirectory, [`Restored::kept`].
+    pub const fn with_replace(mut self, replace: bool) -> Self {
+        self.replace = replace;
+        self
+    }
+
+    /// Refuses a backup from any other network. Data that only earlier versions of mosaik have opened
+    /// does not record its network and is accepted.
+    pub fn with_network(mut self, network: impl Into<NetworkId>) -> Self {
+        self.network = Some(network.into());
+        self
+    }
+
+    /// Sets the id of a node that gets its key from
+    /// [`with_secret_key`](crate::NetworkBuilder::with_secret_key). By default the directory keeps its
+    /// identity, or gets a new key if it has none.
+    pub const fn with_peer(mut self, peer: PeerId) -> Self {
+        self.peer = Some(peer);
+        self
+    }
+}
+
+/// The result of [`restore`] and [`force_new_cluster`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The node that is now the only voter.
+    pub peer: PeerId,
+    /// The restored groups, as they were in the source.
+    pub groups: Vec<GroupInfo>,
+    /// The directory with the replaced groups, if there were any. It is never deleted automatically.
+    pub kept: Option<PathBuf>,
+}
+
+/// Creates a new cluster in the data directory `dir` from a backup, with this node as the only voter.
+/// See [Restoring a cluster](super#restoring-a-cluster).
+///
+/// The whole file is verified before anything is written. After a crash the node starts with either
+/// all old groups or all new ones.
+///
+/// # Errors
+/// Any error of [`verify`] and [`check_restore`], or one of the file system.
+pub fn restore(
+    file: impl AsRef<Path>,
+    dir: impl AsRef<Path>,
+    options: &RestoreOptions,
+    mut progress: impl FnMut(Progress),
+) -> Result<Restored, Error> {
+    let (file, dir) = (file.as_ref(), dir.as_ref());
+    let manifest = verify(file, &mut progress)?;
+    check_restore(&manifest, dir, options)?;
+    let swap = lock(dir)?;
+    // A node may have run between the first check and the lock.
+    check_contents(&manifest, dir, options)?;
+    let peer = swap.identity(options.peer).map_err(Error::io(dir))?;
+    for source in Source::all(dir)? {
+        swap.remove(&source.id.to_string()).map_err(Error::io(dir))?;
+    }
+    let mut target =
+        Target { swap, peer, now: now().max(manifest.created), successor: false, group: None };
+    if file::read(file, Phase::Restoring, &mut progress, &mut |item| target.add(item))? != manifest
+    {
+        return Err(Error::io(file)(io::Error::other("the file changed during the restore")));
+    }
+    target.commit(dir, manifest.groups)
+}
+
+/// Checks whether [`restore`] would accept this backup and directory. Changes nothing.
+///
+/// # Errors
+/// [`Error::InUse`], [`Error::OtherNetwork`], [`Error::NotEmpty`], [`Error::Identity`] or [`Error::Io`].
+pub fn check_restore(
+    manifest: &Manifest,
+    dir: impl AsRef<Path>,
+    options: &RestoreOptions,
+) -> Result<(), Error> {
+    let dir = dir.as_ref();
+    check_network(manifest, options.network.as_slice())?;
+    if !dir.try_exists().map_err(Error::io(dir))? {
+        return Ok(());
+    }
+    match holder(dir)? {
+        Some(holder) => Err(Error::InUse { dir: dir.to_owned(), holder }),
+        None => check_contents(manifest, dir, options),
+    }
+}
+
+/// Makes a stopped member the only voter of `group`, or of all its groups, after quorum was lost
+/// permanently. Equivalent to restoring a backup of the member in place; the old files are kept.
+///
+/// Writes that this member had not received are lost, so choose the survivor with the most up-to-date
+/// log ([`list`](super::list)). Other survivors follow the new cluster unless they have a quorum of their own.
+///
+/// # Errors
+/// [`Error::InUse`], [`Error::NoGroups`], [`Error::NoSuchGroup`], [`Error::Identity`], or an error of
+/// the storage.
+pub fn force_new_cluster(
+    dir: impl AsRef<Path>,
+    group: Option<GroupId>,
+    mut progress: impl FnMut(Progress),
+) -> Result<Restored, Error> {
+    let dir = dir.as_ref();
+    let no_data = || match group {
+        Some(group) => Error::NoSuchGroup { dir: dir.to_owned(), group },
+        None => Error::NoGroups { dir: dir.to_owned() },
+    };
+    let chosen = |source: &Source| group.is_none_or(|group| group == source.id);
+    if !Source::all(dir)?.iter().any(chosen) {
+        return Err(no_data());
+    }
+    let reason = "it has no valid `key.pub`; write the node's id to that file".into();
+    let peer = home::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
+    let mut target = Target { swap: lock(dir)?, peer, now: now(), successor: true, group: None };
+    let sources: Vec<_> = Source::all(dir)?.into_iter().filter(chosen).collect();
+    let groups =
+        source::read(&sources, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
+    if groups.iter().all(|group| group.lineage.is_none()) {
+        return Err(no_data());
+    }
+    target.commit(dir, groups)
+}
+
+/// Describes the process that is using a data directory, if there is one.
+///
+/// # Errors
+/// [`Error::Io`] if the directory cannot be read.
+pub fn holder(dir: impl AsRef<Path>) -> Result<Option<String>, Error> {
+    home::user(dir.as_ref()).map_err(Error::io(dir.as_ref()))
+}
+
+fn check_contents(manifest: &Manifest, dir: &Path, options: &RestoreOptions) -> Result<(), Error> {
+    let sources = Source::all(dir)?;
+    let networks: Vec<_> = sources.iter().filter_map(|it| About::read(&it.path).network).collect();
+    check_network(manifest, &networks)?;
+    if !options.replace && home::has_data(dir).map_err(Error::io(dir))? {
+        return Err(Error::NotEmpty { dir: dir.to_owned() });
+    }
+    match (home::peer(dir), options.peer) {
+        (Some(owner), Some(given)) if owner != given => {
+            let reason = format!("it belongs to {owner}, but {given} was requested");
+            Err(Error::Identity { dir: dir.to_owned(), reason })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Groups that a node no longer opens may name an earlier network, so one match is enough.
+fn check_network(manifest: &Manifest, accepted: &[NetworkId]) -> Result<(), Error> {
+    let networks = || manifest.groups.iter().filter_map(|group| group.network);
+    match (accepted.first(), networks().next()) {
+        (Some(&expected), Some(found)) if !networks().any(|it| accepted.contains(&it)) => {
+            Err(Error::OtherNetwork { expected, found })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn lock(dir: &Path) -> Result<Swap, Error> {
+    let in_use = |holder| Error::InUse { dir: dir.to_owned(), holder };
+    let swap = Swap::begin(dir).map_err(Error::io(dir))?.map_err(in_use)?;
+    // A group with its own data directory locks only its store.
+    for Source { id, path } in Source::all(dir)? {
+        if place::lock(&path).map_err(Error::io(&path))?.is_none() {
+            return Err(in_use(format!("a member of group {id}")));
+        }
+    }
+    Ok(swap)
+}
+
+/// Stages the stores of the new cluster.
+struct Target {
+    /// The store that is being written. Declared first, so that it closes before `swap` cleans up.
+    group: Option<(PathBuf, Wal, Rebuild)>,
+    swap: Swap,
+    peer: PeerId,
+    now: UnixMillis,
+    successor: bool,
+}
+
+impl Target {
+    fn add(&mut self, item: Item) -> Result<(), Error> {
+        let Item::Group(header) = item else {
+            let Some((path, wal, rebuild)) = &mut self.group else { return Ok(()) };
+            return rebuild.add(wal, item).map_err(Error::store(path));
+        };
+        self.finish_group()?;
+        if header.base.lineage == Lineage::default() {
+            return Ok(());
+        }
+        let path = self.swap.stage(&header.id.to_string());
+        fs::create_dir_all(&path)
+            .and_then(|()| header.label.map_or(Ok(()), |label| label.write_begun(&path)))
+            .and_then(|()| header.about.write(&path))
+            .map_err(Error::io(&path))?;
+        let mut wal = Wal::new(&path);
+        let rebuild = Rebuild::begin(&mut wal, &header.base, header.term, self.peer, self.now);
+        let rebuild = rebuild.map_err(Error::store(&path))?;
+        let rebuild = if self.successor { rebuild.into_successor() } else { rebuild };
+        self.group = Some((path, wal, rebuild));
+        Ok(())
+    }
+
+    fn finish_group(&mut self) -> Result<(), Error> {
+        let Some((path, mut wal, rebuild)) = self.group.take() else { return Ok(()) };
+        rebuild.finish(&mut wal).map_err(Error::store(&path))
+    }
+
+    fn commit(mut self, dir: &Path, mut groups: Vec<GroupInfo>) -> Result<Restored, Error> {
+        self.finish_group()?;
+        self.swap.commit().map_err(Error::io(dir))?;
+        let kept = home::swap::finish(dir);
+        let kept = kept.map_err(|error| Error::Interrupted { dir: dir.to_owned(), error })?;
+        groups.retain(|group| group.lineage.is_some());
+        Ok(Restored { peer: self.peer, groups, kept })
+    }
+}

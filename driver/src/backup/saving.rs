@@ -1,0 +1,76 @@
+//! The operations that leave a data directory unchanged.
+
+use std::{
+    path::Path,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use mosaik_proto::time::UnixMillis;
+
+use super::{
+    error::Error,
+    file::{self, Writer},
+    manifest::{GroupInfo, Manifest, Phase, Progress},
+    source::{self, Source},
+};
+use crate::home;
+
+/// Writes a backup of the data directory `dir` to `file`. The node may be running.
+///
+/// The backup holds everything that was in the member's logs when the call began, including writes
+/// that were not acknowledged yet. A follower may lag behind its cluster;
+/// [`Network::backup`](crate::Network::backup) lets it catch up first.
+///
+/// The file appears atomically and is readable only by its owner. An earlier backup at that path is replaced.
+///
+/// # Errors
+/// [`Error::NoGroups`] if there is nothing to back up, [`Error::Store`] if a group's storage is damaged,
+/// and [`Error::NotABackup`] if `file` exists and is something else.
+pub fn save(
+    dir: impl AsRef<Path>,
+    file: impl AsRef<Path>,
+    mut progress: impl FnMut(Progress),
+) -> Result<Manifest, Error> {
+    let dir = dir.as_ref();
+    let (created, peer, sources) = (now(), home::peer(dir), Source::all(dir)?);
+    let mut writer = Writer::create(file.as_ref(), created, peer)?;
+    let groups =
+        source::read(&sources, Phase::Saving, &mut progress, &mut |item| writer.item(&item))?;
+    if groups.iter().all(|group| group.lineage.is_none()) {
+        return Err(Error::NoGroups { dir: dir.to_owned() });
+    }
+    Ok(Manifest { created, peer, groups, bytes: writer.finish()? })
+}
+
+/// Checks every byte of a backup and describes its contents.
+///
+/// # Errors
+/// [`Error::NotABackup`], [`Error::NewerFormat`], [`Error::Truncated`], [`Error::Corrupt`] or [`Error::Io`].
+pub fn verify(
+    file: impl AsRef<Path>,
+    mut progress: impl FnMut(Progress),
+) -> Result<Manifest, Error> {
+    file::read(file.as_ref(), Phase::Verifying, &mut progress, &mut |_| Ok(()))
+}
+
+/// Describes the groups in a data directory, ordered by id. The node may be running.
+///
+/// # Errors
+/// [`Error::Io`] if the directory cannot be read, and [`Error::Store`] if a group's log is damaged.
+pub fn list(dir: impl AsRef<Path>) -> Result<Vec<GroupInfo>, Error> {
+    let mut groups = Vec::new();
+    for source in Source::all(dir.as_ref())? {
+        let Some((header, mut scan)) = source.open()? else { continue };
+        let bytes = scan.snapshot.as_ref().map_or(0, |snapshot| snapshot.bytes());
+        let mut group = GroupInfo { bytes, ..GroupInfo::new(&header) };
+        while let Some(run) = scan.next_run().map_err(Error::store(&source.path))? {
+            group.append(&run, header.committed);
+        }
+        groups.push(group);
+    }
+    Ok(groups)
+}
+
+pub(super) fn now() -> UnixMillis {
+    UnixMillis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}

@@ -1,0 +1,111 @@
+//! Clusters that start from a backup or a copy.
+
+use std::time::Duration;
+
+use futures::{StreamExt, future::join_all};
+use mosaik::{backup, collections::Change, groups::Index};
+
+use super::hosts::{Site, reset};
+use crate::common::{eventually, soon};
+
+#[tokio::test]
+async fn store_27_versions_rise_across_restores_and_watchers_are_reset() {
+    let site = Site::with_backup().await;
+    let host = site.start("old").await;
+    let mut versions = vec![host.insert(0..0).await, host.insert(10..15).await];
+    host.stop().await;
+    for name in ["first", "second"] {
+        site.restore(name);
+        let host = site.start(name).await;
+        let version = host.insert(20..21).await;
+        assert_eq!(host.restored(), Some(2));
+        assert!(host.map.admin().status().committed < Index(1 << 53));
+        for old in &versions {
+            assert!(version > *old);
+            assert_eq!(reset(&mut host.map.changes_since(*old)).await, [0, 1, 20]);
+        }
+        versions.push(host.insert(21..22).await);
+        host.stop().await;
+
+        let host = site.start(name).await;
+        assert_eq!((host.sync().await, host.restored()), (vec![0, 1, 20, 21], None));
+        let next = soon(host.map.changes_since(version).next()).await;
+        assert!(matches!(next, Some(Change::Inserted { key: 21, .. })), "{next:?}");
+        host.stop().await;
+    }
+}
+
+/// The command that expires an entry names the index at which it was inserted.
+#[tokio::test]
+async fn store_26_replayed_commands_keep_their_effect() -> anyhow::Result<()> {
+    let site = Site::new();
+    let host = site.start("old").await;
+    host.insert(0..1).await;
+    soon(host.map.insert_for(1, String::new(), Duration::from_millis(1))).await?;
+    host.reaches(&[0]).await;
+    soon(host.map.compare_exchange(1, None, Some("after the expiry".into()))).await?;
+    host.node.backup(site.path("file")).await?;
+    host.stop().await;
+    site.restore("new");
+    let host = site.start("new").await;
+    host.sync().await;
+    assert_eq!(host.map.get(&1).as_deref(), Some("after the expiry"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_running_reader_follows_a_restored_backup_or_copy() {
+    for copy in [false, true] {
+        let site = Site::with_backup().await;
+        if copy {
+            site.copy("old", "new")
+        } else {
+            site.restore("new")
+        }
+        let (_node, reader) = site.reader().await;
+        let host = site.start("old").await;
+        let lost = host.insert(10..13).await;
+        eventually(|| reader.version() == lost).await;
+        let mut changes = reader.changes();
+        host.stop().await;
+        let host = site.start("new").await;
+        assert_eq!(reset(&mut changes).await, [0, 1], "copy: {copy}");
+        assert_eq!(host.sync().await, [0, 1]);
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn store_22_a_version_from_the_lost_future_of_a_copy_gets_a_reset() {
+    let site = Site::with_backup().await;
+    site.copy("old", "copy");
+    let host = site.start("old").await;
+    let (shared, lost) = (host.insert(0..0).await, host.insert(10..11).await);
+    host.stop().await;
+    for notice in [Some(2), None] {
+        let host = site.start("copy").await;
+        host.insert(20..22).await;
+        assert_eq!(host.restored(), notice);
+        let mut changes = host.map.changes_since(lost);
+        assert_eq!(reset(&mut changes).await, [0, 1, 20, 21]);
+        soon(host.map.remove(&21)).await.expect("acknowledged");
+        assert!(matches!(soon(changes.next()).await, Some(Change::Removed { key: 21, .. })));
+        let next = soon(host.map.changes_since(shared).next()).await;
+        assert!(matches!(next, Some(Change::Inserted { key: 20, .. })), "{next:?}");
+        host.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn survivors_follow_a_forced_new_cluster() -> anyhow::Result<()> {
+    let site = Site::new();
+    let hosts = site.cluster(["a", "b", "c"], 0..2).await;
+    join_all(hosts.into_iter().map(|host| host.stop())).await;
+    let forced = backup::force_new_cluster(site.path("a"), None, |_| {})?;
+    assert_eq!(backup::list(forced.kept.expect("old files"))?, forced.groups);
+    assert_eq!(backup::list(site.path("a"))?[0].voters, [forced.peer]);
+    let host = site.start("a").await;
+    host.insert(2..3).await;
+    site.start("b").await.reaches(&[0, 1, 2]).await;
+    Ok(())
+}

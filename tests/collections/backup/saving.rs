@@ -1,0 +1,89 @@
+//! What a member's directory and its backups contain.
+
+use std::fs;
+
+use futures::future::join_all;
+use mosaik::{
+    backup,
+    collections::Map,
+    groups::{GroupKey, InMemoryLogStore, Index},
+};
+
+use super::hosts::{Site, files};
+use crate::common::soon;
+
+#[tokio::test]
+async fn store_21_a_restarted_member_serves_reads_without_a_quorum() {
+    let site = Site::new();
+    let hosts = site.cluster(["a", "b", "c"], 0..3).await;
+    join_all(hosts.into_iter().map(|host| host.stop())).await;
+    let host = site.start("b").await;
+    host.reaches(&[0, 1, 2]).await;
+    assert!(!host.map.admin().status().online && host.restored().is_none());
+    let saved = soon(host.node.backup(site.path("file"))).await.expect("a backup");
+    assert_eq!(saved.unconfirmed, [*host.map.admin().id()]);
+}
+
+#[tokio::test]
+async fn a_backup_is_private_and_describes_its_groups() -> anyhow::Result<()> {
+    let site = Site::with_backup().await;
+    let (dir, file, mut reports) = (site.path("old"), site.path("file"), Vec::new());
+    let before = files(&dir);
+    let manifest = backup::save(&dir, &file, |progress| reports.push(progress))?;
+    assert!(reports.is_sorted_by_key(|progress| progress.done));
+    assert!(reports.last().is_some_and(|last| last.done == last.total));
+    assert_eq!(backup::verify(&file, |_| {})?, manifest);
+    assert_eq!(backup::list(&dir)?, manifest.groups);
+    assert!(files(&dir) == before);
+    let group = &manifest.groups[0];
+    assert_eq!((group.network, group.last, group.committed), (Some(site.id), Index(2), Index(2)));
+    assert_eq!(group.voters, manifest.peer.as_slice());
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(&file)?) & 0o777, 0o600);
+    assert_eq!(group.name.as_deref(), Some("config"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_backup_is_not_cut_at_the_commit_point() -> anyhow::Result<()> {
+    let site = Site::with_backup().await;
+    let group = backup::list(site.path("old"))?[0].id.to_string();
+    fs::write(site.path("old").join(group).join("commit"), "torn")?;
+    let manifest = backup::save(site.path("old"), site.path("file"), |_| {})?;
+    assert_eq!(manifest.groups[0].committed, Index(0));
+    site.restore("new");
+    assert_eq!(site.start("new").await.sync().await, [0, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyhow::Result<()> {
+    let site = Site::new();
+    let mut hosts = site.cluster(["a", "b", "c"], 0..1).await;
+    hosts.sort_by_key(|host| host.map.admin().status().role != mosaik::groups::Role::Leader);
+    let (leader, follower) = (&hosts[0], &hosts[2]);
+    let memory = follower.node.groups().with_key(GroupKey::from_secret("memory"));
+    let memory = memory.with_log_storage(InMemoryLogStore::default()).join();
+    let (mut key, mut bytes) = (0, 0);
+    // Continues until a backup is smaller than the one before, which shows a compaction.
+    loop {
+        key += 1;
+        leader.insert(key..key + 1).await;
+        let acknowledged = leader.map.admin().sync().await?;
+        let load = Map::insert(&leader.map, 0, format!("{key:02}").repeat(500_000));
+        let saved = soon(follower.node.backup(site.path("file"))).await?;
+        assert!(saved.manifest.groups[0].last >= acknowledged);
+        assert_eq!((saved.unconfirmed, saved.skipped), (vec![], vec![*memory.id()]));
+        soon(load).await?;
+        if saved.manifest.bytes < std::mem::replace(&mut bytes, saved.manifest.bytes) {
+            break;
+        }
+        assert!(key < 100, "the log was never compacted");
+    }
+    join_all(hosts.into_iter().map(|host| host.stop())).await;
+    site.restore("d");
+    for host in site.cluster(["d", "e", "f"], 0..0).await {
+        assert_eq!(host.sync().await, Vec::from_iter(0..=key));
+    }
+    Ok(())
+}
