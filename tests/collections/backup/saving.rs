@@ -87,3 +87,32 @@ async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyh
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn directories_of_released_versions_are_backed_up_and_restored() -> anyhow::Result<()> {
+    let site = Site::new();
+    for archive in ["47ab34c/stores", "9124d07/collections"] {
+        let archive = format!("{}/tests/released/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let mut tar = std::process::Command::new("tar");
+        assert!(tar.args(["-xzf", &archive, "-C"]).arg(site.path("")).status()?.success());
+    }
+    for case in ["commands", "snapshots", "killed"] {
+        let saved = backup::save(site.path(case).join("0"), site.path("file"), |_| {})?;
+        let name = format!("{case}/restored");
+        site.restore(&name);
+        assert_eq!(backup::list(site.path(&name))?.len(), saved.groups.len());
+    }
+    for name in ["snapshots/restored", "killed/restored"] {
+        let host = site.start(name).await;
+        let store = <mosaik::collections::Store>::new(&host.node, "store");
+        for map in [Map::<u8, String>::new(&host.node, "map"), store.map("map")] {
+            soon(map.insert(0, "new".into())).await?;
+            assert_eq!(
+                Vec::from_iter(map.range(..4).map(|(_, value)| value)),
+                ["new", "a", "long"]
+            );
+        }
+        host.stop().await;
+    }
+    Ok(())
+}
