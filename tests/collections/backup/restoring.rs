@@ -109,3 +109,25 @@ async fn survivors_follow_a_forced_new_cluster() -> anyhow::Result<()> {
     site.start("b").await.reaches(&[0, 1, 2]).await;
     Ok(())
 }
+
+/// Without snapshots, new members replay the gap from the log.
+#[tokio::test]
+async fn store_27_members_of_a_plain_group_agree_on_indexes() -> anyhow::Result<()> {
+    let site = Site::new();
+    let key = mosaik::groups::GroupKey::from_secret("plain");
+    let old = site.start("old").await;
+    let group = old.node.groups().with_key(key).join();
+    soon(group.when().online()).await;
+    soon(group.execute(())).await?;
+    old.node.backup(site.path("file")).await?;
+    let lost = soon(group.execute(())).await?;
+    old.stop().await;
+    site.restore("a");
+    let hosts = [site.start("a").await, site.start("b").await];
+    let [a, b] = hosts.each_ref().map(|host| host.node.groups().with_key(key).join());
+    soon(b.when().online()).await;
+    let index = soon(b.execute(())).await?;
+    assert!(index > lost);
+    assert_eq!(soon(a.execute(())).await?, index.next());
+    Ok(())
+}

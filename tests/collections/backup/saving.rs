@@ -82,7 +82,7 @@ async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyh
     }
     join_all(hosts.into_iter().map(|host| host.stop())).await;
     site.restore("d");
-    for host in site.cluster(["d", "e", "f"], 0..0).await {
+    for host in &site.cluster(["d", "e", "f"], 0..0).await {
         assert_eq!(host.sync().await, Vec::from_iter(0..=key));
     }
     Ok(())
