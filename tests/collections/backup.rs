@@ -2,5 +2,6 @@
 
 mod files;
 mod hosts;
+mod merging;
 mod restoring;
 mod saving;

@@ -17,6 +17,7 @@ mod leaving;
 mod operator;
 mod past;
 mod phase;
+mod restored;
 mod rivals;
 mod rules;
 mod seats;
@@ -32,6 +33,7 @@ pub(super) use self::{
     leaving::{Departure, Leaving, Vote},
     operator::Operator,
     phase::{Part, Phase},
+    restored::Deferral,
     rivals::{Stances, who_cannot_decide},
     rules::Verdict,
     seats::Seats,

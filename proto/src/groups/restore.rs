@@ -71,7 +71,9 @@ impl Restore {
         match Control::decode(&run.data).filter(|_| run.kind == Kind::Control) {
             Some(Control::OpenSession { .. } | Control::Skip { .. }) => run,
             // An earlier fork still ends sessions, but must not name a parent.
-            Some(Control::Fork { .. }) => Run { data: Control::Fork { from: Lineage::default() }.encode(), ..run },
+            Some(Control::Fork { .. }) => {
+                Run { data: Control::Fork { from: Lineage::default() }.encode(), ..run }
+            }
             _ => Run::empty(run.term, run.first, Kind::Noop),
         }
     }

@@ -238,7 +238,7 @@ impl View<'_> {
                 self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader)
             };
         }
-        if raft.stands_back() {
+        if raft.stands_back() && raft.log().commands() == 0 {
             return self.history.lonely();
         }
         let (membership, seats) = (raft.membership(), self.history.seats(self.bonds));

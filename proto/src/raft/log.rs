@@ -216,7 +216,7 @@ const NOBODY: Origin = Origin { session: 0, number: 0 };
 impl Origin {
     /// The session of control entries that a restore appends. Their number is a count of skipped
     /// command indexes (STORE-27).
-    pub(crate) const RESTORE: u64 = u64::MAX;
+    pub(crate) const RESTORE: u64 = 1 << 61;
 
     /// The origin of the command that comes `count` commands later.
     #[must_use]

@@ -203,6 +203,7 @@ impl Group {
         let Some(raft) = self.history.raft() else { return };
         let kept = self.snapshots.on_frozen(snapshot, bytes, digest, raft.log());
         if let Some(index) = kept {
+            self.changes |= Changes::BONDS.when(self.history.has_gap());
             self.raft(raft::Event::Compact(index), cx);
         }
         let (_, snapshots, mut step) = self.parts(cx);
@@ -347,12 +348,15 @@ impl Group {
         let (met, changes) = self.history.meet_rivals(&self.bonds, cx);
         self.changes |= changes;
         for rival in met {
-            let yields = self.operator.yields_to(rival.1);
+            // A rival ignores the word of a member that it does not know to be a leader.
+            self.announce(cx);
+            let empty = self.history.yields_to_restore(&rival.0, &self.bonds);
+            let yields = empty || self.operator.yields_to(rival.1);
             let stances =
                 Stances { applied: self.commands.stance(), logged: self.commands.logged_stance() };
             match self.history.speak(rival, stances, yields, &mut self.bonds, cx) {
                 Some(Control::Yield { to }) => self.log_yield(to, cx),
-                Some(Control::Decided(decision)) => {
+                Some(Control::Decided(decision)) if !empty => {
                     self.log_decision(decision, cx);
                 }
                 _ => {}

@@ -33,7 +33,9 @@ impl Group {
         let stopped = self.commands.stance().is_stopped();
         let guest = self.guest();
         let reads = |peer: &PeerId| (!stopped || cx.reads_decisions(peer)) && Some(*peer) != guest;
-        let members = self.history.part_mut().map(|part| part.link(&self.bonds, reads));
+        let gap = self.history.has_gap();
+        let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
+        let members = self.history.part_mut().map(|part| part.link(&self.bonds, admits, reads));
         for event in members.into_iter().flatten() {
             self.raft(event, cx);
         }

@@ -7,7 +7,7 @@ use crate::{
         changes::Changes,
         commit_point::CommitReports,
         context::Cx,
-        history::{LOST_STORE, Part, Phase, Verdict},
+        history::{Deferral, LOST_STORE, Part, Phase, Verdict},
     },
     ids::PeerId,
     limits,
@@ -24,7 +24,17 @@ impl Group {
         if self.history.is_loading() || self.leaving.has_begun() {
             return self.history.stop_waiting();
         }
-        let stands_back = self.judge_company(cx);
+        let (votes, stopped) = (self.votes(), self.commands.stance().is_stopped());
+        let deferral = self.history.defer_restore(votes, stopped, &self.bonds, cx);
+        let stands_back = self.judge_company(deferral.is_some(), cx);
+        match deferral {
+            Some(Deferral::Wait) => return,
+            Some(Deferral::Join(lineage)) => {
+                self.leave_lineage(u64::MAX, cx);
+                return self.follow(lineage, cx);
+            }
+            None => {}
+        }
         let says = (self.votes(), stands_back);
         let verdict = self.history.decide(says, &self.config, &self.bonds, cx);
         match verdict {
@@ -45,8 +55,8 @@ impl Group {
 
     /// GRP-57: has Raft lead only while this member is with most of those that it met. True if it
     /// must not.
-    fn judge_company(&mut self, cx: &mut Cx<'_>) -> bool {
-        let back = self.history.must_stand_back(&self.bonds);
+    fn judge_company(&mut self, defers: bool, cx: &mut Cx<'_>) -> bool {
+        let back = defers || self.history.must_stand_back(&self.bonds);
         if self.history.part_mut().is_some_and(|part| part.stand_back(back, cx.now())) {
             self.changes |= Changes::STATUS;
             self.raft(raft::Event::Timeout, cx);

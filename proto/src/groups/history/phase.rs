@@ -262,11 +262,13 @@ impl Part {
     pub(in crate::groups) fn link(
         &mut self,
         bonds: &Bonds,
+        admits: impl Fn(&PeerId) -> bool,
         reads: impl Fn(&PeerId) -> bool,
     ) -> Vec<Event> {
         let lineage = Some(self.lineage());
         let members = bonds.peers().filter(|(_, said)| said.lineage == lineage && !said.left);
         let mut wanted: Vec<(Seat, bool)> = members
+            .filter(|(peer, _)| admits(peer))
             .map(|(peer, said)| {
                 let can_vote = said.can_vote && reads(&peer);
                 (Seat { peer, id: said.seat }, can_vote)
