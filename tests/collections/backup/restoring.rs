@@ -131,3 +131,19 @@ async fn store_27_members_of_a_plain_group_agree_on_indexes() -> anyhow::Result<
     assert_eq!(soon(a.execute(())).await?, index.next());
     Ok(())
 }
+
+#[tokio::test]
+async fn store_30_the_first_start_compacts_the_restored_log() -> anyhow::Result<()> {
+    let site = Site::new();
+    let host = site.start("old").await;
+    soon(host.map.insert(0, "x".repeat(10_000))).await?;
+    host.insert(0..1).await;
+    host.node.backup(site.path("file")).await?;
+    host.stop().await;
+    site.restore("new");
+    let bytes = || backup::list(site.path("new")).expect("readable")[0].bytes;
+    assert!(bytes() > 10_000);
+    let _host = site.start("new").await;
+    eventually(|| bytes() < 10_000).await;
+    Ok(())
+}
