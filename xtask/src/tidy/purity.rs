@@ -74,10 +74,14 @@ fn core(file: &RustFile<'_>, host: &[String]) -> Vec<Finding> {
     found
 }
 
-/// True for the attribute of `mod host;` in `lib.rs`.
+/// True for the attribute of `mod host;`, and of the one call into it, which returns nothing.
 fn gates_the_module(file: &RustFile<'_>, at: usize) -> bool {
-    let mut lines = file.source.uncommented[at..].lines().skip(1);
-    file.path == "proto/src/lib.rs" && lines.next().is_some_and(|line| line.trim() == "mod host;")
+    let gated = file.source.uncommented[at..].lines().nth(1).map(str::trim);
+    matches!(
+        (file.path, gated),
+        ("proto/src/lib.rs", Some("mod host;"))
+            | ("proto/src/ids/digest.rs", Some("crate::host::names::record(text);"))
+    )
 }
 
 /// Names each associated function that a file of the host adds, as `Type::function`.
