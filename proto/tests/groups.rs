@@ -4,6 +4,8 @@
 
 mod common;
 
+#[path = "groups/bootstrap.rs"]
+mod bootstrap;
 #[path = "groups/cluster.rs"]
 mod cluster;
 #[path = "groups/commands.rs"]
@@ -20,6 +22,8 @@ mod forming;
 mod invariants;
 #[path = "groups/keeping.rs"]
 mod keeping;
+#[path = "groups/lifecycle.rs"]
+mod lifecycle;
 #[path = "groups/lives.rs"]
 mod lives;
 #[path = "groups/losses.rs"]

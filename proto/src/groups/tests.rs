@@ -238,6 +238,8 @@ fn node_02_nothing_is_joined_behind_the_end() {
 #[test]
 fn a_group_can_be_joined_again() {
     let mut bench = Bench::new(true);
+    // No other member is known, so this one may bootstrap.
+    bench.catalog = Catalog::new(*bench.catalog.network_id(), bench.catalog.local_id());
     let durable = || Box::new(GroupConfig { durable: true, ..config("a") });
     let group = config("a").id;
     bench.step(Event::Input { group, input: Input::Join(durable()) });

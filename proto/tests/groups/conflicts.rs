@@ -18,27 +18,17 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Members with stores that all lead a history of their own, and executed so many commands there.
 fn established(seed: u64, commands: &[usize]) -> (Cluster, Vec<Vec<u64>>) {
-    let mut cluster = Cluster::apart(seed, commands.len(), |_| GroupConfig {
+    let mut cluster = Cluster::rivals(seed, commands.len(), |_| GroupConfig {
         snapshots: seed % 2 == 1,
         snapshot_after: 1_200,
         log_tail: 300,
         ..durable()
     });
-    cluster.until("everybody leads alone", 10 * SECOND, |cluster| {
-        cluster.hosts.iter().all(crate::cluster::Host::leads)
-    });
     let mut all = Vec::new();
     for (at, count) in commands.iter().enumerate() {
-        all.push((0..*count).map(|_| commit(&mut cluster, at)).collect());
+        all.push((0..*count).map(|_| cluster.commit(at)).collect());
     }
     (cluster, all)
-}
-
-fn commit(cluster: &mut Cluster, at: usize) -> u64 {
-    let command = cluster.execute(at);
-    cluster
-        .until("the command is committed", 10 * SECOND, |cluster| cluster.committed(at, command));
-    command
 }
 
 fn stopped(cluster: &Cluster, at: usize) -> bool {
@@ -60,7 +50,7 @@ fn decided(cluster: &mut Cluster, goes_on: usize, stops: usize) {
     });
     let outcome = cluster.hosts[stops].outcomes[&refused];
     assert_eq!(outcome, Outcome::Rejected(Rejection::Conflict));
-    commit(cluster, goes_on);
+    cluster.commit(goes_on);
 }
 
 #[test]
@@ -86,7 +76,7 @@ pub(crate) fn grp_14_of_two_established_histories_one_goes_on() {
         cluster.until("one group", 5 * SECOND, |c| c.is_full() && c.is_even());
         assert_eq!(cluster.replies(0).last(), Some(&(request, Ok(()))));
         holds_all(&cluster, &all[1]);
-        commit(&mut cluster, 0);
+        cluster.commit(0);
     }
 }
 
@@ -98,10 +88,10 @@ pub(crate) fn grp_14_several_voters_go_before_a_lone_one() {
         cluster.until("two lead", 10 * SECOND, |cluster| {
             cluster.hosts.iter().all(|host| host.status().leader.is_some())
         });
-        commit(&mut cluster, 0);
+        cluster.commit(0);
         cluster.until("three vote", SECOND, |cluster| cluster.hosts[0].status().voters.len() == 3);
         (0..5).for_each(|_| {
-            commit(&mut cluster, 3);
+            cluster.commit(3);
         });
         cluster.heal();
         decided(&mut cluster, 0, 3);
@@ -119,7 +109,7 @@ pub(crate) fn grp_14_several_voters_go_before_a_lone_one() {
 #[test]
 pub(crate) fn grp_14_an_operator_has_the_other_one_go_on() {
     for seed in 0..20 {
-        let (mut cluster, _) = established(seed, &[2, 5]);
+        let (mut cluster, _) = established(seed, &[5, 2]);
         cluster.heal();
         decided(&mut cluster, 1, 0);
         let (request, gone) = (RequestId(1), BTreeSet::new());
@@ -134,7 +124,7 @@ pub(crate) fn grp_14_an_operator_has_the_other_one_go_on() {
 #[test]
 pub(crate) fn grp_14_who_yields_to_one_that_stopped_has_it_go_on_first() {
     for seed in 0..20 {
-        let (mut cluster, all) = established(seed, &[2, 5]);
+        let (mut cluster, all) = established(seed, &[5, 2]);
         cluster.heal();
         decided(&mut cluster, 1, 0);
         let (request, to) = (RequestId(1), cluster.hosts[0].lineage().unwrap());
@@ -143,14 +133,14 @@ pub(crate) fn grp_14_who_yields_to_one_that_stopped_has_it_go_on_first() {
         assert_eq!(cluster.replies(1), [(request, Ok(()))]);
         assert_eq!(cluster.hosts[1].lineage(), Some(to));
         holds_all(&cluster, &all[0]);
-        commit(&mut cluster, 1);
+        cluster.commit(1);
     }
 }
 
 #[test]
 pub(crate) fn grp_14_three_that_meet_in_turn() {
     for seed in 0..30 {
-        let (mut cluster, _) = established(seed, &[3, 4, 5]);
+        let (mut cluster, _) = established(seed, &[5, 4, 3]);
         let order = [[0, 1, 2], [1, 2, 0], [2, 0, 1]][(seed % 3) as usize];
         cluster.join(&order[..2]);
         cluster.run(Duration::from_millis(seed * 3));
@@ -160,14 +150,14 @@ pub(crate) fn grp_14_three_that_meet_in_turn() {
         cluster.run(5 * SECOND);
         let stop: Vec<bool> = (0..3).map(|at| stopped(&cluster, at)).collect();
         assert_eq!(stop, [true, true, false], "seed {seed}\n{}", cluster.describe());
-        commit(&mut cluster, 2);
+        cluster.commit(2);
     }
 }
 
 /// Who cannot read decisions would lead on as if there were none.
 #[test]
 pub(crate) fn grp_14_with_a_member_of_the_first_release_both_go_on() {
-    let (mut cluster, _) = established(3, &[2, 5]);
+    let (mut cluster, _) = established(3, &[5, 2]);
     let entry = edited(&mut cluster.hosts[1].entry, |draft| draft.set_abilities(Abilities::NONE));
     cluster.know(1, &entry);
     cluster.heal();
@@ -175,10 +165,39 @@ pub(crate) fn grp_14_with_a_member_of_the_first_release_both_go_on() {
     let lineage = cluster.hosts[1].lineage().unwrap();
     let blocked = Some(Blocked::Undecided { lineage, by: peer(1) });
     assert_eq!(cluster.hosts[0].status().blocked, blocked);
-    commit(&mut cluster, 0);
-    commit(&mut cluster, 1);
+    cluster.commit(0);
+    cluster.commit(1);
     // It is updated.
     let entry = edited(&mut cluster.hosts[1].entry, |draft| draft.set_abilities(Abilities::OURS));
     cluster.know(1, &entry);
     decided(&mut cluster, 1, 0);
+}
+
+#[test]
+pub(crate) fn grp_14_more_voters_outweigh_age_and_writes() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::apart(seed, 5, |_| durable());
+        for (side, writes) in [(&[3, 4][..], 9), (&[0, 1, 2], 1)] {
+            cluster.join(side);
+            for _ in 0..writes {
+                cluster.commit(side[0]);
+            }
+            cluster.run(SECOND);
+        }
+        cluster.heal();
+        decided(&mut cluster, 0, 3);
+    }
+}
+
+#[test]
+pub(crate) fn grp_14_a_leader_elected_after_the_meeting_decides_too() {
+    for seed in 0..10 {
+        let (mut cluster, _) = established(seed, &[5, 2]);
+        cluster.disk_delay = (SECOND / 10, SECOND / 5);
+        let late = (seed % 2) as usize;
+        cluster.crash(late);
+        cluster.heal();
+        cluster.start(late);
+        decided(&mut cluster, 1, 0);
+    }
 }

@@ -3,7 +3,7 @@
 use mosaik_proto::mutant::Mutant;
 
 use crate::{
-    commands, company, conflicts, forming, lives, losses,
+    bootstrap, commands, company, conflicts, forming, lifecycle, lives, losses,
     proof::{Proof, Schedule, Walk, tests},
     reference, refusals, rivals, snapshots, stores, told,
     walks::WALKS,
@@ -16,6 +16,27 @@ const SCHEDULES: &[Schedule] = tests! {
         grp_10_one_alone_founds_when_it_has_waited
         durable_members_form_too
         all_apart_become_one
+    }
+    bootstrap {
+        grp_56_bootstrap_waits_for_the_search_and_the_seeds
+        grp_60_a_known_member_is_awaited_until_an_operator_overrides
+        grp_65_a_partition_around_the_first_write_loses_nothing
+    }
+    lifecycle {
+        grp_61_a_paused_leader_is_replaced_before_the_election_timeout
+        grp_61_an_explicit_election_timeout_applies_in_full
+        grp_61_a_restarted_quorum_elects_at_once
+        raft_19_replacing_every_member_in_turn_keeps_the_quorum
+        raft_19_four_voters_drop_a_silent_one
+        raft_19_a_resignation_beside_a_dead_voter_keeps_the_quorum
+        grp_24_one_of_two_voters_resigns
+        grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum
+        grp_62_the_crash_of_a_tool_costs_no_quorum
+        grp_63_only_a_dead_voter_is_removed
+        grp_64_a_restart_without_quorum_applies_what_was_committed
+        grp_18_a_copy_of_a_running_follower_catches_up
+        grp_18_a_reader_follows_a_restored_writer
+        grp_17_a_recovery_may_outlast_the_election_timeout
     }
     company {
         grp_57_a_leader_without_commands_needs_most_of_those_it_met
@@ -58,6 +79,8 @@ const SCHEDULES: &[Schedule] = tests! {
         grp_14_several_voters_go_before_a_lone_one
         grp_14_an_operator_has_the_other_one_go_on
         grp_14_who_yields_to_one_that_stopped_has_it_go_on_first
+        grp_14_more_voters_outweigh_age_and_writes
+        grp_14_a_leader_elected_after_the_meeting_decides_too
         grp_14_three_that_meet_in_turn
         grp_14_with_a_member_of_the_first_release_both_go_on
     }
@@ -71,7 +94,7 @@ const SCHEDULES: &[Schedule] = tests! {
     rivals {
         grp_12_two_provisional_lineages_meet_both_growing
         provisional_with_commands_meets_established
-        the_rank_counts_what_is_not_committed
+        grp_65_an_uncommitted_command_yields_to_acknowledged_ones
         command_in_flight_when_rivals_meet
         chain_of_three_lineages_voter_away
         founder_dies_inside_first_change
@@ -157,6 +180,8 @@ const SCHEDULES: &[Schedule] = tests! {
 /// Tests that are in these files and not among the schedules.
 fn left_out() -> Vec<&'static str> {
     let files = [
+        include_str!("bootstrap.rs"),
+        include_str!("lifecycle.rs"),
         include_str!("commands.rs"),
         include_str!("conflicts.rs"),
         include_str!("forming.rs"),

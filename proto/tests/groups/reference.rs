@@ -14,18 +14,11 @@ const MS: Duration = Duration::from_millis(1);
 
 /// Hosts that each lead a lineage of their own, with so many commands each.
 fn rivals(seed: u64, commands: &[usize]) -> (Cluster, Vec<Vec<Command>>) {
-    let mut cluster = Cluster::apart(seed, commands.len(), |_| config());
-    cluster.until("all lead alone", 10 * SECOND, |c| c.hosts.iter().all(|host| host.leads()));
+    let mut cluster = Cluster::rivals(seed, commands.len(), |_| config());
     let all = (0..commands.len())
-        .map(|at| (0..commands[at]).map(|_| commit(&mut cluster, at)).collect())
+        .map(|at| (0..commands[at]).map(|_| cluster.commit(at)).collect())
         .collect();
     (cluster, all)
-}
-
-fn commit(cluster: &mut Cluster, at: usize) -> Command {
-    let command = cluster.execute(at);
-    cluster.until("it is committed", 10 * SECOND, |cluster| cluster.committed(at, command));
-    command
 }
 
 fn is_one(cluster: &Cluster) -> bool {
@@ -60,9 +53,9 @@ pub(crate) fn rivals_of_different_length_keep_no_false_prefix() {
         let (mut cluster, commands) = rivals(seed, &[3, 1, 0]);
         cluster.heal();
         cluster.until("one group", 10 * SECOND, is_one);
-        assert_eq!(cluster.leader(), Some(0), "more commands");
+        assert_eq!(cluster.leader(), Some(1), "the oldest with commands");
         for host in &cluster.hosts {
-            assert_eq!(host.machine.commands(), commands[0]);
+            assert_eq!(host.machine.commands(), commands[1]);
         }
     }
 }
@@ -79,7 +72,7 @@ pub(crate) fn the_minority_does_not_override_the_majority() {
         cluster.until("another leads", 10 * SECOND, |c| {
             (0..5).any(|at| !minority.contains(&at) && c.hosts[at].leads())
         });
-        kept.extend((0..5).map(|_| commit(&mut cluster, others)));
+        kept.extend((0..5).map(|_| cluster.commit(others)));
         cluster.run(20 * SECOND);
         assert!(!cluster.committed(minority[1], doomed), "a minority acknowledges nothing");
         cluster.heal();
@@ -100,7 +93,7 @@ pub(crate) fn a_leader_that_is_cut_off_acknowledges_nothing() {
             let few = matches!(status.blocked, Some(Blocked::NoQuorum { linked: 1, needed: 2 }));
             !status.online && few
         });
-        kept.push(commit(&mut cluster, (leader + 1) % 3));
+        kept.push(cluster.commit((leader + 1) % 3));
         assert!(alone.iter().all(|command| !cluster.committed(leader, *command)));
         cluster.heal();
         cluster.until("all ends", 40 * SECOND, |cluster| {
@@ -132,7 +125,7 @@ pub(crate) fn no_quorum_shrinks_after_an_election() {
         cluster.until("another leads", 20 * SECOND, |c| {
             c.hosts.iter().filter(|host| host.is_up()).any(|host| host.leads())
         });
-        kept.push(commit(&mut cluster, (first + 2) % 5));
+        kept.push(cluster.commit((first + 2) % 5));
         let leader = (0..5).find(|at| cluster.hosts[*at].is_up() && cluster.hosts[*at].leads());
         cluster.crash(leader.unwrap());
         cluster.until("three of five serve", 20 * SECOND, |c| {
@@ -148,7 +141,7 @@ pub(crate) fn those_who_commit_are_those_who_elect() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(seed, 9, |_| config());
         cluster.until("a leader", SECOND, Cluster::is_formed);
-        let mut kept = vec![commit(&mut cluster, 0)];
+        let mut kept = vec![cluster.commit(0)];
         cluster.run(SECOND);
         let voters: Vec<usize> = {
             let listed = |at: &usize| {
@@ -161,7 +154,7 @@ pub(crate) fn those_who_commit_are_those_who_elect() {
         };
         assert_eq!(voters.len(), 5, "of nine, five vote");
         let leader = cluster.leader().unwrap();
-        kept.push(commit(&mut cluster, leader));
+        kept.push(cluster.commit(leader));
         // Two of the five die with it in hand: whoever is elected has it.
         let others: Vec<usize> = voters.iter().copied().filter(|at| *at != leader).collect();
         cluster.crash(leader);
@@ -215,7 +208,7 @@ pub(crate) fn what_is_cut_off_was_never_applied() {
         cluster.until("another leads", 10 * SECOND, |c| {
             (0..3).any(|at| at != leader && c.hosts[at].leads())
         });
-        kept.extend((0..7).map(|_| commit(&mut cluster, other)));
+        kept.extend((0..7).map(|_| cluster.commit(other)));
         cluster.heal();
         cluster.until("one group", 10 * SECOND, is_one);
         assert!(cluster.hosts[leader].status().committed >= before);
@@ -234,7 +227,7 @@ pub(crate) fn two_ways_to_one_state_give_one_snapshot() {
         let away = (cluster.leader().unwrap() + 1) % 3;
         cluster.crash(away);
         let at = cluster.leader().unwrap();
-        kept.extend((0..50).map(|_| commit(&mut cluster, at)));
+        kept.extend((0..50).map(|_| cluster.commit(at)));
         cluster.start(away);
         cluster.until("one group", 10 * SECOND, is_one);
         holds_all(&cluster, &kept);
@@ -247,11 +240,10 @@ pub(crate) fn two_ways_to_one_state_give_one_snapshot() {
 #[test]
 pub(crate) fn a_joiner_catches_up_under_steady_writes() {
     for seed in 0..5 {
-        let mut cluster = Cluster::new(seed, 4, |_| config());
-        cluster.crash(3);
+        let mut cluster = Cluster::without(seed, 4, &[3], |_| config());
         cluster.until("a leader", SECOND, |c| (0..3).any(|at| c.hosts[at].leads()));
         let leader = cluster.leader().unwrap();
-        let mut sent = vec![commit(&mut cluster, leader)];
+        let mut sent = vec![cluster.commit(leader)];
         for round in 0..200 {
             if round == 50 {
                 cluster.start(3);

@@ -84,7 +84,8 @@ pub(crate) fn grp_02_who_has_another_secret_is_no_member() {
         _ => config(),
     };
     let mut cluster = Cluster::new(1, 3, stranger);
-    cluster.run(10 * SECOND);
+    // GRP-60: a wrong proof looks like a member that is still loading its store.
+    cluster.run(70 * SECOND);
     assert_eq!(cluster.hosts[0].lineage(), cluster.hosts[1].lineage());
     assert_ne!(cluster.hosts[0].lineage(), cluster.hosts[2].lineage());
     let bonds: Vec<usize> = cluster.hosts.iter().map(|host| host.status().bonds.len()).collect();

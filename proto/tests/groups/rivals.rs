@@ -27,25 +27,20 @@ fn superseded(cluster: &Cluster, at: usize) -> Option<u64> {
     })
 }
 
-/// Executes a command at a host, and waits until it is committed there.
-fn commit(cluster: &mut Cluster, at: usize) -> u64 {
-    let command = cluster.execute(at);
-    cluster
-        .until("the command is committed", 10 * SECOND, |cluster| cluster.committed(at, command));
-    command
-}
-
 #[test]
 pub(crate) fn grp_12_two_provisional_lineages_meet_both_growing() {
     for seed in 0..30 {
-        let mut cluster = lonely(seed, 2, |_| config());
+        let mut cluster = Cluster::rivals(seed, 2, |_| config());
         let mut commands = Vec::new();
-        for at in [0, 0, 1, 1, 1] {
-            commands.push(commit(&mut cluster, at));
+        for at in [0, 0, 1] {
+            commands.push(cluster.commit(at));
         }
         cluster.heal();
         cluster.until("one leader", SECOND, Cluster::is_formed);
-        assert_eq!(cluster.leader(), Some(1), "more commands");
+        assert_eq!(cluster.leader(), Some(1), "the older");
+        let discarded =
+            |it: &Notice| matches!(it, Notice::WritesDiscarded { through, .. } if *through == 2);
+        assert!(cluster.hosts[0].notices.iter().any(discarded));
         assert_eq!(superseded(&cluster, 0), Some(2));
         assert_eq!(superseded(&cluster, 1), None);
         cluster.until("both vote and hold the same", SECOND, |c| c.is_full() && c.is_even());
@@ -61,10 +56,10 @@ pub(crate) fn provisional_with_commands_meets_established() {
         cluster.until("two lineages", 10 * SECOND, |cluster| {
             cluster.hosts.iter().all(|host| host.status().leader.is_some())
         });
-        let kept = commit(&mut cluster, 0);
+        let kept = cluster.commit(0);
         cluster.until("two voters", SECOND, |cluster| cluster.hosts[0].status().voters.len() == 2);
         for _ in 0..5 {
-            commit(&mut cluster, 2);
+            cluster.commit(2);
         }
         cluster.heal();
         cluster.until("one group", SECOND, |c| c.is_full() && c.is_even());
@@ -74,9 +69,9 @@ pub(crate) fn provisional_with_commands_meets_established() {
 }
 
 #[test]
-pub(crate) fn the_rank_counts_what_is_not_committed() {
+pub(crate) fn grp_65_an_uncommitted_command_yields_to_acknowledged_ones() {
     // A founds, B learns. The command and the change to {A, B} are appended, not committed; B restarts
-    // apart and founds. A's lineage listed a second voter: it must not yield.
+    // apart and founds. Only B's lineage has acknowledged commands.
     for seed in 0..30 {
         let mut cluster = Cluster::new(seed, 2, |_| config());
         cluster.until("a leader", SECOND, Cluster::is_formed);
@@ -85,17 +80,19 @@ pub(crate) fn the_rank_counts_what_is_not_committed() {
         let command = cluster.execute(a);
         cluster.crash(b);
         cluster.cut.insert((0, 1));
+        cluster.strangers.insert((0, 1));
         cluster.start(b);
         let apart = |cluster: &Cluster| cluster.hosts[b].leads();
         cluster.until("the other founds", 10 * SECOND, apart);
         (0..3).for_each(|_| {
-            commit(&mut cluster, b);
+            cluster.commit(b);
         });
         cluster.heal();
         cluster.until("one group", 10 * SECOND, |c| c.is_full() && c.is_even());
-        assert_eq!(cluster.leader(), Some(a));
+        assert_eq!(cluster.leader(), Some(b));
         cluster.until("an end", 40 * SECOND, |c| c.hosts[a].outcomes.contains_key(&command));
-        assert!(cluster.hosts[b].machine.commands().contains(&command));
+        assert!(!cluster.committed(a, command));
+        assert_eq!(cluster.hosts[a].machine.commands().len(), 3);
     }
 }
 
@@ -111,6 +108,8 @@ pub(crate) fn command_in_flight_when_rivals_meet() {
         cluster.until("one group", 10 * SECOND, |c| c.is_full() && c.is_even());
         for (at, command) in commands.into_iter().enumerate() {
             cluster.until("an end", 40 * SECOND, |c| c.hosts[at].outcomes.contains_key(&command));
+            // The outcome precedes the machine's work.
+            cluster.run(Duration::from_millis(10));
             let kept = cluster.hosts[at].machine.commands().contains(&command);
             let excused = (0..3).any(|at| superseded(&cluster, at).is_some());
             assert!(kept || excused || !cluster.committed(at, command), "seed {seed}");
@@ -126,7 +125,7 @@ pub(crate) fn chain_of_three_lineages_voter_away() {
         cluster.until("one follows", SECOND, |c| c.hosts[0].lineage() == c.hosts[1].lineage());
         cluster.partition(&[1]);
         (0..2).for_each(|_| {
-            commit(&mut cluster, 2);
+            cluster.commit(2);
         });
         cluster.join(&[0, 2]);
         cluster.until("the next", SECOND, |c| c.hosts[0].lineage() == c.hosts[2].lineage());
@@ -146,7 +145,7 @@ pub(crate) fn founder_dies_inside_first_change() {
         cluster.crash(founder);
         cluster.start(founder);
         cluster.until("a leader again", 30 * SECOND, Cluster::is_formed);
-        commit(&mut cluster, (founder + 1) % hosts);
+        cluster.commit((founder + 1) % hosts);
         cluster.until("everybody votes", 10 * SECOND, |c| c.is_full() && c.is_even());
     }
 }
@@ -161,7 +160,7 @@ pub(crate) fn empty_group_founder_never_returns() {
         cluster.until("a leader again", 10 * SECOND, |cluster| {
             cluster.leader().is_some() && cluster.is_formed()
         });
-        commit(&mut cluster, (founder + 1) % 3);
+        cluster.commit((founder + 1) % 3);
         cluster.wipe(founder);
         cluster.start(founder);
         cluster.until("everybody votes", 10 * SECOND, |c| c.is_full() && c.is_even());
@@ -187,7 +186,7 @@ pub(crate) fn founders_three_with_two_present_refuses() {
     cluster.until("all follow", 5 * SECOND, |cluster| {
         cluster.is_formed() && cluster.hosts[cluster.leader().unwrap()].status().online
     });
-    commit(&mut cluster, leader);
+    cluster.commit(leader);
     cluster.until("everybody votes", SECOND, |c| c.is_full() && c.is_even());
     let _ = peer(0);
 }
@@ -199,9 +198,9 @@ pub(crate) fn grp_12_a_history_that_was_handed_on_does_not_yield() {
     let mut handed_on = 0;
     for seed in 0..100 {
         let mut cluster = lonely(seed, 3, |_| config());
-        let kept: Vec<_> = (0..3).map(|_| commit(&mut cluster, 0)).collect();
+        let kept: Vec<_> = (0..3).map(|_| cluster.commit(0)).collect();
         (0..9).for_each(|_| {
-            commit(&mut cluster, 2);
+            cluster.commit(2);
         });
         cluster.join(&[0, 1]);
         // It leaves before the other is known, while it is a learner, or when it votes.

@@ -30,8 +30,7 @@ fn write(cluster: &mut Cluster, at: usize, commands: usize) {
 
 /// A group whose members vote but for those that are down, with some commands.
 fn formed(seed: u64, hosts: usize, down: &[usize], of: impl Fn(usize) -> GroupConfig) -> Cluster {
-    let mut cluster = Cluster::new(seed, hosts, of);
-    cluster.crash_all(down.iter().copied());
+    let mut cluster = Cluster::without(seed, hosts, down, of);
     cluster.until("a leader", 5 * SECOND, Cluster::is_formed);
     let at = cluster.leader().unwrap();
     cluster.execute(at);

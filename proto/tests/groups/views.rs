@@ -100,6 +100,15 @@ impl Cluster {
         all.all(|host| host.machine.commands() == first.machine.commands())
     }
 
+    /// Executes a command at a host, and waits until it is committed there.
+    pub(crate) fn commit(&mut self, at: usize) -> Command {
+        let command = self.execute(at);
+        self.until("the command is committed", Duration::from_secs(10), |c| {
+            c.committed(at, command)
+        });
+        command
+    }
+
     pub(crate) fn committed(&self, at: usize, command: Command) -> bool {
         matches!(self.hosts[at].outcomes.get(&command), Some(Outcome::Committed { .. }))
     }

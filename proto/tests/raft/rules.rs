@@ -169,7 +169,8 @@ pub(crate) fn raft_12_learners_get_committed_entries_only() {
     let voters = cluster.hosts[0].raft().membership().clone();
     let learner = cluster.hosts.iter().position(|host| !voters.lists(&host.config.seat)).unwrap();
     let commit = cluster.hosts[0].raft().commit();
-    // Only the learner is left to hear the leader.
+    // Only the learner is left to hear the leader, and it replaces no voter.
+    cluster.can_vote(learner, false);
     cluster.island(&[0, learner]);
     assert!(cluster.propose(0));
     cluster.pump();
@@ -362,14 +363,17 @@ pub(crate) fn raft_19_a_dead_voter_is_replaced_or_dropped() {
     let dead = (1..6).find(|host| *host != spare).unwrap();
     let gone = cluster.hosts[dead].config.seat;
     cluster.crash(dead);
-    cluster.run(55 * SECOND);
-    assert!(cluster.hosts[0].raft().membership().lists(&gone), "not yet");
-    cluster.run(10 * SECOND);
+    cluster.run(SECOND);
     let voters = cluster.hosts[0].raft().membership();
     assert!(!voters.lists(&gone) && voters.lists(&cluster.hosts[spare].config.seat));
     // Nobody is left to replace the next two: one is dropped, down to three none.
     for host in (1..6).filter(|host| *host != dead).take(2) {
         cluster.crash(host);
+        cluster.run(SECOND);
+        assert!(
+            cluster.hosts[0].raft().membership().lists(&cluster.hosts[host].config.seat),
+            "not yet"
+        );
         cluster.run(70 * SECOND);
     }
     assert_eq!(cluster.hosts[0].raft().membership().voters.len(), 3);

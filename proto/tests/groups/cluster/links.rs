@@ -73,6 +73,30 @@ impl Cluster {
         }
     }
 
+    /// Linked hosts, except for those in `down`, which have not started yet.
+    pub(crate) fn without(
+        seed: u64,
+        hosts: usize,
+        down: &[usize],
+        config: impl Fn(usize) -> GroupConfig,
+    ) -> Self {
+        let mut cluster = Self::apart(seed, hosts, config);
+        cluster.crash_all(down.iter().copied());
+        cluster.heal();
+        cluster
+    }
+
+    /// Isolated hosts that each lead their own lineage. The last host has the oldest.
+    pub(crate) fn rivals(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
+        let mut cluster = Self::apart(seed, hosts, config);
+        cluster.crash_all(0..hosts);
+        for at in (0..hosts).rev() {
+            cluster.start(at);
+            cluster.until("it leads alone", Duration::from_secs(10), |c| c.hosts[at].leads());
+        }
+        cluster
+    }
+
     /// Puts two hosts into each other's catalogs.
     pub(crate) fn introduce(&mut self, a: usize, b: usize) {
         if self.strangers.remove(&pair(a, b)) {

@@ -1,0 +1,64 @@
+//! What a bootstrap and the first write wait for.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mosaik_proto::{
+    groups::{Blocked, Fact, Input, MissingSeeds},
+    ids::RequestId,
+};
+
+use crate::{
+    cluster::{Cluster, config, peer},
+    lives::durable,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+pub(crate) fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
+    let mut cluster = Cluster::apart(1, 1, |_| config());
+    let seeds = MissingSeeds { reached: 0, needed: 1, missing: vec!["seed:4400".into()] };
+    cluster.learn(0, Fact::Looking(true));
+    cluster.run(100 * SECOND);
+    cluster.learn(0, Fact::AwaitingSeeds(Some(seeds.clone())));
+    cluster.learn(0, Fact::Looking(false));
+    cluster.run(100 * SECOND);
+    assert_eq!(cluster.hosts[0].lineage(), None);
+    assert_eq!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingSeeds(seeds)));
+    cluster.learn(0, Fact::AwaitingSeeds(None));
+    cluster.until("it bootstraps", SECOND / 2, Cluster::is_formed);
+}
+
+#[test]
+pub(crate) fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
+    let mut cluster = Cluster::apart(1, 2, |_| durable());
+    cluster.introduce(0, 1);
+    cluster.run(200 * SECOND);
+    assert_eq!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingMembers(vec![peer(1)])));
+    cluster.input(0, Input::Recover { request: RequestId(1), gone: BTreeSet::new() });
+    cluster.commit(0);
+}
+
+#[test]
+pub(crate) fn grp_65_a_partition_around_the_first_write_loses_nothing() {
+    for seed in 0..40 {
+        let mut cluster = Cluster::new(seed, 3, |_| durable());
+        cluster.until("a leader", SECOND, |c| c.leader().is_some());
+        let leader = cluster.leader().unwrap();
+        cluster.execute(leader);
+        cluster.run(Duration::from_millis(seed));
+        cluster.partition(&[leader]);
+        // Longer than `dead_voter_timeout`, in some seeds.
+        cluster.run(if seed % 8 == 0 { 70 * SECOND } else { 8 * SECOND });
+        for at in 0..3 {
+            cluster.execute(at);
+        }
+        cluster.run(SECOND);
+        cluster.heal();
+        cluster.until(
+            &format!("seed {seed}: one cluster with every write"),
+            10 * SECOND,
+            Cluster::is_settled,
+        );
+    }
+}

@@ -1,0 +1,225 @@
+//! Failover, replacing and removing members, and restarts from copies.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mosaik_proto::{
+    groups::{Fact, GroupConfig, Input, MemberOptions, Notice, OperatorError, Report},
+    ids::RequestId,
+};
+
+use crate::{
+    cluster::{Cluster, config, group, peer},
+    lives::{durable, formed, holds_all},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn voters(cluster: &Cluster, at: usize) -> usize {
+    cluster.hosts[at].status().voters.len()
+}
+
+fn shut_down(cluster: &mut Cluster, at: usize) {
+    cluster.input(at, Input::Leave);
+    cluster.until("it has left", 2 * SECOND, |c| c.hosts[at].closed);
+    cluster.crash(at);
+}
+
+fn commits_within(cluster: &mut Cluster, at: usize, millis: u64) {
+    let command = cluster.execute(at);
+    cluster.until("a commit", Duration::from_millis(millis), |c| c.committed(at, command));
+}
+
+#[test]
+pub(crate) fn grp_61_a_paused_leader_is_replaced_before_the_election_timeout() {
+    for seed in 0..10 {
+        let (mut cluster, _) = formed(seed, 3, |_| durable());
+        let leader = cluster.leader().unwrap();
+        cluster.paused.insert(leader);
+        commits_within(&mut cluster, (leader + 1) % 3, 600);
+    }
+}
+
+#[test]
+pub(crate) fn grp_61_an_explicit_election_timeout_applies_in_full() {
+    let mut slow = durable();
+    slow.timing.election_timeout = 3 * SECOND;
+    let (mut cluster, _) = formed(1, 3, |_| slow.clone());
+    let leader = cluster.leader().unwrap();
+    cluster.paused.insert(leader);
+    cluster.run(2 * SECOND);
+    assert!(cluster.hosts.iter().all(|host| host.status().leader == Some(peer(leader))));
+}
+
+#[test]
+pub(crate) fn grp_61_a_restarted_quorum_elects_at_once() {
+    for seed in 0..10 {
+        let (mut cluster, _) = formed(seed, 3, |_| durable());
+        cluster.restart_all(0..3);
+        commits_within(&mut cluster, 0, 300);
+    }
+}
+
+#[test]
+pub(crate) fn raft_19_replacing_every_member_in_turn_keeps_the_quorum() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::without(seed, 6, &[3, 4, 5], |_| durable());
+        cluster.commit(0);
+        cluster.until("three voters", SECOND, Cluster::is_settled);
+        for old in 0..3 {
+            cluster.run(SECOND / 10);
+            cluster.crash(old);
+            cluster.start(old + 3);
+            cluster.commit(old + 3);
+            cluster.until("a swap", SECOND, Cluster::is_settled);
+        }
+    }
+}
+
+#[test]
+pub(crate) fn raft_19_four_voters_drop_a_silent_one() {
+    let (mut cluster, _) = formed(1, 4, |_| durable());
+    cluster.crash(3);
+    cluster.run(4 * SECOND);
+    cluster.crash(2);
+    cluster.commit(0);
+}
+
+#[test]
+pub(crate) fn raft_19_a_resignation_beside_a_dead_voter_keeps_the_quorum() {
+    let (mut cluster, _) = formed(1, 3, |_| config());
+    cluster.crash(2);
+    cluster.commit(0);
+    shut_down(&mut cluster, 1);
+    cluster.commit(0);
+}
+
+#[test]
+pub(crate) fn grp_24_one_of_two_voters_resigns() {
+    for leaves in 0..2 {
+        let (mut cluster, _) = formed(1, 2, |_| durable());
+        shut_down(&mut cluster, leaves);
+        cluster.restart_all([1 - leaves]);
+        cluster.commit(1 - leaves);
+        cluster.start(leaves);
+        cluster.until("both vote again", SECOND, Cluster::is_settled);
+    }
+}
+
+#[test]
+pub(crate) fn grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum() {
+    for seed in 0..50 {
+        let mut cluster = Cluster::without(seed, 2, &[1], |_| durable());
+        cluster.commit(0);
+        cluster.start(1);
+        cluster.run(Duration::from_millis(seed));
+        shut_down(&mut cluster, 1);
+        cluster.commit(0);
+    }
+}
+
+#[test]
+pub(crate) fn grp_62_the_crash_of_a_tool_costs_no_quorum() {
+    let mut options = MemberOptions::default();
+    options.writes_without_vote = true;
+    for tool in [config(), GroupConfig { can_vote: false, ..durable() }] {
+        let mut cluster =
+            Cluster::without(1, 2, &[1], |at| if at == 0 { durable() } else { tool.clone() });
+        cluster.commit(0);
+        cluster.start(1);
+        if !tool.can_vote {
+            cluster.learn(1, Fact::Options { group: group(), options });
+        }
+        cluster.commit(1);
+        cluster.run(SECOND);
+        cluster.crash(1);
+        cluster.commit(0);
+    }
+}
+
+#[test]
+pub(crate) fn grp_63_only_a_dead_voter_is_removed() {
+    for asks in 0..2 {
+        let (mut cluster, _) = formed(1, 3, |_| durable());
+        let remove = |cluster: &mut Cluster, host| {
+            cluster.learn(
+                asks,
+                Fact::RemoveVoter { group: group(), request: RequestId(1), peer: peer(host) },
+            );
+            cluster.until("a reply", 10 * SECOND, |c| !c.replies(asks).is_empty());
+            cluster.hosts[asks].replies.remove(0).1
+        };
+        assert_eq!(remove(&mut cluster, 2), Err(OperatorError::NotGone(peer(2))));
+        cluster.crash(2);
+        assert_eq!(remove(&mut cluster, 2), Ok(()));
+        assert_eq!(voters(&cluster, asks), 2);
+        cluster.crash(1 - asks);
+        assert_eq!(remove(&mut cluster, 1 - asks), Err(OperatorError::NoQuorum));
+    }
+}
+
+#[test]
+pub(crate) fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
+    let (mut cluster, commands) = formed(1, 3, |_| durable());
+    let leader = cluster.leader().unwrap();
+    cluster.partition(&[leader]);
+    cluster.execute(leader);
+    cluster.run(SECOND);
+    let groups = cluster.hosts[leader].groups.as_mut().unwrap();
+    let Some(Report::Committed { group, point }) = std::iter::from_fn(|| groups.report()).last()
+    else {
+        panic!("no commit point was reported");
+    };
+    cluster.restart_all([leader]);
+    cluster.run(SECOND);
+    cluster.learn(leader, Fact::Committed { group, point });
+    cluster.run(SECOND);
+    holds_all(&cluster, &commands);
+    assert_eq!(
+        cluster.hosts[leader].machine.commands().len(),
+        commands.len(),
+        "nothing uncommitted"
+    );
+}
+
+#[test]
+pub(crate) fn grp_18_a_copy_of_a_running_follower_catches_up() {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    let follower = (cluster.leader().unwrap() + 1) % 3;
+    let copy = cluster.hosts[follower].disk.copy();
+    cluster.commit(follower);
+    cluster.run(SECOND);
+    cluster.crash(follower);
+    cluster.hosts[follower].disk.put_back(copy);
+    cluster.start(follower);
+    cluster.until("it has caught up", 3 * SECOND, Cluster::is_settled);
+}
+
+#[test]
+pub(crate) fn grp_18_a_reader_follows_a_restored_writer() {
+    let reader = GroupConfig { can_vote: false, ..config() };
+    let mut cluster = Cluster::new(1, 2, |at| if at == 0 { durable() } else { reader.clone() });
+    let kept = cluster.commit(0);
+    let copy = cluster.hosts[0].disk.copy();
+    cluster.restart_all([0]);
+    cluster.commit(0);
+    cluster.run(SECOND);
+    cluster.crash(0);
+    cluster.hosts[0].disk.put_back(copy);
+    cluster.start(0);
+    cluster.run(3 * SECOND);
+    assert!(
+        cluster.hosts.iter().all(|host| host.status().online && host.machine.commands() == [kept])
+    );
+    assert!(cluster.hosts[1].notices.iter().any(|it| matches!(it, Notice::WritesDiscarded { .. })));
+}
+
+#[test]
+pub(crate) fn grp_17_a_recovery_may_outlast_the_election_timeout() {
+    let (mut cluster, _) = formed(1, 3, |_| GroupConfig { snapshots: true, ..durable() });
+    cluster.crash_all([1, 2]);
+    cluster.run(5 * SECOND);
+    cluster.disk_delay = (3 * SECOND, 3 * SECOND);
+    let (request, gone) = (RequestId(1), BTreeSet::from([peer(1), peer(2)]));
+    cluster.input(0, Input::Recover { request, gone });
+    cluster.until("a reply", 5 * SECOND, |c| c.replies(0) == [(request, Ok(()))]);
+}
