@@ -277,6 +277,25 @@ mod tests {
 
     const ENOUGH: u64 = limits::SNAPSHOT_AFTER_LEAST_BYTES + limits::LOG_TAIL_BYTES;
 
+    #[test]
+    fn grp_40_snapshots_of_a_growing_state_add_up_linearly() {
+        let (mut snapshots, mut bytes, mut written) = (with(true), 0, 0);
+        while bytes < 5_000_000_000 {
+            bytes += snapshots.due();
+            written += bytes;
+            assert!(
+                written < 2 * bytes + 4 * limits::SNAPSHOT_AFTER_BYTES,
+                "{written} for {bytes}"
+            );
+            snapshots.loaded(
+                snapshot(1),
+                &FrozenHead { head: Bytes::new(), bytes, digest: "it".into() },
+            );
+        }
+        snapshots.fix_log_limit(true);
+        assert!(snapshots.due().max(snapshots.patience()) < limits::LOG_BYTES);
+    }
+
     /// GRP-40: a mark when the log is long, one at a time; later while a member fetches.
     #[test]
     fn grp_40_a_long_log_calls_for_a_mark() {
