@@ -133,14 +133,17 @@ impl Cx<'_> {
 
     /// True if a peer's version knows of decisions about histories (GRP-14).
     pub(super) fn reads_decisions(&self, peer: &PeerId) -> bool {
-        let entry = self.env.catalog.get(peer);
-        entry.is_some_and(|entry| entry.abilities().has(Abilities::CONFLICTS))
+        self.has_ability(peer, Abilities::CONFLICTS)
+    }
+
+    pub(super) fn has_ability(&self, peer: &PeerId, ability: Abilities) -> bool {
+        self.env.catalog.get(peer).is_some_and(|entry| entry.abilities().has(ability))
     }
 
     /// True unless both this node and the peer advertise [`Abilities::LIFECYCLE`].
     pub(super) fn is_legacy(&self, peer: &PeerId) -> bool {
         let catalog = self.env.catalog;
-        catalog.get(peer).is_none_or(|entry| !entry.abilities().has(Abilities::LIFECYCLE))
+        !self.has_ability(peer, Abilities::LIFECYCLE)
             || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 

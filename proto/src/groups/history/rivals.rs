@@ -6,6 +6,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{History, phase::Part};
 use crate::{
+    discovery::Abilities,
     groups::{
         bonds::{
             Bonds,
@@ -175,7 +176,7 @@ impl History {
         // A released leader states its number of commands, which any standing exceeds. Give way unless this
         // side is clearly larger.
         let theirs = bonds.peers().filter(|(_, said)| said.holds && said.lineage == Some(rival));
-        if cx.is_legacy(&peer) && self.voters() <= theirs.count().max(2) {
+        if !cx.has_ability(&peer, Abilities::LIFECYCLE) && self.voters() <= theirs.count().max(2) {
             return Weight { standing: 0, ..weight };
         }
         weight
