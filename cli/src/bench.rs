@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
         return Err("--for: a measurement takes from 1s to 1m".into());
     }
     if cfg!(debug_assertions) {
-        eprintln!(
+        errln!(
             "This program was built without --release, and is many times slower than it can be."
         );
     }
@@ -79,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
             }
             (None, Some(host)) => measure(&with_port(host), arguments).await,
             (None, None) => {
-                eprintln!("Both ends run in this process. For two hosts, start `mosaik bench --serve` on one.");
+                errln!("Both ends run in this process. For two hosts, start `mosaik bench --serve` on one.");
                 let (_server, addr) = serve(([127, 0, 0, 1], 0).into()).await?;
                 measure(&addr.to_string(), arguments).await
             }
@@ -117,7 +117,7 @@ fn with_port(host: &str) -> String {
 
 async fn measure(host: &str, arguments: &Arguments) -> Outcome {
     let Some(client) = Client::connect(host).await? else {
-        eprintln!(
+        errln!(
             "Nobody answers at {host}. Start `mosaik bench --serve` there, and let UDP through to its port."
         );
         return Ok(ExitCode::from(NO_ANSWER));
@@ -162,7 +162,7 @@ async fn figures(
         io::Result::Ok(())
     };
     if let Err(error) = plain.await {
-        eprintln!("TCP to {host} failed ({error}), so there is nothing to compare with.");
+        errln!("TCP to {host} failed ({error}), so there is nothing to compare with.");
     }
     Ok(figures)
 }

@@ -4,6 +4,9 @@
 //! the troubles, `top` and `why` show the result. The other commands stand alone. Every command prints for people, or
 //! JSON with `--json`; `process` has the exit codes.
 
+#[macro_use]
+mod output;
+
 mod bench;
 mod input;
 mod manual;
@@ -72,7 +75,7 @@ fn main() -> ExitCode {
         // The reader has what it wanted, as with `| head`.
         Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         _ => {
-            eprintln!("mosaik: {error}");
+            errln!("mosaik: {error}");
             ExitCode::from(process::FAILED)
         }
     })

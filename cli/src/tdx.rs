@@ -122,9 +122,9 @@ fn refused(json: bool, error: &QuoteError) -> ExitCode {
 
 fn refused_for(json: bool, reason: &str, text: &str) -> ExitCode {
     if json {
-        println!("{}", json!({ "valid": false, "reason": reason, "text": text }));
+        outln!("{}", json!({ "valid": false, "reason": reason, "text": text }));
     } else {
-        eprintln!("Refused: {text}");
+        errln!("Refused: {text}");
     }
     ExitCode::FAILURE
 }

@@ -22,9 +22,10 @@ use serde::Serialize;
 use self::{screen::Screen, view::View};
 use crate::{
     input::Span,
+    output,
     picture::Picture,
     process::{self, NO_ANSWER, Outcome},
-    watch::{self, Demo, Guests},
+    watch::{self, Demo, Guests, State},
 };
 
 /// The shortest time between two pictures on the screen.
@@ -104,16 +105,18 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
 
 fn once(picture: &Picture, arguments: &Arguments) -> Outcome {
     if arguments.json {
-        print_json(picture)?;
+        outln!("{}", json(picture)?);
     } else {
-        io::stdout().write_all(section::plain(picture).as_bytes())?;
+        output::out(format_args!("{}", section::plain(picture)));
     }
     if let Some(note) = section::note(picture, &arguments.options.nobody()) {
-        eprintln!("{note}");
+        errln!("{note}");
     }
     Ok(match (&picture.nodes[..], &picture.troubles[..]) {
         ([], _) => ExitCode::from(NO_ANSWER),
-        (_, []) => ExitCode::SUCCESS,
+        (nodes, []) if nodes.iter().any(|node| node.state == State::Up) => ExitCode::SUCCESS,
+        // Without a single report, a lost quorum would pass for health.
+        (_, []) => ExitCode::from(NO_ANSWER),
         _ => ExitCode::FAILURE,
     })
 }
@@ -125,18 +128,18 @@ fn lines(
     stopped: impl Fn() -> bool,
 ) -> Outcome {
     if let Some(note) = section::note(&first, &arguments.options.nobody()) {
-        eprintln!("{note}");
+        errln!("{note}");
     }
     let states =
         |picture: &Picture| Vec::from_iter(picture.nodes.iter().map(|it| (it.id, it.state)));
-    print_json(&first)?;
+    writeln!(io::stdout(), "{}", json(&first)?)?;
     let (mut last, mut printed) = (first, Instant::now());
     while !stopped() {
         thread::sleep(frame(&last));
         let picture = source.now()?;
         // A node that comes or fails is told at once.
         if printed.elapsed() >= arguments.interval.0 || states(&picture) != states(&last) {
-            print_json(&picture)?;
+            writeln!(io::stdout(), "{}", json(&picture)?)?;
             (last, printed) = (picture, Instant::now());
         }
     }
@@ -173,13 +176,12 @@ fn frame(picture: &Picture) -> Duration {
     (FRAME_PER_ROW * rows as u32).clamp(FRAME, FRAME_MAX)
 }
 
-fn print_json(picture: &Picture) -> io::Result<()> {
+fn json(picture: &Picture) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct Line<'a> {
         time_ms: u64,
         #[serde(flatten)]
         picture: &'a Picture,
     }
-    let line = serde_json::to_string(&Line { time_ms: mosaik_tickets::now().0, picture })?;
-    writeln!(io::stdout(), "{line}")
+    serde_json::to_string(&Line { time_ms: mosaik_tickets::now().0, picture })
 }

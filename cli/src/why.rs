@@ -4,7 +4,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     process::ExitCode,
 };
 
@@ -66,14 +66,13 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     if picture.nodes.is_empty() && picture.troubles.is_empty() {
         answer.summary = arguments.options.nobody();
     }
-    let mut out = io::stdout().lock();
     if arguments.json {
-        writeln!(out, "{}", serde_json::to_string(&answer)?)?;
+        outln!("{}", serde_json::to_string(&answer)?);
     } else {
-        let size = out.is_terminal().then(crossterm::terminal::size).and_then(Result::ok);
+        let size = io::stdout().is_terminal().then(crossterm::terminal::size).and_then(Result::ok);
         let columns = size.map_or(usize::MAX, |(columns, _)| usize::from(columns).max(40));
         for line in answer.describe(&picture, from.map(|node| node.id)) {
-            writeln!(out, "{}", words::wrap(&line, columns).join("\n"))?;
+            outln!("{}", words::wrap(&line, columns).join("\n"));
         }
     }
     Ok(match answer.verdict {
@@ -126,7 +125,7 @@ impl<'a> Answer<'a> {
         });
         let troubles: Vec<_> = troubles.collect();
         let name = &words::clean(name);
-        let (verdict, summary) = match (works, words::count(troubles.len(), "trouble")) {
+        let (verdict, summary) = match (works, words::count(troubles.len(), "problem")) {
             (true, _) if troubles.is_empty() => (Verdict::Works, format!("`{name}` works.")),
             (true, count) => (Verdict::Trouble, format!("`{name}` has {count}.")),
             _ if parts.is_empty() => absent(picture, name, from.or_else(|| nodes.first().copied())),
@@ -159,8 +158,9 @@ fn idle(name: &str, subjects: &[&Subject], parts: &[&Part]) -> String {
 
 /// Says why no report has the name: nobody has it, or those who may have it tell nothing.
 fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, String) {
-    const ALLOW: &str = "A node reports if its program says `with_inspection`, or runs with MOSAIK_INSPECTION=anybody.";
-    let mute: Vec<_> = picture.nodes.iter().filter(|node| node.state != State::Up).collect();
+    const ALLOW: &str = "Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.";
+    let hidden = |node: &&Node| node.state.is_present() && node.state != State::Up;
+    let mute: Vec<_> = picture.nodes.iter().filter(hidden).collect();
     let offering: Vec<_> =
         mute.iter().filter(|it| offers(&it.entry, name)).map(|it| &it.name).collect();
     match only {
@@ -172,15 +172,26 @@ fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, Strin
         Some(node) if !node.state.is_present() => {
             (Verdict::Trouble, format!("{} does not answer.", node.name))
         }
-        Some(node) => {
-            (Verdict::Unknown, format!("{} gives this guest no report. {ALLOW}", node.name))
-        }
+        Some(node) => (
+            Verdict::Unknown,
+            format!(
+                "No report from {}: inspection is disabled for this client. {ALLOW}",
+                node.name
+            ),
+        ),
         None if !offering.is_empty() => {
             let nodes = words::list(offering);
             (
                 Verdict::Unknown,
-                format!("`{name}` is offered by {nodes}, but there is no report of it. {ALLOW}"),
+                format!(
+                    "`{name}` is offered by {nodes}, where inspection is disabled for this client. {ALLOW}"
+                ),
             )
+        }
+        None if !mute.is_empty() => {
+            let nodes = words::list(mute.iter().map(|node| &node.name));
+            let why = format!("inspection is disabled for this client on {nodes}");
+            (Verdict::Unknown, format!("No report mentions `{name}`, but {why}. {ALLOW}"))
         }
         None => {
             let nodes = words::count(picture.nodes.len(), "node");
@@ -190,12 +201,6 @@ fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, Strin
             let names: BTreeSet<_> = names.map(|subject| &subject.name).collect();
             if !names.is_empty() {
                 text = format!("{text} What they have: {}.", words::list(names));
-            }
-            if !mute.is_empty() {
-                text = format!(
-                    "{text} It may be at one that gave no report ({}). {ALLOW}",
-                    words::count(mute.len(), "node")
-                );
             }
             (Verdict::Trouble, text)
         }

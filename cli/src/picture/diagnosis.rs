@@ -289,17 +289,28 @@ impl Diagnosis<'_> {
         }
     }
 
-    /// Finds that too many voters are silent, which members notice only when their links end.
+    /// Finds missing voters and lost quorum, which members notice only when their links end.
     fn quorum(&mut self, ends: &Ends<'_>, subject: &Subject) {
         let Some(group) = subject.group.as_ref().filter(|_| subject.providers > 0) else { return };
         let (there, needed) = (group.voters - group.missing.len(), group.voters / 2 + 1);
         // A group that goes on has its voters, even if the guest cannot reach them.
         let goes_on = group.leader.is_some() && subject.rate > Some(0.0);
-        if !group.missing.is_empty() && there < needed && !goes_on {
-            let (all, missing) = (group.voters, self.names(&group.missing));
+        // Full ids, because the API calls that remove voters take no prefixes.
+        let missing = group.missing.iter().map(|peer| match self.name(peer) {
+            name if name == words::short(peer) => peer.to_string(),
+            name => format!("{name} ({peer})"),
+        });
+        let (all, missing) = (group.voters, missing.collect::<Vec<_>>().join(", "));
+        if missing.is_empty() {
+            return;
+        }
+        let nodes = ends.providers().chain(group.missing.iter().copied());
+        if there < needed && !goes_on {
             let text =
                 format!("{there} of {all} voters there, {needed} needed; missing: {missing}");
-            self.add(Cause::NoQuorum, ends.providers(), text);
+            self.add(Cause::NoQuorum, nodes, text);
+        } else {
+            self.add(Cause::VoterMissing, nodes, format!("cannot reach {missing}"));
         }
     }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 use mosaik::{
     Digest, GroupKey, PeerId,
     inspect::{Cause, Membership, Role},
+    proto::limits,
 };
 use serde::Serialize;
 
@@ -79,6 +80,7 @@ pub(crate) struct Part {
 #[derive(Debug, Serialize)]
 pub(crate) struct Partner {
     pub(crate) node: String,
+    pub(crate) id: PeerId,
     pub(crate) lag: u64,
     pub(crate) wait_ms: f64,
     pub(crate) holds: bool,
@@ -206,8 +208,15 @@ impl Consensus {
         let (end, member) = members.max_by_key(|(end, it)| (end.live, it.term, end.topic.count))?;
         // A voter that the guest does not know may still be bonded with the members.
         let bonded = |peer: &PeerId| end.topic.partners.iter().any(|it| it.peer == *peer);
-        let there =
-            |peer: &PeerId| scene.state(peer).map_or_else(|| bonded(peer), |it| it.is_present());
+        // A running node may have closed the group. A truncated list of partners cannot show that.
+        let joined = |peer: &PeerId| {
+            bonded(peer)
+                || end.topic.partners.len() >= limits::FINDINGS
+                || ends.live().any(|end| end.peer == *peer)
+        };
+        let there = |peer: &PeerId| {
+            scene.state(peer).map_or_else(|| bonded(peer), |it| it.is_present() && joined(peer))
+        };
         Some(Self {
             leader: member.leader.filter(there).map(|leader| scene.name(&leader)),
             term: member.term,
@@ -231,6 +240,7 @@ impl Part {
             };
             Some(Partner {
                 node,
+                id: partner.peer,
                 lag: partner.lag,
                 wait_ms: partner.wait_us as f64 / 1e3,
                 holds: partner.holds,
@@ -262,11 +272,16 @@ impl Part {
             return "does not answer".into();
         }
         let rate = self.rate.map_or_else(|| "?".into(), words::amount);
+        let voters = self.member.as_ref().map_or(&[][..], |member| &member.voters);
         let partners = words::list(self.partners.iter().map(|partner| match partner {
             Partner { node, wait_ms, .. } if self.role == Role::Caller && *wait_ms > 0.0 => {
                 format!("{node} ({})", words::millis(*wait_ms))
             }
             Partner { node, lag, holds: true, .. } => format!("{node} ({lag} behind, holds it)"),
+            Partner { node, id, lag, .. } if !voters.is_empty() && !voters.contains(id) => {
+                let behind = if *lag > 0 { format!(", {lag} behind") } else { String::new() };
+                format!("{node} (non-voter{behind})")
+            }
             Partner { node, lag: 0, .. } => node.clone(),
             Partner { node, lag, .. } => format!("{node} ({lag} behind)"),
         }));
@@ -305,7 +320,11 @@ impl Part {
                 format!("{size} on disk, {unsynced} not synced")
             }
         };
-        let blocked = member.blocked.as_ref().map(|(_, why)| format!("; blocked: {why}"));
+        let blocked = member.blocked.as_ref().map(|(cause, why)| match cause {
+            // The trouble has the count. A member's own count differs during a membership change.
+            Cause::NoQuorum => "; blocked: no quorum".to_owned(),
+            _ => format!("; blocked: {why}"),
+        });
         format!("{does}; linked with {partners}; {store}{}", blocked.unwrap_or_default())
     }
 }

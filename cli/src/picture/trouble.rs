@@ -42,15 +42,21 @@ const fn wording(cause: Cause) -> (&'static str, &'static str) {
     match cause {
         Cause::TwoHistories => (
             "two histories",
-            "Both keep their commands. Choose one, and call `yield_to` on the leader of the other; \
-             `with_founders` keeps a group from being founded twice.",
+            "Split brain: both clusters keep their writes. Once they are connected, run `mosaik yield DATA_DIR` \
+             on the leader of the cluster to discard. See docs/runbook.md.",
         ),
         Cause::Disk => {
             ("disk fault", "Free space or mend the disk; the member then goes on by itself.")
         }
         Cause::NoQuorum => (
             "no quorum",
-            "Start the missing voters. If they are gone for good, call `recover` on the most advanced survivor.",
+            "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
+             member. See docs/runbook.md.",
+        ),
+        Cause::VoterMissing => (
+            "voter missing",
+            "Start the missing voter. If it is permanently lost, run `mosaik remove-member DATA_DIR PEER` on \
+             another member.",
         ),
         Cause::Silent => {
             ("no answer", "The process has died or hangs, or the way from here to it is cut.")

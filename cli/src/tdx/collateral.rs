@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let answers = arguments.answers.iter().map(|file| input::read(file));
     let collateral = Collateral::from_answers(answers.collect::<Result<Vec<_>, _>>()?)?;
-    println!("{}", collateral.to_json());
-    eprintln!("good until {}", moment(collateral.valid_until()));
+    outln!("{}", collateral.to_json());
+    errln!("good until {}", moment(collateral.valid_until()));
     Ok(ExitCode::SUCCESS)
 }

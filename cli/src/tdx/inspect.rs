@@ -23,14 +23,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         Ok(evidence) => evidence,
         Err(error) if arguments.json => {
             let reason = error.refusal().label();
-            println!(
-                "{}",
-                json!({ "readable": false, "reason": reason, "text": error.to_string() })
-            );
+            outln!("{}", json!({ "readable": false, "reason": reason, "text": error.to_string() }));
             return Ok(ExitCode::FAILURE);
         }
         Err(error) => {
-            eprintln!("{error}");
+            errln!("{error}");
             return Ok(ExitCode::FAILURE);
         }
     };
@@ -44,7 +41,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     };
     let platform = quote.fmspc().map(|fmspc| hexadecimal(&fmspc)).ok();
     if arguments.json {
-        println!(
+        outln!(
             "{}",
             json!({
                 "readable": true,
@@ -60,17 +57,17 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         );
         return Ok(ExitCode::SUCCESS);
     }
-    println!("{:<12}{}", "platform", platform.as_deref().unwrap_or("not said"));
+    outln!("{:<12}{}", "platform", platform.as_deref().unwrap_or("not said"));
     for (name, value) in registers(&quote.measurements()) {
-        println!("{name:<12}{value}");
+        outln!("{name:<12}{value}");
     }
-    println!("{:<12}{}", "module", quote.module());
-    println!("{:<12}{}", "attributes", attributes(quote).join(", "));
-    println!("{:<12}{}", "report data", hexadecimal(&quote.report_data()));
+    outln!("{:<12}{}", "module", quote.module());
+    outln!("{:<12}{}", "attributes", attributes(quote).join(", "));
+    outln!("{:<12}{}", "report data", hexadecimal(&quote.report_data()));
     if let Some((from, until)) = times {
-        println!("{:<12}{from}\n{:<12}{until}", "good from", "ends");
+        outln!("{:<12}{from}\n{:<12}{until}", "good from", "ends");
     }
-    println!("Nothing of this is proven: `mosaik tdx verify` judges the quote.");
+    outln!("Nothing of this is proven: `mosaik tdx verify` judges the quote.");
     Ok(ExitCode::SUCCESS)
 }
 

@@ -55,10 +55,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     match (arguments.json, &arguments.output) {
         (true, _) => {
             let kind = if arguments.peer.is_some() { "ticket" } else { "quote" };
-            println!("{}", json!({ kind: hex::encode(&bytes), "bytes": bytes.len() }));
+            outln!("{}", json!({ kind: hex::encode(&bytes), "bytes": bytes.len() }));
         }
-        (false, Some(file)) => println!("{} bytes in {}", bytes.len(), file.display()),
-        (false, None) => println!("{}", hex::encode(&bytes)),
+        (false, Some(file)) => outln!("{} bytes in {}", bytes.len(), file.display()),
+        (false, None) => outln!("{}", hex::encode(&bytes)),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -166,7 +166,7 @@ fn binding(
 
 fn show(arguments: &Arguments, found: &Attestation) {
     if arguments.json {
-        println!(
+        outln!(
             "{}",
             json!({
                 "valid": true,
@@ -183,20 +183,20 @@ fn show(arguments: &Arguments, found: &Attestation) {
         );
         return;
     }
-    println!("The quote is valid.");
+    outln!("The quote is valid.");
     if arguments.root.is_some() {
-        println!("But not by Intel's root: by the one that was given.");
+        outln!("But not by Intel's root: by the one that was given.");
     }
-    println!("{:<12}{}, {}", "platform", hexadecimal(&found.fmspc()), found.status());
+    outln!("{:<12}{}, {}", "platform", hexadecimal(&found.fmspc()), found.status());
     if !found.advisories().is_empty() {
-        println!("{:<12}{}", "advisories", found.advisories().join(", "));
+        outln!("{:<12}{}", "advisories", found.advisories().join(", "));
     }
     for (name, value) in registers(found.measurements()) {
-        println!("{name:<12}{value}");
+        outln!("{name:<12}{value}");
     }
-    println!("{:<12}{}", "report data", hexadecimal(found.report_data()));
-    println!("{:<12}{}", "holds until", moment(found.until()));
+    outln!("{:<12}{}", "report data", hexadecimal(found.report_data()));
+    outln!("{:<12}{}", "holds until", moment(found.until()));
     if arguments.peer.is_none() {
-        println!("Whose it is was not checked: that needs --peer and --network.");
+        outln!("Whose it is was not checked: that needs --peer and --network.");
     }
 }

@@ -21,26 +21,23 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let id = Jwt::ticket(&token).id().to_string();
     match Jwt::inspect(&token) {
         Ok((algorithm, claims)) if arguments.json => {
-            println!(
-                "{}",
-                json!({ "readable": true, "id": id, "alg": algorithm, "claims": claims })
-            );
+            outln!("{}", json!({ "readable": true, "id": id, "alg": algorithm, "claims": claims }));
         }
         Ok((algorithm, claims)) => {
-            println!("{:<12}{algorithm}", "algorithm");
+            outln!("{:<12}{algorithm}", "algorithm");
             show(&claims);
-            println!("{:<12}{id}", "ticket id");
-            println!("Nothing of this is proven: `mosaik ticket verify` judges the ticket.");
+            outln!("{:<12}{id}", "ticket id");
+            outln!("Nothing of this is proven: `mosaik ticket verify` judges the ticket.");
         }
         Err(error) => {
             if arguments.json {
                 let reason = error.refusal().label();
-                println!(
+                outln!(
                     "{}",
                     json!({ "readable": false, "reason": reason, "text": error.to_string() })
                 );
             } else {
-                eprintln!("{error}");
+                errln!("{error}");
             }
             return Ok(ExitCode::FAILURE);
         }
@@ -61,11 +58,11 @@ pub(super) fn show(claims: &Claims) {
         ("ends", Some(end(claims.expiration()))),
     ];
     for (name, value) in known {
-        value.iter().for_each(|value| println!("{name:<12}{value}"));
+        value.iter().for_each(|value| outln!("{name:<12}{value}"));
     }
     let standard = ["sub", "iss", "aud", "jti", "iat", "nbf", "exp"];
     for (name, value) in claims.iter().filter(|(name, _)| !standard.contains(name)) {
-        println!("{name:<12}{value}");
+        outln!("{name:<12}{value}");
     }
 }
 

@@ -76,9 +76,9 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let token = String::from_utf8_lossy(ticket.data());
     if arguments.json {
         let (_, claims) = Jwt::inspect(ticket.data())?;
-        println!("{}", json!({ "ticket": token, "id": ticket.id().to_string(), "claims": claims }));
+        outln!("{}", json!({ "ticket": token, "id": ticket.id().to_string(), "claims": claims }));
     } else {
-        println!("{token}");
+        outln!("{token}");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -59,9 +59,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     });
     written.map_err(|error| format!("{}: {error}", arguments.file.display()))?;
     match public {
-        Some(public) => print!("{public}"),
+        Some(public) => outln!("{}", public.trim_end()),
         None => {
-            eprintln!("this key both issues and verifies: give it only to nodes that may do both")
+            errln!("this key both issues and verifies: give it only to nodes that may do both")
         }
     }
     Ok(ExitCode::SUCCESS)

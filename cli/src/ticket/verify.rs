@@ -53,7 +53,7 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let token = arguments.token.read()?;
     let verdict = judge(&arguments, &token)?;
     if arguments.json {
-        println!(
+        outln!(
             "{}",
             match &verdict {
                 Ok(claims) => json!({ "valid": true, "claims": claims }),
@@ -64,10 +64,10 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
     } else {
         match &verdict {
             Ok(claims) => {
-                println!("The ticket is valid.");
+                outln!("The ticket is valid.");
                 inspect::show(claims);
             }
-            Err((_, text)) => eprintln!("Refused: {text}"),
+            Err((_, text)) => errln!("Refused: {text}"),
         }
     }
     Ok(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

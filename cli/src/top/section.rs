@@ -48,12 +48,12 @@ impl Section {
 
     pub(super) const fn title(self) -> &'static str {
         match self {
-            Self::Troubles => "troubles",
-            Self::Nodes => "nodes",
-            Self::Subjects(Kind::Stream) => "streams",
-            Self::Subjects(Kind::Group) => "groups",
-            Self::Subjects(Kind::Collection) => "collections",
-            Self::Subjects(Kind::Function) => "calls",
+            Self::Troubles => "Problems",
+            Self::Nodes => "Nodes",
+            Self::Subjects(Kind::Stream) => "Streams",
+            Self::Subjects(Kind::Group) => "Groups",
+            Self::Subjects(Kind::Collection) => "Collections",
+            Self::Subjects(Kind::Function) => "Calls",
         }
     }
 
@@ -95,7 +95,8 @@ pub(super) fn plain(picture: &Picture) -> String {
     let sections = sections.map(|section| {
         let title = section.title().to_uppercase();
         let lines = match section {
-            Section::Troubles => [title]
+            // Scripts match this heading, which is also the key in JSON.
+            Section::Troubles => ["TROUBLES".to_owned()]
                 .into_iter()
                 .chain(picture.troubles.iter().flat_map(Trouble::describe))
                 .collect(),
@@ -112,7 +113,7 @@ pub(super) fn note(picture: &Picture, nobody: &str) -> Option<String> {
         _ if picture.nodes.is_empty() && picture.troubles.is_empty() => Some(nobody.into()),
         0 => None,
         _ => Some(
-            "Private nodes report with MOSAIK_INSPECTION=anybody, or `with_inspection`.".into(),
+            "On private nodes inspection is disabled. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
         ),
     }
 }

@@ -58,10 +58,26 @@ fn widths(columns: &[Column], rows: &[Vec<String>], room: usize) -> Vec<(usize, 
         let Some((1.., spare)) = spare else { break };
         shown.retain(|(at, _)| *at != spare);
     }
+    // Room that the state does not use goes to cells that would be truncated.
+    if let Some((at, width)) = shown.last_mut().filter(|(at, _)| columns[*at].digits.is_none()) {
+        *width = longest(*at).min(*width);
+    }
     let mut left = room.saturating_sub(used(&shown));
     for (at, width) in &mut shown {
         let more = longest(*at).saturating_sub(*width).min(left);
         (*width, left) = (*width + more, left - more);
     }
     shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_truncated_while_there_is_room() {
+        let columns = [Column::text("", 0), Column::text("STATE", 0)];
+        let row = vec!["Map<String,String>#da9b01".to_owned(), "ok".to_owned()];
+        assert_eq!(lines(&columns, &[row], 40), ["Map<String,String>#da9b01  ok"]);
+    }
 }

@@ -25,6 +25,7 @@ fn faults_show_in_time_and_go_when_they_are_over() {
     assert_eq!(before.streams[0].state, "archive holds sensor-1");
     let text = screen(&mut View::default(), &after(&mut demo, 1_500));
     assert!(text.contains("store-1 has been silent") && text.contains("2/3"), "{text}");
+    assert!(text.contains("[1] Problems [2] Nodes"), "{text}");
 
     let pictures: Vec<_> = (0..68).map(|_| after(&mut demo, 1_000)).collect();
     let causes: BTreeSet<_> =

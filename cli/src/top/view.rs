@@ -88,7 +88,7 @@ impl View {
         lines.truncate(1 + room);
         lines.extend(note.into_iter().map(|line| (line, Tone::Doubtful)));
         lines.resize(rows.saturating_sub(1), (String::new(), Tone::Plain));
-        lines.push((self.keys(), Tone::Faint));
+        lines.push((self.keys(columns), Tone::Faint));
         lines
     }
 
@@ -155,7 +155,7 @@ impl View {
     ) -> Vec<Line> {
         let rows = self.rows(section, picture);
         if rows.is_empty() {
-            return vec![(format!("No {}.", section.title()), Tone::Plain)];
+            return vec![(format!("No {}.", section.title().to_lowercase()), Tone::Plain)];
         }
         self.page = room.saturating_sub(1).max(1);
         self.cursor = self.cursor.min(rows.len() - 1);
@@ -189,7 +189,7 @@ impl View {
     }
 
     /// The last line: the keys that work now.
-    fn keys(&self) -> String {
+    fn keys(&self, columns: usize) -> String {
         if self.typing || !self.filter.is_empty() && self.opened.is_none() {
             return format!(
                 "/{}{}  Esc show all",
@@ -199,9 +199,13 @@ impl View {
         }
         match (self.tab, &self.opened) {
             (0, _) => {
-                let tabs =
-                    Section::ALL.iter().zip(1..).map(|(it, key)| format!("{key} {}  ", it.title()));
-                tabs.collect::<String>() + "/ find  q quit"
+                let tabs = Section::ALL
+                    .iter()
+                    .zip(1..)
+                    .map(|(it, key)| format!("[{key}] {} ", it.title()));
+                let keys = tabs.collect::<String>() + "[q] Quit";
+                let all = format!("{keys} [/] Find");
+                if all.len() <= columns { all } else { keys }
             }
             (_, None) => {
                 "↑↓ select  Enter details  Tab next list  Esc overview  / find  q quit".into()
@@ -217,8 +221,8 @@ fn headline(picture: &Picture) -> String {
     }
     let there = picture.nodes.iter().filter(|node| node.state.is_present()).count();
     let troubles = match picture.troubles.len() {
-        0 => "no trouble".into(),
-        count => words::count(count, "trouble").to_uppercase(),
+        0 => "no problems".into(),
+        count => words::count(count, "problem").to_uppercase(),
     };
     format!(
         "mosaik top   {}   {troubles}   {}",

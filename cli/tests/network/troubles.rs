@@ -131,13 +131,24 @@ async fn a_full_disk() {
 }
 
 #[tokio::test]
-async fn no_quorum() {
+async fn a_missing_voter_and_then_no_quorum() {
     let (host, till, stock) = shop().await;
-    let join = |node, dir| ledger(node).with_founders(2).with_data_dir(host.0.join(dir)).join();
-    let (group, _other) = (join(&till, "till"), join(&stock, "stock"));
+    let office = host.node("office", &[&till]).await;
+    let join = |node, dir| ledger(node).with_founders(3).with_data_dir(host.0.join(dir)).join();
+    let (group, _second) = (join(&till, "till"), join(&stock, "stock"));
+    let third = join(&office, "office");
     write(&group).await;
+    soon(group.when().redundant()).await;
+    let [stock_id, office_id] = [&stock, &office].map(|node| node.local().id().to_string());
+
+    // The node keeps running, so only the group shows that something is wrong.
+    soon(third.leave()).await;
+    let named = ["voter missing", &office_id, "mosaik remove-member"];
+    tokio::join!(host.says("why ledger", 1, &named), host.says("top --once", 1, &named));
+
     soon(stock.shutdown()).await;
-    host.says("why ledger", 1, &["no quorum", "1 of 2 voters there, 2 needed"]).await;
+    let named = ["no quorum", "1 of 3 voters there, 2 needed", &stock_id, "mosaik recover"];
+    tokio::join!(host.says("why ledger", 1, &named), host.says("top --once", 1, &named));
 }
 
 #[tokio::test]

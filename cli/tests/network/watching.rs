@@ -119,3 +119,13 @@ async fn nobody_there_is_said_in_words() {
         host.says("why Order --from tlil", 2, &["no node is called tlil"]),
     );
 }
+
+#[tokio::test]
+async fn disabled_inspection_is_neither_healthy_nor_absent() {
+    let host = Host::new();
+    let node = host.builder("").with_inspection(Inspection::nobody());
+    let node: Network = node.build().await.unwrap();
+    let _orders = node.streams().consume::<Order>();
+    let named = ["inspection is disabled"];
+    tokio::join!(host.says("why Order", 3, &named), host.says("top --once", 3, &named));
+}

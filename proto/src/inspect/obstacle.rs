@@ -72,6 +72,8 @@ pub enum Cause {
     Busy,
     /// Nobody is at the other end.
     Nobody,
+    /// A voter of a group is unreachable.
+    VoterMissing,
     /// Any other cause, those of later versions among them.
     #[serde(other)]
     Other,
