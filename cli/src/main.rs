@@ -1,8 +1,8 @@
 //! `mosaik`: what operators do by hand.
 //!
 //! `watch` joins networks as a guest and collects the reports of their nodes, `picture` puts these together and finds
-//! the troubles, `top` and `why` show the result. The other commands stand alone. Every command prints for people, or
-//! JSON with `--json`; `process` has the exit codes.
+//! the troubles, `top` and `why` show the result. `operate` has the commands on a data directory. The other commands
+//! stand alone. `process` has the exit codes.
 
 #[macro_use]
 mod output;
@@ -11,9 +11,11 @@ mod bench;
 mod input;
 mod manual;
 mod node;
+mod operate;
 mod picture;
 mod process;
 mod sim;
+mod table;
 mod tdx;
 mod ticket;
 mod top;
@@ -25,7 +27,7 @@ use std::{io, process::ExitCode};
 
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, builder};
 
-/// Watches, explains and measures networks of mosaik nodes
+/// Monitors, operates and measures networks of mosaik nodes
 #[derive(Parser)]
 #[command(name = "mosaik", version, after_help = process::EXIT_CODES)]
 struct Arguments {
@@ -39,6 +41,8 @@ enum Command {
     Top(top::Arguments),
     /// Says why a stream, function, group or collection works, or does not
     Why(why::Arguments),
+    #[command(flatten)]
+    Operate(operate::Command),
     /// Measures round trips and rates between two hosts, beside those of plain TCP
     Bench(bench::Arguments),
     /// Runs a meeting point: a node with a lasting identity that others begin with
@@ -63,6 +67,7 @@ fn main() -> ExitCode {
     let done = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Operate(command) => operate::run(&command),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),

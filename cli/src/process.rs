@@ -5,7 +5,9 @@ use std::{error::Error, io, process::ExitCode};
 use tokio::runtime::{Builder, Runtime};
 
 /// The result of a command. An error is printed, and ends the process with [`FAILED`].
-pub(crate) type Outcome = Result<ExitCode, Box<dyn Error>>;
+pub(crate) type Outcome = Fallible<ExitCode>;
+/// The result of a step of a command.
+pub(crate) type Fallible<T> = Result<T, Box<dyn Error>>;
 
 /// Exit code: the command could not do its work.
 pub(crate) const FAILED: u8 = 2;
@@ -15,8 +17,8 @@ pub(crate) const NO_ANSWER: u8 = 3;
 /// The exit codes, as help and the man page list them.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
   0  all is well
-  1  something is wrong: a trouble in the network, a refused ticket, a failed seed
-  2  the command could not run: a wrong option, a missing file, a port in use
+  1  something is wrong: a problem in the network, a failed operation or seed, a refused ticket
+  2  the command could not run: a wrong option, a missing file, a port in use, no confirmation
   3  no node was found, or none that tells what was asked";
 
 /// A runtime with this many worker threads.

@@ -2,7 +2,6 @@
 
 mod screen;
 mod section;
-mod table;
 #[cfg(test)]
 mod tests;
 mod view;

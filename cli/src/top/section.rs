@@ -2,9 +2,9 @@
 
 use mosaik::inspect::Role;
 
-use super::table::{self, Column};
 use crate::{
     picture::{Kind, Node, Picture, Subject, Trouble},
+    table::{self, Column},
     watch::State,
     words,
 };

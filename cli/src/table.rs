@@ -9,8 +9,8 @@ const TEXT_LEAST: usize = 18;
 
 /// A column of a table.
 #[derive(Clone, Copy)]
-pub(super) struct Column {
-    pub(super) title: &'static str,
+pub(crate) struct Column {
+    pub(crate) title: &'static str,
     /// Columns of the highest rank give way first, those of rank 0 never.
     rank: u8,
     /// The width of a column of numbers. It is fixed, so that nothing jumps when they change.
@@ -18,17 +18,17 @@ pub(super) struct Column {
 }
 
 impl Column {
-    pub(super) const fn text(title: &'static str, rank: u8) -> Self {
+    pub(crate) const fn text(title: &'static str, rank: u8) -> Self {
         Self { title, rank, digits: None }
     }
 
-    pub(super) const fn number(title: &'static str, rank: u8, digits: usize) -> Self {
+    pub(crate) const fn number(title: &'static str, rank: u8, digits: usize) -> Self {
         Self { title, rank, digits: Some(digits) }
     }
 }
 
 /// Lays out rows, of which the first is the head, as lines of at most `room` columns.
-pub(super) fn lines(columns: &[Column], rows: &[Vec<String>], room: usize) -> Vec<String> {
+pub(crate) fn lines(columns: &[Column], rows: &[Vec<String>], room: usize) -> Vec<String> {
     let widths = widths(columns, rows, room);
     let line = |row: &Vec<String>| {
         let cells = widths.iter().map(|&(at, width)| {

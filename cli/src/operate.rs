@@ -1,0 +1,50 @@
+//! Commands on a data directory. They reach a running node through its control channel, and otherwise work on
+//! the files.
+
+mod backup;
+mod console;
+mod list;
+mod membership;
+mod recovery;
+mod select;
+mod target;
+
+use clap::Subcommand;
+
+use crate::process::Outcome;
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Lists the groups and collections in a data directory, or waits until they are healthy
+    Groups(list::Groups),
+    /// Lists the members of each group
+    Members(list::Members),
+    /// Saves a running or stopped member to a backup file
+    Backup(backup::Backup),
+    /// Restores a backup as the first member of a new cluster
+    Restore(backup::Restore),
+    /// Removes a voter that is permanently lost; needs a quorum
+    RemoveMember(membership::Remove),
+    /// Takes a running node out of its groups, to scale down
+    Retire(membership::Retire),
+    /// Transfers leadership from a running node to another voter
+    Transfer(membership::Transfer),
+    /// Forces a new cluster from this member after quorum was lost permanently
+    Recover(recovery::Recover),
+    /// Resolves a split brain by discarding the writes of this member's cluster
+    Yield(recovery::Yield),
+}
+
+pub(crate) fn run(command: &Command) -> Outcome {
+    match command {
+        Command::Groups(command) => command.run(),
+        Command::Members(command) => command.run(),
+        Command::Backup(command) => command.run(),
+        Command::Restore(command) => command.run(),
+        Command::RemoveMember(command) => command.run(),
+        Command::Retire(command) => command.run(),
+        Command::Transfer(command) => command.run(),
+        Command::Recover(command) => command.run(),
+        Command::Yield(command) => command.run(),
+    }
+}

@@ -1,0 +1,165 @@
+//! `mosaik groups` and `mosaik members`.
+
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+use mosaik::{
+    PeerId,
+    groups::control::{Condition, GroupState, MemberState},
+};
+use serde_json::{Value, json};
+
+use super::{
+    select::{join, title},
+    target::Target,
+};
+use crate::{
+    process::Outcome,
+    table::{self, Column},
+    words,
+};
+
+#[derive(Args)]
+pub(crate) struct Groups {
+    #[command(flatten)]
+    target: Target,
+    /// Wait until the node runs and its open groups reach this state; fail after --timeout
+    #[arg(long, value_name = "STATE", ignore_case = true)]
+    wait: Option<Goal>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Members {
+    #[command(flatten)]
+    target: Target,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Goal {
+    /// Accepting writes
+    Online,
+    /// Accepting writes, and able to lose any one voter
+    Redundant,
+}
+
+impl Groups {
+    pub(super) fn run(&self) -> Outcome {
+        let reached = |group: &GroupState| match self.wait {
+            None => true,
+            Some(Goal::Online) => group.is_online(),
+            Some(Goal::Redundant) => group.condition == Condition::Redundant,
+        };
+        let groups = match self.wait {
+            None => self.target.all()?,
+            Some(Goal::Online) => self.target.wait("the groups to come online", reached)?,
+            Some(Goal::Redundant) => self.target.wait("redundancy", reached)?,
+        };
+        if self.json {
+            print_json(self.target.peer(), &groups);
+        } else {
+            let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
+            print_table(head, groups.iter().map(row));
+            groups.iter().for_each(print_problems);
+        }
+        let late: Vec<_> = groups.iter().filter(|group| !reached(group)).map(title).collect();
+        if late.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        errln!("Timed out waiting for {}.", words::list(late));
+        Ok(ExitCode::FAILURE)
+    }
+}
+
+impl Members {
+    pub(super) fn run(&self) -> Outcome {
+        let (groups, me) = (self.target.all()?, self.target.peer());
+        let row = |group: &GroupState, member: &MemberState| {
+            let role = match member.voter {
+                true if group.leader == Some(member.id) => "leader",
+                true => "voter",
+                false => "non-voter",
+            };
+            let state = match member.reachable {
+                Some(false) => "unreachable",
+                _ if Some(member.id) == me => "self",
+                Some(true) => "reachable",
+                None => "unknown",
+            };
+            [title(group), member.id.to_string(), role.into(), state.into()]
+        };
+        if self.json {
+            print_json(me, &groups);
+        } else {
+            let rows = groups.iter().flat_map(|group| group.members.iter().map(|it| row(group, it)));
+            print_table(["GROUP", "PEER", "ROLE", "STATE"], rows);
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn row(group: &GroupState) -> [String; 7] {
+    let voters = group.voters().count();
+    [
+        title(group),
+        group.leader.map_or_else(|| "-".into(), words::short),
+        match group.condition {
+            Condition::Closed => voters.to_string(),
+            _ => format!("{}/{voters}", voters - group.missing().len()),
+        },
+        group.committed.to_string(),
+        group.last.to_string(),
+        group.lineage.map_or_else(|| "-".into(), |lineage| words::short(lineage.0)),
+        state(group).into(),
+    ]
+}
+
+/// The condition of a group in one word.
+pub(super) const fn state(group: &GroupState) -> &'static str {
+    match group.condition {
+        Condition::Redundant => "redundant",
+        Condition::Online => "online",
+        Condition::NoQuorum => "no-quorum",
+        Condition::Waiting => "waiting",
+        Condition::ReadOnly => "read-only",
+        Condition::Closed => "closed",
+        Condition::Offline => "offline",
+    }
+}
+
+fn print_problems(group: &GroupState) {
+    if !group.missing().is_empty() {
+        errln!("{}: unreachable voters: {}", title(group), join(group.missing()));
+    }
+    if let Some(why) = &group.blocked {
+        errln!("{}: {}", title(group), words::clean(why));
+    }
+}
+
+fn print_table<const N: usize>(head: [&'static str; N], rows: impl Iterator<Item = [String; N]>) {
+    let rows: Vec<_> = [head.map(String::from)].into_iter().chain(rows).map(Vec::from).collect();
+    let columns = head.map(|title| Column::text(title, 0));
+    outln!("{}", table::lines(&columns, &rows, usize::MAX).join("\n"));
+}
+
+fn print_json(me: Option<PeerId>, groups: &[GroupState]) {
+    let groups = groups.iter().map(|group| {
+        json!({
+            "id": group.id,
+            "name": group.name,
+            "state": state(group),
+            "blocked": group.blocked,
+            "leader": group.leader,
+            "lineage": group.lineage.map(|lineage| lineage.to_string()),
+            "committed": group.committed,
+            "last": group.last,
+            "members": group.members,
+        })
+    });
+    outln!("{}", json!({ "peer": me, "groups": Value::from_iter(groups) }));
+}
