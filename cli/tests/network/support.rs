@@ -18,7 +18,7 @@ use mosaik::{
 use serde_json::Value;
 
 /// The time after which something that must happen counts as missing.
-const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A host of its own: a directory with an address book, in which the program runs.
 pub(crate) struct Host(pub(crate) PathBuf);
@@ -57,7 +57,7 @@ impl Host {
     }
 
     /// The program with these words; those of the form `MOSAIK_X=y` are its environment.
-    fn command(&self, words: &str) -> Command {
+    pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
         command.current_dir(&self.0).env_clear().env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");

@@ -1,0 +1,189 @@
+//! A service with a replicated map, in processes of its own, and its client.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    io::{self, BufRead, BufReader, Write},
+    net::{SocketAddr, TcpListener, TcpStream},
+    process::{Child, Command, Stdio},
+    sync::{Arc, Mutex},
+    thread,
+    time::{Duration, Instant},
+};
+
+use mosaik::{Network, collections::Map, driver::book::Books};
+
+use crate::support::{DEADLINE, Host};
+
+/// The service. It has no code for the CLI, and shuts down when its standard input closes.
+#[test]
+#[ignore = "started by other tests"]
+fn service() {
+    let [Ok(dir), Ok(lan), Ok(founders)] = ["APP_DATA", "APP_LAN", "APP_FOUNDERS"].map(env::var)
+    else {
+        return;
+    };
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let builder = Network::builder("shop")
+        .with_data_dir(dir)
+        .with_addresses(SocketAddr::from(([127, 0, 0, 1], 0)))
+        .with_books(Books::with_host_dir(lan))
+        .with_founders(founders.parse::<usize>().unwrap());
+    let network = runtime.block_on(builder.build()).unwrap();
+    let map = Arc::new(Map::<u64, ()>::new(&network, "orders"));
+    let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), runtime.handle().clone());
+    println!("\n{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let Some(Ok(line)) = BufReader::new(&stream).lines().next() else { continue };
+            let map = Arc::clone(&map);
+            handle.spawn(async move {
+                let keys: Vec<u64> = match line.parse() {
+                    Ok(key) => map.insert(key, ()).await.map(|_| vec![key]).ok()?,
+                    Err(_) => map.sync().await.map(|_| map.keys().collect()).ok()?,
+                };
+                stream.write_all(format!("{keys:?}").as_bytes()).ok()
+            });
+        }
+    });
+    io::stdin().lines().for_each(drop);
+    runtime.block_on(network.shutdown());
+}
+
+/// Instances of the service. Each has the data directory of its name.
+pub(crate) struct Cluster {
+    pub(crate) host: Host,
+    processes: BTreeMap<String, Child>,
+    client: Arc<Mutex<Client>>,
+}
+
+#[derive(Default)]
+struct Client {
+    servers: BTreeMap<String, SocketAddr>,
+    /// The last key that was sent.
+    sent: u64,
+    acknowledged: BTreeSet<u64>,
+}
+
+impl Cluster {
+    /// A cluster without instances, and a client that writes to all later ones in turn.
+    pub(crate) fn new() -> Self {
+        let client = Arc::new(Mutex::new(Client::default()));
+        let weak = Arc::downgrade(&client);
+        thread::spawn(move || {
+            while let Some(client) = weak.upgrade() {
+                let mut state = client.lock().expect("no panic");
+                state.sent += 1;
+                let (key, servers) = (state.sent, state.servers.clone());
+                drop(state);
+                let server = servers.values().nth(key as usize % servers.len().max(1));
+                if server.is_some_and(|server| request(*server, &key.to_string()).is_some()) {
+                    client.lock().expect("no panic").acknowledged.insert(key);
+                }
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+        Self { host: Host::new(), processes: BTreeMap::new(), client }
+    }
+
+    pub(crate) fn start(&mut self, name: &str) {
+        let server = self.spawn(name, "lan", 3);
+        self.serve(name, Some(server));
+    }
+
+    /// Starts an instance that the client does not use. It finds the instances on the same `lan`.
+    pub(crate) fn spawn(&mut self, name: &str, lan: &str, founders: usize) -> SocketAddr {
+        let mut command = Command::new(env::current_exe().expect("the test is a file"));
+        command.args(["--exact", "cluster::service", "--ignored", "--nocapture"]);
+        command.env("APP_DATA", self.host.0.join(name)).env("APP_LAN", self.host.0.join(lan));
+        command.env("APP_FOUNDERS", founders.to_string());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("the service starts");
+        let (log, prefix) = (BufReader::new(child.stderr.take().expect("a pipe")), name.to_owned());
+        thread::spawn(move || {
+            log.lines().map_while(Result::ok).for_each(|it| println!("[{prefix}] {it}"))
+        });
+        let mut lines = BufReader::new(child.stdout.as_mut().expect("a pipe")).lines();
+        let server = lines.find_map(|line| line.ok()?.parse().ok());
+        assert!(self.processes.insert(name.into(), child).is_none());
+        server.expect("the service listens")
+    }
+
+    /// Tells the client where an instance is, or to stop using it.
+    pub(crate) fn serve(&self, name: &str, server: Option<SocketAddr>) {
+        let servers = &mut self.client.lock().expect("no panic").servers;
+        servers.remove(name);
+        servers.extend(server.map(|server| (name.to_owned(), server)));
+    }
+
+    pub(crate) fn stop(&mut self, name: &str) {
+        self.processes.remove(name).expect("it runs").wait().expect("it exits");
+        self.serve(name, None);
+    }
+
+    pub(crate) fn kill(&mut self, name: &str) {
+        self.processes.get_mut(name).expect("it runs").kill().expect("it is killed");
+        self.stop(name);
+    }
+
+    /// Kills instances and deletes their data.
+    pub(crate) fn lose(&mut self, names: &[&str]) {
+        names.iter().for_each(|name| self.kill(name));
+        names
+            .iter()
+            .for_each(|name| fs::remove_dir_all(self.host.0.join(name)).expect("it exists"));
+    }
+
+    pub(crate) fn id(&self, name: &str) -> String {
+        fs::read_to_string(self.host.0.join(name).join("key.pub")).expect("an id").trim().into()
+    }
+
+    pub(crate) fn sent(&self) -> u64 {
+        self.client.lock().expect("no panic").sent
+    }
+
+    /// Waits for a new acknowledged write, then checks that every instance has all that are not `excused`.
+    pub(crate) fn check(&self, excused: impl Fn(&u64) -> bool) {
+        let sent = self.sent();
+        let (servers, acknowledged) = eventually(|| {
+            let client = self.client.lock().expect("no panic");
+            let written = client.acknowledged.last() > Some(&sent);
+            written.then(|| (client.servers.clone(), client.acknowledged.clone()))
+        });
+        for (name, server) in servers {
+            let keys = eventually(|| request(server, "keys"));
+            let lost: Vec<_> = acknowledged.difference(&keys).filter(|key| !excused(key)).collect();
+            assert!(lost.is_empty(), "{name} has lost {lost:?}");
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for process in self.processes.values_mut() {
+            _ = process.kill();
+            _ = process.wait();
+        }
+    }
+}
+
+/// Inserts a key if `line` is a number, and otherwise reads all keys linearizably.
+pub(crate) fn request(server: SocketAddr, line: &str) -> Option<BTreeSet<u64>> {
+    let mut stream = TcpStream::connect(server).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(3))).ok()?;
+    stream.write_all(format!("{line}\n").as_bytes()).ok()?;
+    serde_json::from_reader(BufReader::new(stream)).ok()
+}
+
+#[track_caller]
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(value) = attempt() {
+            return value;
+        }
+        assert!(begun.elapsed() < DEADLINE, "timed out");
+        thread::sleep(Duration::from_millis(20));
+    }
+}

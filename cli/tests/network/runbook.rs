@@ -1,0 +1,101 @@
+//! Runs the commands of `docs/runbook.md` while a client writes.
+
+use std::fs;
+
+use crate::cluster::{Cluster, eventually, request};
+
+const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
+const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
+                         MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1";
+
+#[tokio::test]
+async fn every_procedure_keeps_the_acknowledged_writes() {
+    let mut cluster = Cluster::new();
+    let (mut backed_up, mut after_backup) = (0, 0..0);
+    let sections: Vec<_> = RUNBOOK.split("\n## ").skip(1).collect();
+    assert_eq!(sections.len(), 8);
+    for section in sections {
+        match section.lines().next().unwrap() {
+            "Rolling restart" => {
+                for host in ["a$ ", "b$ ", "c$ "] {
+                    run(&mut cluster, &section.replace("a$ ", host)).await;
+                }
+            }
+            "Replace a host" => {
+                let section = section.replace("$LOST", &cluster.id("c")[..8]);
+                cluster.lose(&["c"]);
+                run(&mut cluster, &section).await;
+            }
+            "Back up" => {
+                backed_up = cluster.sent();
+                run(&mut cluster, section).await;
+            }
+            "Restore" => {
+                let (stop, restore) = section.split_at(section.find("a$ mosaik restore").unwrap());
+                run(&mut cluster, stop).await;
+                after_backup = backed_up..cluster.sent() + 1;
+                run(&mut cluster, restore).await;
+            }
+            "Lost quorum" => {
+                // Recovery keeps what has reached the survivor, which includes all that it acknowledged.
+                cluster.serve("b", None);
+                cluster.serve("c", None);
+                cluster.check(|key| after_backup.contains(key));
+                cluster.lose(&["b", "c"]);
+                run(&mut cluster, section).await;
+                check_kept(&cluster, "a", "before-recover").await;
+            }
+            "Split brain" => split_brain(&mut cluster, section).await,
+            _ => run(&mut cluster, section).await,
+        }
+        cluster.check(|key| after_backup.contains(key));
+    }
+}
+
+async fn split_brain(cluster: &mut Cluster, section: &str) {
+    let apart = cluster.spawn("c", "another-lan", 1);
+    eventually(|| request(apart, "0"));
+    cluster.stop("c");
+    let joined = cluster.spawn("c", "lan", 1);
+    cluster.host.says("groups c", 0, &["read-only"]).await;
+    cluster.host.says("yield c", 2, &["discard", "--yes"]).await;
+    cluster.host.says("recover c --yes", 2, &["--group", "nothing was changed"]).await;
+    run(cluster, section).await;
+    assert!(!eventually(|| request(joined, "keys")).contains(&0));
+    check_kept(cluster, "c", "before-yield").await;
+    cluster.serve("c", Some(joined));
+}
+
+async fn check_kept(cluster: &Cluster, host: &str, prefix: &str) {
+    let files = fs::read_dir(cluster.host.0.join(host)).expect("a directory").flatten();
+    let mut names = files.filter_map(|file| file.file_name().into_string().ok());
+    let name = names.find(|name| name.starts_with(prefix)).expect("the old state is kept");
+    cluster.host.says(&format!("restore --check {host}/{name}"), 0, &["orders"]).await;
+}
+
+/// Runs each command of a section once. All have to succeed.
+async fn run(cluster: &mut Cluster, section: &str) {
+    let commands: Vec<_> = section.lines().filter_map(|line| line.split_once("$ ")).collect();
+    assert!(!commands.is_empty());
+    for (host, command) in commands {
+        let command = command.replace("$DATA", host).replace("--timeout 5m", "--timeout 1m");
+        println!("{host}$ {command}");
+        match command.split(' ').collect::<Vec<_>>()[..] {
+            ["systemctl", "start", "app"] => cluster.start(host),
+            ["systemctl", "stop", "app"] => cluster.stop(host),
+            ["systemctl", "restart", "app"] => {
+                cluster.stop(host);
+                cluster.start(host);
+            }
+            ["mv", from, to] => {
+                fs::rename(cluster.host.0.join(from), cluster.host.0.join(to)).expect("it exists");
+            }
+            ["mosaik", ref words @ ..] => {
+                let ran = cluster.host.run(&format!("{} {CONFIRMED}", words.join(" "))).await;
+                print!("{}{}", ran.err, ran.out);
+                assert_eq!(ran.code, 0);
+            }
+            _ => panic!("unknown command"),
+        }
+    }
+}
