@@ -1,1 +1,25 @@
-//! The control channel of a running node.
+//! The local control channel, through which the `mosaik` CLI operates a running node. Not a stable API.
+//!
+//! A node creates two files in its data directory, with mode 0600. Access to them is the authorization.
+//!
+//! | file | holds | is locked by |
+//! |---|---|---|
+//! | `control.in` | the latest request | the client, while it waits for the response |
+//! | `control.out` | the latest response | the node, while it runs |
+//!
+//! The node polls `control.in` and executes a request once, and only if the file is locked. A request that a killed
+//! client left behind, or that came with a copy of the directory, is therefore ignored.
+//!
+//! Unlike a Unix socket, regular files have no limit on the length of their path, do not break tools that copy the
+//! directory, and need neither a reactor nor a dedicated thread.
+
+mod client;
+mod mailbox;
+mod message;
+mod server;
+
+pub(super) use self::server::spawn;
+pub use self::{
+    client::Client,
+    message::{Condition, GroupState, MemberState, Operation, Response},
+};

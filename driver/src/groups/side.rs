@@ -51,6 +51,7 @@ pub(crate) struct Turn {
 
 impl<R: Runtime> Side<R> {
     pub(crate) fn new(runtime: &Arc<R>, registry: Arc<Registry>) -> Self {
+        super::control::spawn(runtime, &registry);
         Self {
             runtime: Arc::clone(runtime),
             registry,

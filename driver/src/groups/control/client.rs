@@ -1,0 +1,88 @@
+//! The CLI's end of the control channel.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
+
+use mosaik_proto::{Digest, ids::GroupId, limits};
+
+use super::{
+    mailbox::{Mailbox, REQUEST, RESPONSE},
+    message::{Operation, Request, Response},
+};
+
+/// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
+const GRACE: Duration = Duration::from_secs(10);
+
+/// A connection to the node that runs in a data directory. All methods block.
+#[derive(Debug)]
+pub struct Client {
+    requests: PathBuf,
+    responses: Mailbox,
+}
+
+impl Client {
+    /// Connects to the node. Returns `None` if no node serves the channel.
+    ///
+    /// # Errors
+    /// Fails if the caller may not use the channel, or the file system has no locks.
+    pub fn connect(dir: &Path) -> io::Result<Option<Self>> {
+        let responses = match Mailbox::open(&dir.join(RESPONSE), false) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        Ok(responses.is_locked()?.then(|| Self { requests: dir.join(REQUEST), responses }))
+    }
+
+    /// Runs the operations concurrently, and returns their results and the state of all groups.
+    ///
+    /// # Errors
+    /// Fails if the node stops or does not respond. The error says whether the operations may have run.
+    pub fn call(
+        &self,
+        operations: Vec<(GroupId, Operation)>,
+        timeout: Duration,
+    ) -> io::Result<Response> {
+        let timeout = timeout.min(limits::CONTROL_TIMEOUT);
+        let requests = Mailbox::open(&self.requests, true)?;
+        let busy = "another command is using this data directory";
+        let unchanged = "nothing was changed";
+        self.wait(timeout, busy, unchanged, || Ok(requests.try_lock()?.then_some(())))?;
+        let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
+        let effect = if reads { unchanged } else { "the operation may have taken effect" };
+        let id = *Digest::random().as_bytes();
+        requests.write(&id, &Request { operations, timeout })?;
+        let response = || Ok(self.responses.read(|found| *found == id));
+        let (_, body) = self.wait(timeout, "the node does not respond", effect, response)?;
+        let response: Result<Response, String> =
+            ciborium::from_reader(&body[..]).map_err(io::Error::other)?;
+        response.map_err(io::Error::other)
+    }
+
+    fn wait<T>(
+        &self,
+        timeout: Duration,
+        late: &str,
+        effect: &str,
+        ready: impl Fn() -> io::Result<Option<T>>,
+    ) -> io::Result<T> {
+        let deadline = Instant::now() + timeout + GRACE;
+        loop {
+            // Checked first, because a node may respond and then exit.
+            let running = self.responses.is_locked()?;
+            let why = match ready()? {
+                Some(value) => return Ok(value),
+                None if !running => "the node has stopped",
+                None if Instant::now() >= deadline => late,
+                None => {
+                    thread::sleep(limits::CONTROL_POLL_MIN);
+                    continue;
+                }
+            };
+            return Err(io::Error::other(format!("{why}; {effect}")));
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Requests and responses. CBOR keeps the field names, so later versions can add fields that have a default.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use mosaik_proto::{
+    PeerId,
+    groups::{Blocked, Member},
+    ids::GroupId,
+    raft::Lineage,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::groups::admin::Admin;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) operations: Vec<(GroupId, Operation)>,
+    pub(super) timeout: Duration,
+}
+
+/// An operation on one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// Waits until this member's storage has every write that was acknowledged before the request.
+    Sync,
+    /// [`Admin::remove_member`].
+    RemoveMember(PeerId),
+    /// [`Admin::recover`].
+    Recover(Vec<PeerId>),
+    /// [`Admin::yield_to`].
+    Yield(Lineage),
+    /// [`Admin::transfer`].
+    Transfer(Option<PeerId>),
+    /// [`Admin::retire`].
+    Retire,
+}
+
+/// The response to a request.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Response {
+    /// The result of each operation, in order.
+    pub results: Vec<Result<(), String>>,
+    /// The groups that are open after the operations.
+    pub groups: Vec<GroupState>,
+}
+
+/// A member's view of its group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupState {
+    /// The id of the group.
+    pub id: GroupId,
+    /// The declared name, not escaped.
+    pub name: Option<String>,
+    /// The cluster that the member belongs to.
+    pub lineage: Option<Lineage>,
+    /// The leader, if one is known.
+    pub leader: Option<PeerId>,
+    /// The index of the last write that is known to be committed.
+    pub committed: u64,
+    /// The index of the last write in the log.
+    pub last: u64,
+    /// The voters, then the other known members.
+    pub members: Vec<MemberState>,
+    /// The health of the group.
+    pub condition: Condition,
+    /// The lineage of the other cluster in a split brain.
+    pub rival: Option<Lineage>,
+    /// The reason why the member is offline, not escaped.
+    pub blocked: Option<String>,
+}
+
+/// A member of a group.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct MemberState {
+    /// The member's node.
+    pub id: PeerId,
+    /// Whether the member is a voter.
+    pub voter: bool,
+    /// Whether the member is connected, if that is known.
+    pub reachable: Option<bool>,
+}
+
+/// The health of a group, as far as it decides which operation helps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    /// Online, and able to lose any one voter.
+    Redundant,
+    /// Online.
+    Online,
+    /// Too many voters are unreachable or have lost their storage.
+    NoQuorum,
+    /// The member waits for nodes that may have the group's data.
+    Waiting,
+    /// Another cluster of this group continues, and this one rejects writes.
+    ReadOnly,
+    /// The group is on disk, but not open.
+    Closed,
+    /// Offline for another reason, such as an election.
+    #[serde(other)]
+    Offline,
+}
+
+impl GroupState {
+    pub(super) fn of(admin: &Admin) -> Self {
+        let status = admin.status();
+        let voter =
+            |it: &Member| MemberState { id: it.seat.peer, voter: true, reachable: Some(it.linked) };
+        let mut members: Vec<_> = status.voters.iter().map(voter).collect();
+        for &id in status.bonds.iter().chain([&admin.cell.me]) {
+            if !status.voters.iter().any(|it| it.seat.peer == id && it.linked) {
+                members.push(MemberState { id, voter: false, reachable: Some(true) });
+            }
+        }
+        let condition = match status.blocked {
+            Some(Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. }) => Condition::NoQuorum,
+            Some(
+                Blocked::HistoryAway { .. }
+                | Blocked::AwaitingSeeds(_)
+                | Blocked::AwaitingMembers(_),
+            ) => Condition::Waiting,
+            Some(Blocked::Stopped(_)) => Condition::ReadOnly,
+            _ if admin.redundant().now_or_never().is_some() => Condition::Redundant,
+            _ if admin.when().online().now_or_never().is_some() => Condition::Online,
+            _ => Condition::Offline,
+        };
+        let rival = match status.blocked {
+            Some(
+                Blocked::Stopped(lineage)
+                | Blocked::Conflict(lineage)
+                | Blocked::Undecided { lineage, .. },
+            ) => Some(lineage),
+            _ => None,
+        };
+        Self {
+            id: *admin.id(),
+            name: admin.name().map(str::to_owned),
+            lineage: status.lineage,
+            leader: status.leader,
+            committed: status.committed.0,
+            last: status.log.index().0,
+            members,
+            condition,
+            rival,
+            blocked: status.blocked.as_ref().map(ToString::to_string),
+        }
+    }
+
+    /// Whether the member accepts writes.
+    #[must_use]
+    pub const fn is_online(&self) -> bool {
+        matches!(self.condition, Condition::Redundant | Condition::Online)
+    }
+
+    /// The voters.
+    pub fn voters(&self) -> impl Iterator<Item = &MemberState> {
+        self.members.iter().filter(|member| member.voter)
+    }
+
+    /// The voters that are known to be unreachable.
+    #[must_use]
+    pub fn missing(&self) -> Vec<PeerId> {
+        self.voters().filter(|it| it.reachable == Some(false)).map(|it| it.id).collect()
+    }
+}

@@ -1,0 +1,189 @@
+//! The node's end of the control channel.
+
+use std::{future::poll_fn, io, path::Path, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{Either, join_all, select};
+use mosaik_proto::{ids::GroupId, limits};
+
+use super::{
+    mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
+    message::{GroupState, Operation, Request, Response},
+};
+use crate::{
+    groups::{admin::Admin, registry::Registry},
+    runtime::{Runtime, Timer},
+    shared::Life,
+};
+
+/// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
+/// systems other than Unix, where file locks block reads.
+pub(in crate::groups) fn spawn<R: Runtime>(runtime: &Arc<R>, registry: &Arc<Registry>) {
+    let Some(home) = registry.shared.home.as_ref().filter(|_| cfg!(unix)) else { return };
+    let (dir, registry) = (home.dir().into(), Arc::clone(registry));
+    runtime.spawn(Server { runtime: Arc::clone(runtime), registry, dir }.run());
+}
+
+struct Server<R> {
+    runtime: Arc<R>,
+    registry: Arc<Registry>,
+    dir: Arc<Path>,
+}
+
+impl<R: Runtime> Server<R> {
+    async fn run(self) {
+        let Some(files) = self.open().await else { return };
+        let background = &self.registry.shared.background;
+        let (mut last, mut interval) = (MessageId::default(), limits::CONTROL_POLL_MIN);
+        while self.pause(interval).await {
+            interval = (interval * 2).min(limits::CONTROL_POLL_MAX);
+            let (polled, files) = (Arc::clone(&files), Arc::clone(&files));
+            let Some((id, body)) = background.ask(move || polled.receive(&last)).await else {
+                continue;
+            };
+            (last, interval) = (id, limits::CONTROL_POLL_MIN);
+            let response = match body {
+                Ok(request) => Ok(self.respond(request).await),
+                Err(why) => Err(why),
+            };
+            if let Err(error) = background.ask(move || files.responses.write(&id, &response)).await
+            {
+                tracing::warn!(%error, "cannot respond on the control channel");
+            }
+        }
+    }
+
+    /// Opens the files, and retries while the node runs: a full disk may get space again.
+    async fn open(&self) -> Option<Arc<Files>> {
+        let (mut warned, mut interval) = (false, Duration::ZERO);
+        while self.pause(interval).await {
+            let dir = Arc::clone(&self.dir);
+            match self.registry.shared.background.ask(move || Files::create(&dir)).await {
+                Ok(Some(files)) => return Some(Arc::new(files)),
+                Err(error) if !warned => {
+                    warned = true;
+                    tracing::warn!(%error, "no control channel: the CLI cannot operate this node");
+                }
+                _ => {}
+            }
+            interval = limits::CONTROL_POLL_MAX;
+        }
+        None
+    }
+
+    async fn respond(&self, Request { operations, timeout }: Request) -> Response {
+        let results = operations.into_iter().map(|(group, operation)| async move {
+            let late = match operation {
+                Operation::Sync => "no quorum responded in time",
+                _ => "timed out; the operation may still take effect",
+            };
+            let timeout = pin!(self.sleep(timeout.min(limits::CONTROL_TIMEOUT)));
+            match select(pin!(self.execute(group, operation)), timeout).await {
+                Either::Left((result, _)) => result,
+                Either::Right(_) => Err(late.to_owned()),
+            }
+        });
+        let results = join_all(results).await;
+        let groups = self.registry.cells().into_iter().map(|cell| GroupState::of(&Admin { cell }));
+        Response { results, groups: groups.collect() }
+    }
+
+    async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
+        let cell = self.registry.find(&group).ok_or("the group is not open on this node")?;
+        let admin = Admin { cell };
+        if operation != Operation::Sync {
+            tracing::info!(group = %admin, ?operation, "request on the control channel");
+        }
+        let done = match operation {
+            Operation::Sync => {
+                let synced = !admin.cell.settings.durable || admin.cell.flush().await;
+                return synced
+                    .then_some(())
+                    .ok_or_else(|| "no quorum, or the disk has failed".into());
+            }
+            Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
+            Operation::RemoveMember(peer) => admin.remove_member(peer),
+            Operation::Recover(gone) => admin.recover(gone),
+            Operation::Yield(lineage) => admin.yield_to(lineage),
+            Operation::Transfer(to) => admin.transfer(to),
+        };
+        done.await.map_err(|error| error.to_string())
+    }
+
+    /// Sleeps, or returns false as soon as the node shuts down.
+    async fn pause(&self, time: Duration) -> bool {
+        let ended = self.registry.shared.life.until(|life| (*life != Life::Running).then_some(()));
+        matches!(select(pin!(ended), pin!(self.sleep(time))).await, Either::Right(_))
+    }
+
+    async fn sleep(&self, time: Duration) {
+        let mut timer = self.runtime.timer();
+        timer.arm(Some(self.runtime.mono() + time));
+        poll_fn(|cx| timer.poll_fired(cx)).await;
+    }
+}
+
+/// The two mailboxes. All methods block.
+struct Files {
+    requests: Mailbox,
+    responses: Mailbox,
+}
+
+impl Files {
+    /// Returns `None` while the previous node, or a client that looks for one, holds the lock.
+    fn create(dir: &Path) -> io::Result<Option<Self>> {
+        let requests = Mailbox::create(&dir.join(REQUEST))?;
+        let responses = Mailbox::create(&dir.join(RESPONSE))?;
+        Ok(responses.try_lock()?.then_some(Self { requests, responses }))
+    }
+
+    /// Returns the request that followed `last`, or the reason for rejecting it.
+    fn receive(&self, last: &MessageId) -> Option<(MessageId, Result<Request, &'static str>)> {
+        let (id, body) = self.requests.read(|id| id != last)?;
+        if !self.requests.is_locked().ok()? {
+            return Some((id, Err("the client holds no lock; nothing was changed")));
+        }
+        let request = ciborium::from_reader::<Request, _>(&body[..]).ok();
+        let request = request.filter(|request| request.operations.len() <= limits::GROUPS);
+        let unknown = "the node does not understand the request, and changed nothing; use the CLI of its version";
+        Some((id, request.ok_or(unknown)))
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use mosaik_proto::Digest;
+
+    use super::*;
+
+    #[test]
+    fn only_a_complete_new_request_of_a_waiting_client_is_accepted() {
+        let dir = std::env::temp_dir().join(format!("mosaik-control-{}", Digest::random()));
+        fs::create_dir(&dir).unwrap();
+        let (files, path) = (Files::create(&dir).unwrap().unwrap(), dir.join(REQUEST));
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        let accepted = |last| files.receive(&[last; 32]).map(|(_, request)| request.is_ok());
+        let client = Mailbox::open(&path, true).unwrap();
+        let request = Request { operations: Vec::new(), timeout: Duration::ZERO };
+        client.write(&[1; 32], &request).unwrap();
+        assert_eq!(accepted(0), Some(false), "abandoned");
+        assert!(client.try_lock().unwrap());
+        assert_eq!((accepted(0), accepted(1)), (Some(true), None));
+
+        let whole = fs::read(&path).unwrap();
+        for at in 0..80 {
+            let mut torn = whole.clone();
+            torn[at] ^= 0xff;
+            fs::write(&path, torn).unwrap();
+            assert_eq!(accepted(0), None, "byte {at}");
+        }
+        client.write(&[2; 32], &"not a request").unwrap();
+        assert_eq!(accepted(1), Some(false));
+
+        client.write(&[3; 32], &request).unwrap();
+        drop(files);
+        assert!(Files::create(&dir).unwrap().unwrap().receive(&[0; 32]).is_none(), "restarted");
+        fs::remove_dir_all(dir).unwrap();
+    }
+}
