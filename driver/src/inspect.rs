@@ -9,9 +9,12 @@
 //!
 //! [`Network::inspect`](crate::Network::inspect) gives the program itself the same [`Report`].
 
+pub(crate) mod names;
 pub(crate) mod reporter;
 pub(crate) mod settings;
 
 pub use mosaik_proto::inspect::*;
 
+#[doc(hidden)]
+pub use self::names::declare;
 pub use self::settings::{Inspection, ParseInspectionError};

@@ -8,7 +8,6 @@ use crate::{
     declaration::{Declaration, Id, Side},
     facade::Facade,
     keys::Calls,
-    unique_id::id_of,
 };
 
 /// The items of a declaration. They come out even if some entries are wrong, so that the errors
@@ -75,7 +74,7 @@ fn implementation(
     let made = Ident::new("made", Span::mixed_site());
     let online = Ident::new("online", Span::mixed_site());
 
-    let id = stream_id(facade, declaration);
+    let id = stream_id(declaration);
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
     let build = quote!(#builder.build());
     let worker = (side == Side::Consumer).then(|| worker(facade, declaration, &network, &builder));
@@ -142,9 +141,9 @@ fn worker(
 }
 
 /// The builder call that names the stream, unless its datum type does.
-fn stream_id(facade: &Facade, declaration: &Declaration) -> Option<TokenStream> {
+fn stream_id(declaration: &Declaration) -> Option<TokenStream> {
     let id = match declaration.id.as_ref()? {
-        Id::Text(text) => facade.unique_id(id_of(text)),
+        Id::Text(text) => quote!(#text),
         Id::Expr(expr) => quote!(#expr),
     };
     Some(quote!(.with_stream_id(#id)))
@@ -270,10 +269,7 @@ mod tests {
     fn ids() {
         assert!(!run("X = u8").to_string().contains("with_stream_id"));
         let text = run("X = u8, \"a\"").to_string();
-        assert!(
-            text.contains(". with_stream_id (:: mosaik :: UniqueId :: from_bytes (["),
-            "{text}"
-        );
+        assert!(text.contains(". with_stream_id (\"a\")"), "{text}");
     }
 
     #[test]

@@ -26,7 +26,7 @@ use syn::{
     parse_quote,
 };
 
-use crate::{declaration::Id, expand::structure, facade::Facade, unique_id::id_of};
+use crate::{declaration::Id, expand::structure, facade::Facade};
 
 /// One end of a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,8 +183,8 @@ pub(crate) fn expand(facade: &Facade, declared: &Function) -> TokenStream {
 fn definition(facade: &Facade, declared: &Function) -> TokenStream {
     let Function { request, result, error, id, .. } = declared;
     let id = match id {
-        Some(Id::Text(text)) => facade.unique_id(id_of(text)),
-        Some(Id::Expr(expr)) => quote!(::core::convert::Into::into(#expr)),
+        Some(Id::Text(text)) => quote!(#facade::inspect::declare(#text)),
+        Some(Id::Expr(expr)) => quote!(#facade::inspect::declare(#expr)),
         None => quote! {
             #facade::functions::id_of_types(&[
                 ::core::any::type_name::<Self>(),

@@ -65,9 +65,14 @@ impl Backup {
         let manifest = backup::save(&self.dir, &self.file, console::progress())?;
         for (group, line) in manifest.groups.iter().zip(contents(&manifest)) {
             let confirmed = synced.iter().any(|synced| synced.id == group.id);
-            outln!("{line}{}", if confirmed { "" } else { " (other members may have later writes)" });
+            outln!(
+                "{line}{}",
+                if confirmed { "" } else { " (other members may have later writes)" }
+            );
         }
-        for group in synced.iter().filter(|it| !manifest.groups.iter().any(|saved| saved.id == it.id)) {
+        for group in
+            synced.iter().filter(|it| !manifest.groups.iter().any(|saved| saved.id == it.id))
+        {
             errln!("{}: not saved: it has no data in this directory", title(group));
         }
         outln!("Saved {} to {:?}.", words::bytes(manifest.bytes as f64), self.file);
@@ -76,7 +81,8 @@ impl Backup {
 
     /// Waits until a running node has every acknowledged write on disk, and returns its open groups.
     fn barrier(&self) -> Fallible<Vec<GroupState>> {
-        const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
+        const ADVICE: &str =
+            "No backup was written. Pass --allow-stale to save what this member has";
         let target = Target { dir: self.dir.clone(), group: None, timeout: self.timeout };
         let Some(client) = target.connect()? else {
             target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
@@ -112,7 +118,8 @@ impl Restore {
             outln!("The backup of {created} is intact.");
             return Ok(ExitCode::SUCCESS);
         };
-        let replaced = if self.replace { " The groups in that directory are moved aside." } else { "" };
+        let replaced =
+            if self.replace { " The groups in that directory are moved aside." } else { "" };
         let plan = format!(
             "This creates a new cluster in {dir:?} from the backup of {created}. It will not have later \
              writes. Stop all members of the old cluster first.{replaced}"

@@ -31,7 +31,9 @@ impl Consent {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            return Err("no terminal to confirm on; nothing was changed. Pass --yes to proceed".into());
+            return Err(
+                "no terminal to confirm on; nothing was changed. Pass --yes to proceed".into()
+            );
         }
         output::err(format_args!("Proceed? [y/N] "));
         let mut answer = String::new();

@@ -96,7 +96,8 @@ impl Members {
         if self.json {
             print_json(me, &groups);
         } else {
-            let rows = groups.iter().flat_map(|group| group.members.iter().map(|it| row(group, it)));
+            let rows =
+                groups.iter().flat_map(|group| group.members.iter().map(|it| row(group, it)));
             print_table(["GROUP", "PEER", "ROLE", "STATE"], rows);
         }
         Ok(ExitCode::SUCCESS)

@@ -84,7 +84,8 @@ impl Retire {
         if open.is_empty() {
             outln!("No open group to retire from.");
         } else {
-            let text = "This node gives up its vote and closes these groups. Its files stay on disk.";
+            let text =
+                "This node gives up its vote and closes these groups. Its files stay on disk.";
             self.consent.ask(text, open.iter().map(|group| remaining(group, me)))?;
             code = target.execute(&client, &plan(open, &Operation::Retire), "retired")?;
         }

@@ -94,8 +94,12 @@ impl Recover {
                 "accept writes again, and make the cluster {} read-only",
                 join(group.rival)
             )),
-            Condition::Waiting => Err("other nodes may have its data; name it with --group to start without them"),
-            Condition::ReadOnly => Err("use `mosaik yield`, or name it with --group to stop the other cluster"),
+            Condition::Waiting => {
+                Err("other nodes may have its data; name it with --group to start without them")
+            }
+            Condition::ReadOnly => {
+                Err("use `mosaik yield`, or name it with --group to stop the other cluster")
+            }
             Condition::Online | Condition::Redundant => Err("it has a quorum"),
             Condition::Offline | Condition::Closed => Err("`mosaik groups` shows the reason"),
         }
@@ -134,15 +138,20 @@ impl Yield {
                 continue;
             }
             let (own, last) = (join(group.lineage), group.last);
-            steps.push(format!("{name}: discard {own} with its writes up to index {last}; join {to}"));
+            steps.push(format!(
+                "{name}: discard {own} with its writes up to index {last}; join {to}"
+            ));
             plan.push((group, Operation::Yield(to)));
         }
         if plan.is_empty() {
-            return Err("this node leads no read-only group; nothing was changed. Run this on the leader \
+            return Err(
+                "this node leads no read-only group; nothing was changed. Run this on the leader \
                         of the cluster to discard, with --group and --to if it is not read-only"
-                .into());
+                    .into(),
+            );
         }
-        self.consent.ask("This discards acknowledged writes on every member of this cluster.", steps)?;
+        self.consent
+            .ask("This discards acknowledged writes on every member of this cluster.", steps)?;
         keep(target, &client, &plan, "yield")?;
         let code = target.execute(&client, &plan, "yielded")?;
         Ok(if skipped { ExitCode::FAILURE } else { code })
@@ -175,14 +184,21 @@ fn keep(target: &Target, client: &Client, plan: &Plan, command: &str) -> Fallibl
         }
         Err(backup::Error::NoGroups { .. }) => Vec::new(),
         Err(error) => {
-            return Err(format!("nothing was changed, because the old state cannot be saved: {error}").into());
+            return Err(format!(
+                "nothing was changed, because the old state cannot be saved: {error}"
+            )
+            .into());
         }
     };
     let now = target.open(client)?;
     let key = |it: &GroupState| (it.id, it.lineage, it.condition == Condition::ReadOnly);
     for (group, _) in plan {
         if !now.iter().any(|other| key(other) == key(group)) {
-            return Err(format!("{} is in a different state now; nothing was changed", title(group)).into());
+            return Err(format!(
+                "{} is in a different state now; nothing was changed",
+                title(group)
+            )
+            .into());
         }
         if group.last > 0 && !saved.iter().any(|saved| saved.id == group.id) {
             errln!("{}: not saved: it has no storage in this directory", title(group));

@@ -60,7 +60,9 @@ fn is_prefix(text: &str, id: impl Display) -> bool {
 }
 
 fn unknown(kind: &str, text: &str, known: &str) -> String {
-    format!("no {kind} matches {text:?} (an id needs at least {PREFIX_DIGITS} digits); known: {known}")
+    format!(
+        "no {kind} matches {text:?} (an id needs at least {PREFIX_DIGITS} digits); known: {known}"
+    )
 }
 
 fn ambiguous(text: &str, found: impl IntoIterator<Item = impl Display>) -> String {

@@ -55,7 +55,8 @@ impl Target {
         let client = fs::read_dir(&self.dir).and_then(|_| Client::connect(&self.dir));
         client.map_err(|error| {
             let denied = error.kind() == io::ErrorKind::PermissionDenied;
-            let advice = if denied { "; run this command as the owner of the directory" } else { "" };
+            let advice =
+                if denied { "; run this command as the owner of the directory" } else { "" };
             format!("cannot use the data directory {:?}: {error}{advice}", self.dir).into()
         })
     }

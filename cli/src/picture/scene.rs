@@ -117,14 +117,15 @@ impl<'a> Scene<'a> {
         self.labels.get(id).map_or_else(|| format!("#{}", words::short(id)), |it| (*it).to_owned())
     }
 
-    /// The name of a topic: its label, or else its type, with the id where the type does not tell it apart.
+    /// The name of a topic: its declared name or label, or else its type, with the id where the type does not tell it apart.
     pub(super) fn title(&self, ends: &Ends<'_>) -> String {
         let Some(End { topic, .. }) = ends.typical() else {
             return self.label_or_id(&ends.id);
         };
         let secret = topic.membership.as_ref().and_then(|member| self.secrets.get(&member.key));
-        match secret.or_else(|| self.labels.get(&topic.id)) {
-            Some(label) => (*label).to_owned(),
+        let declared = ends.reported.iter().find_map(|end| end.topic.name.as_deref());
+        match declared.or_else(|| secret.or_else(|| self.labels.get(&topic.id)).copied()) {
+            Some(label) => label.to_owned(),
             None if topic.typed => topic.type_name.clone(),
             None => format!("{}#{}", topic.type_name, words::short(topic.id)),
         }

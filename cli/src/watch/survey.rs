@@ -198,6 +198,7 @@ fn clean(report: &mut Report) {
     texts.extend(report.obstacles.iter_mut().map(|obstacle| &mut obstacle.text));
     for topic in &mut report.topics {
         texts.push(&mut topic.type_name);
+        texts.extend(&mut topic.name);
         texts.extend(topic.obstacles.iter_mut().map(|obstacle| &mut obstacle.text));
         if let Some(member) = &mut topic.membership {
             texts.extend(&mut member.lineage);

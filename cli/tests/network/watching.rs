@@ -129,3 +129,20 @@ async fn disabled_inspection_is_neither_healthy_nor_absent() {
     let named = ["inspection is disabled"];
     tokio::join!(host.says("why Order", 3, &named), host.says("top --once", 3, &named));
 }
+
+#[tokio::test]
+async fn declared_names_need_no_labels() {
+    use mosaik::{functions::FunctionCaller, streams::StreamProducer};
+    mosaik::declare::stream!(Jobs = String, "jobs");
+    mosaik::declare::function!(Price = u64 -> u64, "price");
+    let host = Host::new();
+    let node = host.builder("").with_network_id("market").with_inspection(Inspection::anybody());
+    let node: Network = node.build().await.unwrap();
+    let _open = (
+        (Jobs::producer(&node), node.streams().consumer::<u8>().with_stream_id("ticks").build()),
+        (Price::caller(&node), Map::<u8, u8>::new(&node, "config")),
+        node.groups().with_key(mosaik::GroupKey::from_secret("hush")).join(),
+    );
+    let ran = host.says("top --once", 0, &["market", "jobs", "ticks", "price", "config"]).await;
+    assert!(!ran.out.contains("hush"));
+}

@@ -8,7 +8,10 @@ use mosaik_proto::{
     reach::Way,
 };
 
-use super::settings::{Audience, Inspection};
+use super::{
+    names,
+    settings::{Audience, Inspection},
+};
 use crate::{
     datum::Cbor,
     functions::{Functions, Handler},
@@ -53,6 +56,7 @@ impl Reporter {
     pub(crate) async fn report(&self, request: Request) -> Option<Report> {
         let mut report = self.shared.ask(|node, now| node.inspect(now)).await?;
         (report.name, report.labels) = self.inspection.names();
+        report.labels.extend(names::of(&self.shared.network));
         env!("CARGO_PKG_VERSION").clone_into(&mut report.version);
         let mut reach = self.reach.status.read(Clone::clone);
         let catalog = self.shared.catalog();
@@ -68,6 +72,9 @@ impl Reporter {
         }
         let mut topics = self.streams.registry.topics();
         topics.extend(self.functions.registry.topics());
+        for topic in topics.iter_mut().filter(|topic| !topic.typed) {
+            topic.name = names::of(&topic.id);
+        }
         topics.extend(self.groups.registry.topics());
         report.omitted = topics.len().saturating_sub(limits::REPORT_TOPICS) as u64;
         topics.truncate(limits::REPORT_TOPICS);

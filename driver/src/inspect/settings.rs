@@ -60,9 +60,9 @@ impl Inspection {
         self
     }
 
-    /// Texts from which the ids of the network, of tags, streams, functions or collections were made. Nodes keep only
-    /// the ids, so without these a watcher shows types and digits. The text of a group or collection is its key: give
-    /// it only if watchers may know it.
+    /// Names for tags, and for anything that the program opens by id. Reports already have the names that the
+    /// network, streams, functions and collections were declared with. The secret of a group is its key: list it
+    /// only if viewers may know it.
     pub fn with_labels(mut self, texts: impl IntoIterator<Item: Into<String>>) -> Self {
         self.labels.extend(texts.into_iter().map(Into::into));
         self

@@ -41,6 +41,9 @@ pub struct Topic {
     pub obstacles: Vec<Obstacle>,
     /// The status of a member.
     pub membership: Option<Membership>,
+    /// The name that the program declared, if it is known.
+    #[serde(default)]
+    pub name: Option<String>,
 }
 
 /// The parts that a node can have in a topic.
@@ -119,6 +122,7 @@ impl Topic {
             partners: Vec::new(),
             obstacles: Vec::new(),
             membership: None,
+            name: None,
         }
     }
 }

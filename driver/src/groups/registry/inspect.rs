@@ -8,7 +8,7 @@ use mosaik_proto::{
 };
 
 use super::Registry;
-use crate::{groups::machine::StateMachine, sync::cell::lock};
+use crate::{groups::machine::StateMachine, inspect::names::NAME_BYTES, sync::cell::lock};
 
 impl Registry {
     /// The empty topic of a group with this machine.
@@ -28,6 +28,8 @@ impl Registry {
             let mut member = Membership::new(&view.status, settings.key.trace(), settings.durable);
             let fenced = view.fenced.map(|why| (Cause::Blocked, why.to_string()));
             member.blocked = member.blocked.or(fenced);
+            let name = settings.name.as_deref().filter(|name| name.len() <= NAME_BYTES);
+            topic.name = name.map(str::to_owned);
             topic.count = cell.shown.applied.read(|at| at.index().0);
             topic.backlog = view.status.committed.0.saturating_sub(topic.count);
             topic.membership = Some(member);
