@@ -30,6 +30,8 @@ impl Mailbox {
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let mut file = options.read(true).write(true).create(true).truncate(false).open(path)?;
+        #[cfg(unix)]
+        check_regular(&file, path)?;
         // A copy of the directory may have lost the mode.
         #[cfg(unix)]
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
@@ -38,7 +40,10 @@ impl Mailbox {
     }
 
     pub(super) fn open(path: &Path, write: bool) -> io::Result<Self> {
-        File::options().read(true).write(write).open(path).map(Self)
+        let file = File::options().read(true).write(write).open(path)?;
+        #[cfg(unix)]
+        check_regular(&file, path)?;
+        Ok(Self(file))
     }
 
     /// Locks the mailbox until it is dropped. Returns false if it is locked already.
@@ -86,6 +91,17 @@ impl Drop for Mailbox {
         // Closing is not enough while a forked child shares the descriptor.
         let _ = self.0.unlock();
     }
+}
+
+/// Refuses a symbolic link, through which a CLI that runs as root would overwrite another file.
+#[cfg(unix)]
+fn check_regular(file: &File, path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::MetadataExt;
+    let (opened, named) = (file.metadata()?, path.symlink_metadata()?);
+    if named.is_file() && (opened.dev(), opened.ino()) == (named.dev(), named.ino()) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("{path:?} is not a regular file")))
 }
 
 fn checksum(id: &MessageId, body: &[u8]) -> [u8; 32] {

@@ -184,6 +184,9 @@ mod tests {
         client.write(&[3; 32], &request).unwrap();
         drop(files);
         assert!(Files::create(&dir).unwrap().unwrap().receive(&[0; 32]).is_none(), "restarted");
+
+        std::os::unix::fs::symlink(&path, dir.join("link")).unwrap();
+        assert!(Mailbox::open(&dir.join("link"), true).is_err());
         fs::remove_dir_all(dir).unwrap();
     }
 }
