@@ -255,7 +255,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// The id of the function. Default: that of its types.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
-        self.function = id.into();
+        self.function = crate::inspect::names::declare(id);
         self
     }
 

@@ -93,7 +93,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// The id of the function. Default: that of its types.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
-        self.function = Some(id.into());
+        self.function = Some(crate::inspect::names::declare(id));
         self
     }
 

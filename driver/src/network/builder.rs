@@ -45,7 +45,7 @@ pub struct NetworkBuilder<L> {
 impl<L: Launch> NetworkBuilder<L> {
     /// The defaults for a network.
     pub fn new(network: impl Into<NetworkId>) -> Self {
-        Self { config: Config::new(network.into()), launch: L::default() }
+        Self { config: Config::new(crate::inspect::names::declare(network)), launch: L::default() }
     }
 
     /// The runtime to start on. Default: the one that the driver crate names.
@@ -56,7 +56,7 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// The network.
     pub fn with_network_id(mut self, network: impl Into<NetworkId>) -> Self {
-        self.config.network = network.into();
+        self.config.network = crate::inspect::names::declare(network);
         self
     }
 

@@ -120,7 +120,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
 
     /// The id of the stream.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
-        self.config.stream = id.into();
+        self.config.stream = crate::inspect::names::declare(id);
         self
     }
 
