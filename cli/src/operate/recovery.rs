@@ -54,10 +54,7 @@ impl Recover {
 
     fn online(&self, client: &Client) -> Outcome {
         let target = &self.target;
-        // For a few seconds after a crash the status is stale. A barrier waits until it is not.
-        let unsure = target.open(client)?.into_iter().filter(GroupState::is_online);
-        target.call(client, &unsure.map(|group| (group, Operation::Sync)).collect())?;
-        let groups = target.wait("an election", |group| group.condition != Condition::Offline)?;
+        let groups = self.settled(client)?;
         let (mut plan, mut steps, mut skipped) = (Plan::new(), Vec::new(), false);
         for group in groups {
             match self.step(&group) {
@@ -79,6 +76,19 @@ impl Recover {
         keep(target, client, &plan, "recover")?;
         let code = target.execute(client, &plan, "recovered")?;
         Ok(if skipped { ExitCode::FAILURE } else { code })
+    }
+
+    /// The groups, once their status can be trusted: it stays online for a few seconds after a crash.
+    fn settled(&self, client: &Client) -> Fallible<Vec<GroupState>> {
+        let online = self.target.open(client)?.into_iter().filter(GroupState::is_online);
+        let probes: Plan = online.map(|group| (group, Operation::Sync)).collect();
+        let results = probes.iter().zip(self.target.call(client, &probes)?);
+        let stale: Vec<_> =
+            results.filter_map(|((group, _), result)| result.err().map(|_| group.id)).collect();
+        self.target.wait("failure detection", |group| match group.condition {
+            Condition::Online | Condition::Redundant => !stale.contains(&group.id),
+            condition => condition != Condition::Offline,
+        })
     }
 
     /// What recovery does to a group, or why the group is skipped.

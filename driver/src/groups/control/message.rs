@@ -137,8 +137,9 @@ impl GroupState {
             name: admin.name().map(str::to_owned),
             lineage: status.lineage,
             leader: status.leader,
-            committed: status.committed.0,
-            last: status.log.index().0,
+            // The status is not published for every write.
+            committed: admin.cell.shown.applied.read(|at| at.index()).max(status.committed).0,
+            last: admin.cell.shown.log.read(|at| at.index()).max(status.log.index()).0,
             members,
             condition,
             rival,
