@@ -418,64 +418,48 @@ pub(in crate::groups) fn put_frame(
             raft::encode(message, scratch);
             (RAFT, Bytes::new())
         }
-        Frame::Digest { lineage, at, digest } => {
-            encode(scratch, &(lineage, at, digest));
-            (DIGEST, Bytes::new())
-        }
-        Frame::Told(told) => {
-            encode(scratch, told);
-            (TOLD, Bytes::new())
-        }
+        Frame::Digest { lineage, at, digest } => bodiless(DIGEST, &(lineage, at, digest), scratch),
+        Frame::Told(told) => bodiless(TOLD, told, scratch),
         Frame::Spans { class, lineage, session, spans } => {
             encode(scratch, &(lineage, session, spans));
             (if *class == Class::Bond { SPANS } else { OWN_SPANS }, Bytes::new())
         }
-        Frame::Signal(signal) => {
-            encode(scratch, signal);
-            (SIGNAL, Bytes::new())
-        }
-        Frame::Word(word) => {
-            encode(scratch, word);
-            (WORD, Bytes::new())
-        }
+        Frame::Signal(signal) => bodiless(SIGNAL, signal, scratch),
+        Frame::Word(word) => bodiless(WORD, word, scratch),
         Frame::Commands { lineage, session, number, count, attempt, data } => {
             encode(scratch, &(lineage, session, number, count, attempt));
             (COMMANDS, data.clone())
         }
         Frame::OpenSession { lineage, nonce, attempt } => {
-            encode(scratch, &(lineage, nonce, attempt));
-            (OPEN_SESSION, Bytes::new())
+            bodiless(OPEN_SESSION, &(lineage, nonce, attempt), scratch)
         }
         Frame::Taken { lineage, number, attempt, index } => {
-            encode(scratch, &(lineage, number, attempt, index));
-            (TAKEN, Bytes::new())
+            bodiless(TAKEN, &(lineage, number, attempt, index), scratch)
         }
         Frame::Refused { lineage, number, attempt, why } => {
-            encode(scratch, &(lineage, number, attempt, why));
-            (REFUSED, Bytes::new())
+            bodiless(REFUSED, &(lineage, number, attempt, why), scratch)
         }
         Frame::FetchManifest => {
             scratch.clear();
             (FETCH_MANIFEST, Bytes::new())
         }
-        Frame::Manifest(manifest) => {
-            encode(scratch, manifest);
-            (MANIFEST, Bytes::new())
-        }
+        Frame::Manifest(manifest) => bodiless(MANIFEST, manifest, scratch),
         Frame::FetchChunk { last, digest, chunk } => {
-            encode(scratch, &(last, digest, chunk));
-            (FETCH_CHUNK, Bytes::new())
+            bodiless(FETCH_CHUNK, &(last, digest, chunk), scratch)
         }
         Frame::Chunk { chunk, data } => {
             encode(scratch, chunk);
             (CHUNK, data.clone())
         }
-        Frame::NoChunk { chunk } => {
-            encode(scratch, chunk);
-            (NO_CHUNK, Bytes::new())
-        }
+        Frame::NoChunk { chunk } => bodiless(NO_CHUNK, chunk, scratch),
     };
     put(kind, scratch, body, sink);
+}
+
+/// Encodes a frame whose whole payload is `value`.
+fn bodiless(kind: u8, value: &impl Serialize, scratch: &mut Vec<u8>) -> (u8, Bytes) {
+    encode(scratch, value);
+    (kind, Bytes::new())
 }
 
 // --- reading ---------------------------------------------------------------------------------
