@@ -2,6 +2,8 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../support/scratch.rs"]
+mod scratch;
 
 mod admission;
 mod bootstrap;
@@ -10,4 +12,6 @@ mod feed;
 mod links;
 mod meeting;
 mod relay;
+mod search;
+mod seeds;
 mod zones;

@@ -1,0 +1,188 @@
+//! Bootstrap and recovery with late, missing and replaced seeds, over QUIC in virtual time.
+
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use mosaik::{SecretKey, collections::Map, discovery, driver::book::Books};
+use mosaik_sim::{
+    Failure, Fault, HostId,
+    level2::{Host, NetworkBuilder, Paths, World},
+};
+
+/// Hosts that each keep writing their own key to one map.
+struct Cluster {
+    world: World,
+    /// For each host, the size of the map after its first acknowledged write since the last reset.
+    wrote: Arc<Mutex<BTreeMap<usize, usize>>>,
+}
+
+impl Cluster {
+    fn new(hosts: usize, configure: fn(&Host, NetworkBuilder) -> NetworkBuilder) -> Self {
+        let (mut world, wrote) = (World::new(1), Arc::<Mutex<BTreeMap<_, _>>>::default());
+        world.speak_quic(Paths::default());
+        for n in 0..hosts {
+            let wrote = Arc::clone(&wrote);
+            world.spawn_node(&n.to_string(), move |host| {
+                let wrote = Arc::clone(&wrote);
+                async move {
+                    let network = configure(&host, host.network("seeds")).build().await;
+                    let network = network.expect("a node");
+                    let map = Map::<usize, ()>::new(&network, "hosts");
+                    loop {
+                        if map.insert(n, ()).await.is_ok() {
+                            wrote.lock().expect("no panic").entry(n).or_insert(map.len());
+                        }
+                        host.sleep(Duration::from_millis(500)).await;
+                    }
+                }
+            });
+        }
+        Self { world, wrote }
+    }
+
+    /// Runs the world, and returns the hosts that had a write acknowledged meanwhile.
+    fn writers(&mut self, millis: u64) -> Result<Vec<usize>, Failure> {
+        self.wrote.lock().expect("no panic").clear();
+        self.world.run_for(Duration::from_millis(millis))?;
+        Ok(self.wrote.lock().expect("no panic").keys().copied().collect())
+    }
+
+    fn keys_at(&self, host: usize) -> usize {
+        self.wrote.lock().expect("no panic")[&host]
+    }
+
+    /// Cuts the hosts below `at` off from the others, and returns the cut paths.
+    fn split(&mut self, at: usize) -> Vec<(HostId, HostId)> {
+        let (left, right): (Vec<_>, Vec<_>) = self.world.hosts().partition(|host| host.0 < at);
+        let paths = left.iter().flat_map(|a| right.iter().flat_map(|b| [(*a, *b), (*b, *a)]));
+        let paths: Vec<_> = paths.collect();
+        self.world.inject(Fault::Cut(paths.clone()));
+        paths
+    }
+}
+
+/// Makes the first `N` hosts the only address source.
+fn by_address<const N: usize>(host: &Host, builder: NetworkBuilder) -> NetworkBuilder {
+    let addrs = (0..N).flat_map(|n| host.endpoint_of(HostId(n)).addrs);
+    builder.with_books(Books::isolated()).with_bootstrap(addrs.map(|addr| addr.to_string()))
+}
+
+fn by_id<const N: usize>(host: &Host, builder: NetworkBuilder) -> NetworkBuilder {
+    let seeds: Vec<_> = (0..N).map(|n| host.endpoint_of(HostId(n))).collect();
+    builder.with_books(Books::isolated()).with_bootstrap(seeds)
+}
+
+#[test]
+fn disc_51_a_program_that_waits_starts_the_search() -> Result<(), Failure> {
+    for wait in ["call", "available", "recv", "job", "subscribed", "online", "nothing"] {
+        let mut world = World::new(1);
+        world.spawn_node("server", move |host| async move {
+            let network = host.network("search").build().await.expect("a node");
+            let echo = |n: u8, _| async move { Ok::<_, ()>(n) };
+            if matches!(wait, "call" | "available") {
+                let _handler = network.functions().handler().serve(echo);
+                pending::<()>().await;
+            }
+            let producer = network.streams().produce::<u8>();
+            producer.send(1).await.expect("the node runs");
+            pending::<()>().await;
+        });
+        let client = world.spawn_node("client", move |host| async move {
+            let network = host.network("search").build().await.expect("a node");
+            let caller = network.functions().caller::<u8, u8, ()>().build();
+            let consumer = || network.streams().consume::<u8>();
+            match wait {
+                "call" => assert!(caller.call(1).await.is_ok()),
+                "available" => caller.when().available().await,
+                "recv" => assert_eq!(consumer().recv().await, Some(1)),
+                "job" => assert!(
+                    network.streams().consumer::<u8>().shared("all").build().next().await.is_some()
+                ),
+                "subscribed" => consumer().when().subscribed().await,
+                "online" => consumer().when().online().await,
+                _ => drop(network.discovery().events().recv().await),
+            }
+        });
+        world.run_for(Duration::from_secs(1))?;
+        assert_eq!(world.is_running(client), wait == "nothing", "{wait}");
+    }
+    Ok(())
+}
+
+#[test]
+fn disc_55_the_search_waits_for_peers_that_it_found_but_not_forever() -> Result<(), Failure> {
+    assert_eq!(Cluster::new(1, |_, builder| builder).writers(1_000)?, [0]);
+    let mut cluster = Cluster::new(2, |_, builder| builder);
+    cluster.split(1);
+    assert!(cluster.writers(4_000)?.is_empty());
+    assert_eq!(cluster.writers(3_000)?, [0, 1]);
+    Ok(())
+}
+
+#[test]
+fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_their_majority() -> Result<(), Failure> {
+    for configure in [by_address::<1>, by_id::<1>, by_address::<5>, by_id::<5>] {
+        let mut cluster = Cluster::new(5, configure);
+        cluster.split(3);
+        assert_eq!(cluster.writers(15_000)?, [0, 1, 2]);
+        cluster.world.inject(Fault::Calm);
+        assert_eq!(cluster.writers(4_000)?, [0, 1, 2, 3, 4]);
+        assert!(cluster.keys_at(3) > 3 && cluster.keys_at(4) > 3, "one cluster");
+    }
+    Ok(())
+}
+
+#[test]
+fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), Failure> {
+    let mut cluster = Cluster::new(3, |host, builder| {
+        let n = host.id().0;
+        by_address::<1>(host, builder).with_admission(move |_| n != 0).with_solo_bootstrap(n == 2)
+    });
+    assert_eq!(cluster.writers(20_000)?, [0, 2]);
+    Ok(())
+}
+
+/// DISC-58 too: the survivors find the new peer at the seed's address.
+#[test]
+fn disc_57_a_seed_that_restarts_empty_rejoins() -> Result<(), Failure> {
+    for down in [0, 1_800, 3_500, 8_000, 90_000] {
+        let mut cluster = Cluster::new(3, |host, builder| {
+            let key = host.rng(&format!("key at {:?}", host.world_now())).bytes();
+            by_address::<1>(host, builder).with_secret_key(SecretKey::from(key))
+        });
+        assert_eq!(cluster.writers(5_000)?, [0, 1, 2]);
+        cluster.world.inject(Fault::Crash(HostId(0)));
+        cluster.writers(down)?;
+        cluster.world.inject(Fault::Start(HostId(0)));
+        assert_eq!(cluster.writers(10_000)?, [0, 1, 2], "down for {down} ms");
+        assert_eq!(cluster.keys_at(0), 3, "down for {down} ms");
+    }
+    Ok(())
+}
+
+/// The seed is gone, so only the dials between the four remaining voters can reconnect them.
+#[test]
+fn link_19_writes_resume_soon_after_a_long_partition() -> Result<(), Failure> {
+    let purging = |host: &Host, builder: NetworkBuilder| {
+        let config = discovery::Config::builder().with_announce_interval(Duration::from_secs(10));
+        by_id::<1>(host, builder.with_discovery(config.with_purge_after(Duration::from_secs(30))))
+    };
+    for (mut cluster, partitions) in [
+        (Cluster::new(5, by_address::<1>), [240_000, 21_000, 22_000]),
+        (Cluster::new(5, purging), [63_000, 24_000, 25_000]),
+    ] {
+        assert_eq!(cluster.writers(10_000)?.len(), 5);
+        cluster.world.inject(Fault::Crash(HostId(0)));
+        for millis in partitions {
+            let paths = cluster.split(3);
+            cluster.writers(millis)?;
+            cluster.world.inject(Fault::Mend(paths));
+            assert_eq!(cluster.writers(3_000)?, [1, 2, 3, 4], "after {millis} ms");
+        }
+    }
+    Ok(())
+}
