@@ -20,7 +20,7 @@ use crate::{
     core::Outbox,
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
     functions, groups,
-    ids::{ChannelId, PeerId},
+    ids::{ChannelId, GroupId, PeerId},
     links::{self, Interest},
     reach, streams,
     wire::{Frame, Protocol},
@@ -59,7 +59,7 @@ pub(super) fn enter(
     farewell: &mut Option<Tombstone>,
     work: &mut Work,
 ) {
-    use self::Internal::{Discovery, Functions, Groups, Links, Reach, Streams};
+    use self::Internal::{Discovery, Functions, Links, Reach, Streams};
     let internal = match event {
         Event::Timeout => return timeouts(work),
         Event::LinkUp { link, peer, side, rtt, binding } => {
@@ -109,12 +109,7 @@ pub(super) fn enter(
         Event::Consumed { consumer, subscription, items, bytes } => {
             Streams(streams::Event::Consumed { consumer, subscription, items, bytes })
         }
-        Event::Group { group, input } => {
-            if matches!(input, groups::Input::Join(_)) {
-                work.extend([Internal::Search(SearchEvent::Start), Internal::SearchStatus]);
-            }
-            Groups(groups::Event::Input { group, input })
-        }
+        Event::Group { group, input } => return group_input(group, input, work),
         Event::Search(event) => Internal::Search(event),
         Event::Streams(request) => Internal::Request(request),
         Event::Functions(request) => Functions(functions::Event::Request(request)),
@@ -123,6 +118,14 @@ pub(super) fn enter(
         Event::Shutdown(tombstone) => return shut_down(tombstone, farewell, work),
     };
     work.push_back(internal);
+}
+
+/// A join starts the search, and groups learn what they have to wait for before they see the join.
+fn group_input(group: GroupId, input: groups::Input, work: &mut Work) {
+    if matches!(input, groups::Input::Join(_)) {
+        work.extend([Internal::Search(SearchEvent::Start), Internal::SearchStatus]);
+    }
+    work.push_back(Internal::Groups(groups::Event::Input { group, input }));
 }
 
 fn timeouts(work: &mut Work) {
