@@ -8,7 +8,7 @@ use mosaik::{
 };
 
 use crate::{
-    cluster::{Cluster, voters_are},
+    cluster::{Cluster, Host, voters_are},
     common::soon,
 };
 
@@ -123,7 +123,7 @@ async fn a_replacement_restores_redundancy() {
     }
     a.put(1).await;
     let d = cluster.start("d", &[&a, &b]).await;
-    soon(d.map.admin().redundant()).await;
+    takes_the_place_of_the_missing_voter(&d).await;
     b.kill();
     a.put(2).await;
     assert_eq!(d.keys().await, [0, 1, 2]);
@@ -137,10 +137,20 @@ async fn all_hosts_are_replaced_one_by_one() {
         hosts.remove(0).stop().await;
         let new = cluster.start(name, &[&hosts[0], &hosts[1]]).await;
         new.put(key).await;
-        soon(new.map.admin().redundant()).await;
+        takes_the_place_of_the_missing_voter(&new).await;
         hosts.push(new);
     }
     for host in &hosts {
         assert_eq!(host.keys().await, [0, 1, 2, 3]);
     }
+}
+
+/// The change that promotes `new` also removes the missing voter, without `dead_voter_timeout`.
+async fn takes_the_place_of_the_missing_voter(new: &Host) {
+    new.until(|status| status.voters.iter().any(|voter| voter.seat.peer == new.id())).await;
+    for _ in 0..2 {
+        new.put(0).await;
+    }
+    assert_eq!(new.map.admin().status().voters.len(), 3);
+    soon(new.map.admin().redundant()).await;
 }
