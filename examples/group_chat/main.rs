@@ -157,12 +157,12 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
                     sent.push_back(messages.push_back(Message { from: me.clone(), text }));
                 }
             }
-            Some(Err(error)) = sent.next() => screen.note(&format!("not sent: {error}"))?,
+            Some(Err(error)) = sent.next() => screen.note(&format!("not confirmed: {error}"))?,
         }
     }
     while let Some(sent) = sent.next().await {
         if let Err(error) = sent {
-            screen.note(&format!("not sent: {error}"))?;
+            screen.note(&format!("not confirmed: {error}"))?;
         }
     }
     Ok(())
