@@ -7,7 +7,7 @@ use mosaik::{
     *,
 };
 
-use crate::common::{nodes, soon};
+use crate::common::{eventually, nodes, soon};
 
 /// Counts down by itself, once in a while.
 #[derive(Default)]
@@ -83,7 +83,8 @@ async fn a_machine_acts_by_itself_whoever_leads() -> anyhow::Result<()> {
     for (_, group) in nodes.iter().zip(&groups).filter(|(node, _)| !leads(node)) {
         let end = group.when().committed().reaches(groups::Index(begun.0 + 10));
         soon(end).await;
-        assert_eq!(group.read(|machine| machine.left), 0);
+        // A step that takes longer than `PACE` to commit is sent twice, and uses two indexes.
+        eventually(|| group.read(|machine| machine.left) == 0).await;
     }
     Ok(())
 }
