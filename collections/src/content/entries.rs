@@ -16,6 +16,8 @@ use mosaik_proto::{
         table::{Command, Condition, Step},
     },
     ids::UniqueId,
+    limits,
+    time::Instant,
 };
 
 use super::{Content, Held, Kind, SessionNumber};
@@ -38,6 +40,9 @@ struct Leases {
     watch: Watch,
     /// Keys that may have another lease since the last look.
     fresh: BTreeSet<Blob>,
+    /// Keys that may belong to a former process of this node, and when to check them again: the
+    /// command that ends them is lost while the group is offline.
+    former: Option<(Instant, BTreeSet<Blob>)>,
     /// The number of this member's session.
     session: SessionNumber,
 }
@@ -155,19 +160,24 @@ impl Leases {
     }
 
     fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
-        if self.fresh.is_empty() && self.watch.is_idle() {
+        if self.fresh.is_empty() && self.former.is_none() && self.watch.is_idle() {
             return Upkeep::default();
         }
         let (now, me) = (here.now(), here.peer());
+        if let Some((_, keys)) = self.former.take_if(|(at, _)| *at <= now) {
+            self.fresh.extend(keys);
+        }
         let mut over = Vec::new();
         for key in std::mem::take(&mut self.fresh) {
             self.watch.note(&key, table, now);
             // Entries of a former process of this node end now: their session is over.
             if let Some(Leased { lease: Lease::While(session), since }) = table.leased(&key)
-                && Some(session.peer) == me
+                && me.is_none_or(|me| me == session.peer)
                 && session.number != self.session
             {
-                over.push((key, *since));
+                over.extend(me.map(|_| (key.clone(), *since)));
+                let retry = || (now + limits::LEASE_AGAIN, BTreeSet::new());
+                self.former.get_or_insert_with(retry).1.insert(key);
             }
         }
         let ended = self.watch.over(table, now, |session| here.has_member(&session.peer));
@@ -175,7 +185,8 @@ impl Leases {
             over.extend(ended);
         }
         let commands = if over.is_empty() { Vec::new() } else { vec![Command::End(over)] };
-        Upkeep { commands, again: self.watch.next(now) }
+        let retry = self.former.as_ref().map(|(at, _)| *at);
+        Upkeep { commands, again: self.watch.next(now).into_iter().chain(retry).min() }
     }
 }
 
