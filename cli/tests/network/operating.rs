@@ -51,6 +51,12 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
     let (next, id) = (cluster.id(others[0]), &group["id"].as_str().unwrap()[..6]);
     host.says(&format!("transfer {} {} -g {id}", leader[0], &next[..8]), 0, &[]).await;
     host.says("members a", 0, &[&format!("{next}  leader")]).await;
+
+    // Repeating a retirement is harmless.
+    cluster.serve("c", None);
+    host.says("retire c --yes", 0, &["retired"]).await;
+    let again = host.run("retire c --yes").await;
+    assert_eq!(again.code, 0, "{again:?}");
     cluster.check(|_| false);
 }
 
