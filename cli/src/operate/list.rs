@@ -53,6 +53,10 @@ impl Groups {
         let reached = |group: &GroupState| match self.wait {
             None => true,
             Some(Goal::Online) => group.is_online(),
+            // Members become voters with the first write, and until then there is nothing to lose.
+            Some(Goal::Redundant) if group.last == 0 => {
+                group.is_online() && group.members.len() >= 3
+            }
             Some(Goal::Redundant) => group.condition == Condition::Redundant,
         };
         let groups = match self.wait {

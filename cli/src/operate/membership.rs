@@ -109,7 +109,8 @@ impl Transfer {
         let (mut led, mut failed) = (Vec::new(), false);
         for group in groups {
             let leader = join(group.leader);
-            if to.map_or(group.leader != me, |to| group.leader == Some(to)) {
+            // Before the first write the leader is the only voter.
+            if to.map_or(group.leader != me || group.last == 0, |to| group.leader == Some(to)) {
                 outln!("{}: nothing to do (leader: {leader})", title(&group));
             } else if group.leader == me {
                 led.push(group);

@@ -32,6 +32,8 @@ fn service() {
         .with_founders(founders.parse::<usize>().unwrap());
     let network = runtime.block_on(builder.build()).unwrap();
     let map = Arc::new(Map::<u64, ()>::new(&network, "orders"));
+    // A group without writes has only one voter, which must not hold up any procedure.
+    let _unused = Map::<u64, ()>::new(&network, "unused");
     let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), runtime.handle().clone());
     println!("\n{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -88,7 +90,7 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self, name: &str) {
-        let server = self.spawn(name, "lan", 3);
+        let server = self.spawn(name, "lan", 2);
         self.serve(name, Some(server));
     }
 
