@@ -14,11 +14,12 @@
 
 mod asking;
 mod failover;
+mod guests;
 mod members;
 mod moving;
 mod rollback;
 
-use alloc::{string::String, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 use super::{
     Action, Counter, GroupConfig, Input, MemberOptions, Notice, OperatorError, Output, Rejection,
@@ -67,6 +68,8 @@ pub(super) struct Group {
     commit_reports: CommitReports,
     /// The leader that is being probed for this group.
     probed: Option<PeerId>,
+    /// In-memory writers that have to respond before they are promoted.
+    pinged: BTreeSet<PeerId>,
     faults: Faults,
     leaving: Leaving,
     published: Published,
@@ -94,6 +97,7 @@ impl Group {
             options: MemberOptions::default(),
             commit_reports: CommitReports::default(),
             probed: None,
+            pinged: BTreeSet::new(),
             faults: Faults::new(),
             leaving: Leaving::No,
             published: Published::new(),
@@ -231,6 +235,7 @@ impl Group {
         match event {
             BondEvent::Up(peer) => {
                 self.declare_writes(&peer, cx);
+                self.ping_guests(peer, cx);
                 self.on_said(peer, cx);
             }
             BondEvent::Changed(peer) => self.on_said(peer, cx),

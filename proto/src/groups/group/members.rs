@@ -12,7 +12,7 @@ use crate::{
         history::{Departure, Leaving, Vote},
     },
     ids::{PeerId, RequestId},
-    raft::{self, Directive, Founders, Seat},
+    raft::{self, Directive, Seat},
 };
 
 impl Group {
@@ -31,8 +31,9 @@ impl Group {
         }
         // A member that cannot read that this history stopped must not lead it.
         let stopped = self.commands.stance().is_stopped();
-        let guest = self.guest();
-        let reads = |peer: &PeerId| (!stopped || cx.reads_decisions(peer)) && Some(*peer) != guest;
+        let guests = self.guests();
+        let reads =
+            |peer: &PeerId| (!stopped || cx.reads_decisions(peer)) && !guests.contains(peer);
         let gap = self.history.has_gap();
         let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
         let members = self.history.part_mut().map(|part| part.link(&self.bonds, admits, reads));
@@ -42,17 +43,6 @@ impl Group {
         if let Some(part) = self.history.part_mut() {
             part.note_heartbeats(&self.bonds);
         }
-    }
-
-    /// GRP-62: the only other writer, if it is in memory and this member is a durable sole voter. As a second
-    /// voter it would add no durability, and its crash would cost the quorum.
-    fn guest(&self) -> Option<PeerId> {
-        let raft = self.history.raft().filter(|_| self.config.durable && self.votes())?;
-        let suffices = matches!(self.config.founders, Founders::Anybody | Founders::Count(..=1));
-        let mut writers = self.bonds.peers().filter(|(_, said)| said.can_vote && !said.left);
-        let (peer, said) = writers.next().filter(|_| writers.next().is_none())?;
-        (suffices && !said.is_durable() && raft.membership().seats() == [raft.seat()])
-            .then_some(peer)
     }
 
     pub(super) fn on_can_vote(&mut self, can_vote: bool, cx: &mut Cx<'_>) {
@@ -96,7 +86,8 @@ impl Group {
             Signal::Released if self.history.leader() == Some(peer) => {
                 self.leaving.advance(Vote::Released)
             }
-            Signal::Released | Signal::Pong => {}
+            Signal::Pong => self.changes |= Changes::BONDS.when(self.pinged.remove(&peer)),
+            Signal::Released => {}
         }
     }
 
