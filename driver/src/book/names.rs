@@ -184,7 +184,7 @@ impl<T: Transport> Watch<T> {
             return;
         };
         let peer = result.ok().filter(|peer| self.name.pinned.is_none_or(|it| it == *peer));
-        *answer = peer.or(answer.peer()).map_or(SeedAnswer::Silent, SeedAnswer::Peer);
+        *answer = peer.or_else(|| answer.peer()).map_or(SeedAnswer::Silent, SeedAnswer::Peer);
         self.shared.tell_search(SearchEvent::Seed(self.seed.clone()));
         match (peer, result) {
             (Some(peer), _) => self.shared.found(vec![EndpointAddr::new(peer, [addr])]),

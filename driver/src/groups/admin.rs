@@ -60,6 +60,7 @@ impl Admin {
     }
 
     /// Waits until the group can lose any one voter and keep its quorum, which takes at least three voters.
+    /// A group has only one voter until its first write.
     pub fn redundant(&self) -> GroupFuture<()> {
         self.when().redundant()
     }
@@ -90,7 +91,8 @@ impl Admin {
     /// needs a quorum. To remove a running member, call [`retire`](Self::retire) on it.
     ///
     /// # Errors
-    /// [`OperatorError`] if the peer is reachable or is not a voter, or if the request times out.
+    /// [`OperatorError`] if the peer is reachable, or if the group has no quorum. Succeeds if the peer is
+    /// not a voter, because a new member may have replaced it already.
     pub fn remove_member(&self, peer: PeerId) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         self.request(|request| Message::Fact(Fact::RemoveVoter { group, request, peer }))

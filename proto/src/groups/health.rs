@@ -77,9 +77,8 @@ pub enum Blocked {
     NoLeader,
     /// Too few voters are linked; or, before the first command, too few of the members that were met.
     #[error(
-        "members linked, this one included: {linked}; needed: {needed}. If the others are gone for good, \
-         call recover on the most advanced survivor (a group that took no command yet goes on by itself when \
-         they were silent for `dead_voter_timeout`)"
+        "no quorum: {linked} of the required {needed} voters reachable; restart the others or, if they are \
+         permanently lost, call `recover` on the member with the most up-to-date log"
     )]
     NoQuorum {
         /// The members that are linked, this one included.

@@ -18,7 +18,7 @@ pub enum Notice {
         /// The history that was left.
         lineage: Lineage,
         /// Commands that this member had of it. They are not in force, unless the other history was made
-        /// from this one: then those up to that place ([`Status::forked_from`]) are.
+        /// from this one: then those up to that place ([`Status::forked_from`](super::Status::forked_from)) are.
         lost: u64,
     },
     /// Another lineage that will never yield was met.
