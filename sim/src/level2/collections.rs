@@ -42,9 +42,7 @@ const LEAVING: [usize; 2] = [WRITERS - 1, MEMBERS - 1];
 const LOG: (u64, u64) = (2_048, 512);
 /// The longest pause of a player between two writes.
 const PAUSE: Duration = Duration::from_millis(120);
-/// Faults begin so long after the first writes. A history whose only voter is cut off has no claim on the others yet.
-const WARM_UP: Duration = Duration::from_secs(2);
-/// The time for all members to be online, in the beginning and after the faults.
+/// The time for all members to be online after the faults.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The time for the last writes to end, and for programs to end when they are asked to.
 const GOODBYE: Duration = Duration::from_secs(10);
@@ -112,11 +110,8 @@ impl Collections {
             });
         }
         let hosts: Vec<_> = world.hosts().collect();
-        let met = world.run_until_holds(Instant::ZERO + RECOVERY, |_| ledger.online())?;
-        ledger.book().begun = true;
-        let begin = met + WARM_UP;
-        let calm = begin + self.faults;
-        let faults = swarm.plan(&mut rng, &hosts, begin, calm);
+        let calm = Instant::ZERO + self.faults;
+        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO, calm);
         faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
         world.run_until(calm)?;
         ledger.book().calm = true;
@@ -152,8 +147,6 @@ struct Book {
     members: BTreeMap<HostId, Look>,
     /// Where the follower on each host is.
     bookmarks: BTreeMap<HostId, Arc<Bookmark>>,
-    /// All members were there. Members that write before they met may have founded two histories, of which one stops.
-    begun: bool,
     /// Nobody leaves any more.
     calm: bool,
     /// Nobody writes any more.
@@ -245,9 +238,9 @@ impl Site for Place {
 
 /// The program of a member.
 async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
-    let all = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member)));
-    let others = all.filter(|peer| peer.id != host.peer_id()).collect::<Vec<_>>();
-    let discovery = ConfigBuilder::default().with_bootstrap(others);
+    // The seeds include the node itself, so a bootstrap needs a majority of them.
+    let seeds: Vec<_> = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member))).collect();
+    let discovery = ConfigBuilder::default().with_bootstrap(seeds);
     let network = host.network("collections").with_discovery(discovery);
     let network = network.with_stores(Arc::new(Disks(host.clone()))).build().await;
     let network = network.expect("nothing runs on this host");
@@ -279,31 +272,17 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
 async fn take_part(network: &Network, kind: Kind, place: &Place, rng: &Rng) {
     let (store, id) = (StoreId::from("shared"), place.host.id());
     let bookmark = Arc::clone(place.ledger.book().bookmarks.entry(id).or_default());
-    let begun = async || {
-        while !place.ledger.book().begun {
-            place.host.sleep(PAUSE).await;
-        }
-    };
     if id.0 >= WRITERS {
         let member = Arc::new(Member::reader(kind, network, store));
         place.ledger.enter(id, Some(look(&member)));
-        let follower = async {
-            begun().await;
-            follow(&*member, place, rng.fork("follower"), &bookmark).await;
-        };
+        let follower = follow(&*member, place, rng.fork("follower"), &bookmark);
         join(watch(&*member, place), follower).await;
         return;
     }
     let member = Arc::new(Member::writer(kind, network, store));
     place.ledger.enter(id, Some(look(&member)));
-    let player = async |name| {
-        begun().await;
-        write(&member, kind, place, rng.fork(name), PAUSE).await;
-    };
-    let follower = async {
-        begun().await;
-        follow(&*member, place, rng.fork("follower"), &bookmark).await;
-    };
+    let player = |name| write(&member, kind, place, rng.fork(name), PAUSE);
+    let follower = follow(&*member, place, rng.fork("follower"), &bookmark);
     join4(player("one"), player("two"), watch(&*member, place), follower).await;
 }
 

@@ -36,8 +36,6 @@ const CLIENTS: usize = 2;
 const LOG: (u64, u64) = (4_096, 1_024);
 /// Reads that may fail before a member counts as broken.
 const ATTEMPTS: usize = 100;
-/// Faults begin after this.
-const WARM_UP: Duration = Duration::from_secs(2);
 /// The time after the faults for all members to be online.
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The time for all programs to end when they are asked to, and for their tasks to be gone.
@@ -102,7 +100,7 @@ impl Groups {
         }
         let hosts: Vec<_> = world.hosts().collect();
         let calm = Instant::ZERO + self.faults;
-        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO + WARM_UP, calm);
+        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO, calm);
         faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
         world.run_until(calm)?;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;

@@ -22,8 +22,6 @@ use crate::{
     world::World,
 };
 
-/// Quiet time before faults begin.
-const WARM_UP: Duration = Duration::from_secs(2);
 /// Time within which the group must serve after calm.
 const SERVES: Duration = Duration::from_secs(60);
 /// Time within which fresh commands of all members must be in force, and every client must have
@@ -105,7 +103,6 @@ impl Groups {
         let rng = generator(self.seed);
         let swarm = self.swarm();
         let (mut world, group) = config::build(self.seed, &rng, swarm, self.trace);
-        world.run_until(Instant::ZERO + WARM_UP)?;
         let calm = Instant::ZERO + self.faults;
         let copies = self.copies.then(|| Copies::new(rng.fork("copies")));
         let faults = swarm.run(&mut world, &mut rng.fork("faults"), copies, group, calm)?;

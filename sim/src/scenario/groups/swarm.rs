@@ -98,6 +98,13 @@ impl GroupSwarm {
             world.inject(Fault::Loss(10_000 + rng.below(190_000) as u32));
             counts.count("loss");
         }
+        if self.apart {
+            let (a, b) = parts(rng, &hosts);
+            for (delay, fault) in cut(both_ways(&a, &b), millis(rng, 100, 12_000)) {
+                world.schedule(calm.min(world.now() + delay), fault);
+            }
+            counts.count("start apart");
+        }
         if self.full_disks {
             fill_disks(world, &mut rng.fork("disks"), &hosts, calm, &mut counts);
         }
