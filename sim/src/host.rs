@@ -9,7 +9,7 @@ use mosaik_proto::{
     NetworkId, PeerId,
     crypto::SecretKey,
     discovery::{self, Abilities, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
-    groups::OperatorError,
+    groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
     node::{Event, Node},
     raft::SeatId,
@@ -101,6 +101,8 @@ pub(crate) struct Host {
     pub(crate) spec: NodeSpec,
     pub(crate) clock: Clock,
     pub(crate) boots: u32,
+    /// Abilities that the first processes advertise, one entry per start. Later ones are up to date.
+    pub(crate) versions: Vec<Abilities>,
     pub(crate) running: Option<Running>,
     /// A hostile program that runs instead of a node, for ever.
     pub(crate) hostile: Option<Hostile>,
@@ -109,6 +111,9 @@ pub(crate) struct Host {
     pub(crate) groups: Vec<GroupSpec>,
     /// The stores of the host's groups: they outlive processes.
     pub(crate) disks: BTreeMap<GroupId, Disk>,
+    /// The last commit point of each group. It also outlives a wiped or restored store, so that the
+    /// core has to validate it (GRP-64).
+    pub(crate) commit_points: BTreeMap<GroupId, CommitPoint>,
     /// Copies of stores from some time before.
     pub(crate) copies: BTreeMap<GroupId, Option<Contents>>,
     /// The seats of stores in whose place such a copy was put.
@@ -128,6 +133,7 @@ impl Host {
             key,
             addr,
             clock: spec.clock,
+            versions: vec![Abilities::NONE; spec.former as usize],
             spec,
             boots: 0,
             running: None,
@@ -136,6 +142,7 @@ impl Host {
             consumers: Vec::new(),
             groups: Vec::new(),
             disks: BTreeMap::new(),
+            commit_points: BTreeMap::new(),
             copies: BTreeMap::new(),
             rolled_back: BTreeMap::new(),
             dies_at_write: None,
@@ -152,6 +159,11 @@ impl Host {
         EndpointAddr::new(self.peer, [self.addr])
     }
 
+    /// The abilities of the current process, if it stands for a released version.
+    pub(crate) fn old_version(&self) -> Option<Abilities> {
+        self.versions.get(self.boots.saturating_sub(1) as usize).copied()
+    }
+
     /// The entry of a process that starts now.
     pub(crate) fn first_entry(&self, now: Instant) -> LocalEntry {
         let wall = self.clock.read(now).wall;
@@ -159,8 +171,8 @@ impl Host {
         let edited = entry.edit(wall, |draft| {
             draft.addrs().insert(self.addr);
             draft.tags().extend(self.spec.tags.iter().copied());
-            if self.boots <= self.spec.former {
-                draft.set_abilities(Abilities::NONE);
+            if let Some(abilities) = self.old_version() {
+                draft.set_abilities(abilities);
             }
         });
         assert!(edited.is_ok(), "the entry of {} is within the limits", self.id);

@@ -14,9 +14,10 @@ use mosaik_proto::{
     core::Core as _,
     crypto::SecretKey,
     discovery::Draft,
+    groups::Report,
     ids::{ConsumerId, GroupId, ProducerId, StreamId},
     limits,
-    node::{Action, Event},
+    node::{Event, Output},
     rng::Rng,
     time::Instant,
 };
@@ -76,7 +77,7 @@ pub struct World {
     book: Book,
     trace: Trace,
     checkers: Checkers,
-    out: Outbox<Action>,
+    out: Outbox<Output>,
     traps: Traps<Fault>,
     failure: Option<Failure>,
     /// The last value that a client of a group wrote, or the last name of a command.
@@ -329,10 +330,18 @@ impl World {
         self.trace.event(self.now, process.host, &event);
         let checked = self.checkers.event(process, &event);
         let mut out = mem::take(&mut self.out);
-        running.node.handle(host.clock.read(self.now), event, &mut out);
+        running.node.step(host.clock.read(self.now), event, &mut out);
         self.check(checked);
-        self.checkers.groups.step(process, out.iter());
-        for action in out.drain() {
+        let actions = out.iter().filter_map(|output| match output {
+            Output::Action(action) => Some(action),
+            _ => None,
+        });
+        self.checkers.groups.step(process, actions);
+        for output in out.drain() {
+            if let Output::Groups(Report::Committed { group, point }) = output {
+                self.hosts[process.host.0].commit_points.insert(group, point);
+            }
+            let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);
             let checked = self.checkers.action(self.now, process, &action);
             self.check(checked);

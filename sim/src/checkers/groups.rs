@@ -5,12 +5,14 @@
 //! | `members.rs` | commands are handed over one after the other; what is committed never goes back |
 //! | `lineages.rs` | one leader per term; one command per place; no command at two places; what was refused is never applied; machines that applied the same are the same |
 //! | `logs.rs` | stored logs that agree on an entry agree on all before it; what is committed is in every leader's log and never cut off; voter sets overlap |
+//! | `stops.rs` | lineages that meet never all stop |
 //! | `history.rs` | what clients asked and heard: linearizable, and nothing that was acknowledged is gone |
 
 mod history;
 mod lineages;
 mod logs;
 mod members;
+mod stops;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +21,7 @@ use std::{
 
 use mosaik_proto::{
     Digest,
-    groups::{Applying, Index, Input, Notice, Output, Rejection, Status},
+    groups::{Applying, Blocked, Index, Input, Notice, Output, Rejection, Status},
     ids::GroupId,
     node::{Action, Event},
     raft::{Lineage, Role, Seat},
@@ -27,7 +29,7 @@ use mosaik_proto::{
 };
 
 pub use self::history::{Asked, History, Judged};
-use self::{lineages::Lineages, logs::Logs, members::Member};
+use self::{lineages::Lineages, logs::Logs, members::Member, stops::Stops};
 use crate::net::Process;
 
 /// One process's part in a group.
@@ -92,6 +94,7 @@ pub struct Groups {
     members: BTreeMap<Part, Member>,
     lineages: Lineages,
     logs: Logs,
+    stops: Stops,
     /// Questions of clients, with their answers.
     pub history: History,
     figures: Figures,
@@ -158,6 +161,7 @@ impl Groups {
             Input::InstallFailed { .. } => {
                 self.members.get_mut(&part).into_iter().for_each(Member::install_failed);
             }
+            Input::Recover { .. } | Input::Yield { .. } => self.stops.overrule(),
             Input::Persisted(ticket) => self.logs.persisted(part, *ticket),
             _ => {}
         }
@@ -233,6 +237,9 @@ impl Groups {
         let durable = member.durable;
         self.voters(status);
         let (Some(lineage), Some(seat)) = (status.lineage, status.seat) else { return Ok(()) };
+        if let Some(Blocked::Stopped(winner)) = status.blocked {
+            self.stops.stop(lineage, winner)?;
+        }
         if status.forked_from.is_some() {
             self.forks.insert(lineage);
         }

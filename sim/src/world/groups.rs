@@ -9,7 +9,7 @@ pub use self::clients::Answer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    groups::{FrozenHead, Input, Output},
+    groups::{Fact, FrozenHead, Input, Output},
     ids::{GroupId, RequestId},
     limits,
     node::Event,
@@ -288,7 +288,8 @@ impl World {
                 });
                 let (seat, boot, boots) = (loaded.seat, loaded.boot, loaded.boots);
                 let loaded = mosaik_proto::groups::Loaded { seat, boot, boots, stored, snapshot };
-                Input::Loaded(Box::new(loaded))
+                self.feed_group(process, group, Input::Loaded(Box::new(loaded)));
+                return self.restore_commit_point(process, group);
             }
             Report::Loaded(Err(error)) | Report::Failed(error) => Input::StoreFailed(fault(error)),
             Report::Persisted(ticket) => Input::Persisted(ticket),
@@ -301,6 +302,14 @@ impl World {
             Report::Compacted(Ok(_)) | Report::Snapshot(_) => return,
         };
         self.feed_group(process, group, input);
+    }
+
+    fn restore_commit_point(&mut self, process: Process, group: GroupId) {
+        let host = &self.hosts[process.host.0];
+        if let (Some(&point), None) = (host.commit_points.get(&group), host.old_version()) {
+            let event = Event::Groups(Fact::Committed { group, point });
+            self.queue.push(self.now, Task::Feed(process, event));
+        }
     }
 }
 

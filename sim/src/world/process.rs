@@ -4,6 +4,7 @@ use std::mem;
 
 use mosaik_proto::{
     core::Core as _,
+    discovery::Abilities,
     groups::Fact,
     ids::{ConsumerId, ProducerId},
     node::{self, Event, Node},
@@ -55,6 +56,16 @@ impl World {
         producers.into_iter().for_each(|spec| self.open_producer(id, spec));
         consumers.into_iter().for_each(|spec| self.open_consumer(id, spec));
         self.join_groups(id);
+    }
+
+    /// Sets the abilities that a host advertises, one entry per start. Later starts are up to date.
+    pub(crate) fn set_versions(&mut self, id: HostId, versions: Vec<Abilities>) {
+        self.hosts[id.0].versions = versions;
+    }
+
+    /// True if the process of a host stands for a released version.
+    pub(crate) fn is_outdated(&self, id: HostId) -> bool {
+        self.hosts[id.0].old_version().is_some()
     }
 
     pub(super) fn open_producer(&mut self, id: HostId, spec: ProducerSpec) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mosaik_proto::{
     Digest,
+    discovery::Abilities,
     groups::{ConsensusConfig, GroupConfig},
     ids::GroupId,
     raft::Founders,
@@ -96,7 +97,21 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
         }
         world.add_group(host, part);
     }
+    mix_versions(&mut world, &mut rng.fork("versions"));
     (world, group())
+}
+
+/// In a third of the seeds, hosts begin with released versions and are upgraded as they restart.
+fn mix_versions(world: &mut World, draw: &mut Rng) {
+    if draw.below(3) > 0 {
+        return;
+    }
+    let releases = [Abilities::NONE, Abilities::OURS.without(Abilities::LIFECYCLE)];
+    let releases = &releases[draw.below(2) as usize..];
+    for host in world.hosts() {
+        let starts = releases.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
+        world.set_versions(host, starts.collect());
+    }
 }
 
 /// Draws a disk that may be slow, stall, and report in any order.
