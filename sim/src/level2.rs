@@ -61,6 +61,7 @@ mod harness;
 mod host;
 mod item;
 mod kernel;
+mod lifecycle;
 mod nat;
 mod packets;
 mod port;
@@ -83,6 +84,7 @@ pub use self::{
     harness::SimHarness,
     host::{Host, Network, NetworkBuilder, Sim},
     item::Item,
+    lifecycle::{Lifecycle, LifecycleReport, Step},
     packets::Paths,
     runtime::{SimRuntime, SimTimer},
     scenario::{Report, Scenario},

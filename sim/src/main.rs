@@ -3,6 +3,7 @@
 
 mod collections_command;
 mod functions_command;
+mod lifecycle_command;
 #[cfg(mosaik_mutants)]
 mod mutants_command;
 mod soak_command;
@@ -130,6 +131,8 @@ enum Command {
         #[arg(long)]
         verbose: bool,
     },
+    /// A cluster's life cycle over many seeds: no acknowledged write may be lost.
+    Lifecycle(lifecycle_command::Sweep),
     /// Put known bugs back, one by one, and count the seeds until a checker complains.
     #[cfg(mosaik_mutants)]
     Mutants(mutants_command::Mutants),
@@ -187,6 +190,7 @@ fn main() -> ExitCode {
         }
         Some(Command::Collections(sweep)) => sweep.run(cli.trace),
         Some(Command::Functions(sweep)) => sweep.run(cli.trace),
+        Some(Command::Lifecycle(sweep)) => sweep.run(cli.trace),
         Some(Command::Soak(soak)) => soak.run(),
         #[cfg(mosaik_mutants)]
         Some(Command::Mutants(mutants)) => mutants.run(),

@@ -200,7 +200,7 @@ impl Ledger {
 
 /// The disks of a host, one for each group.
 #[derive(Debug)]
-struct Disks(Host);
+pub(super) struct Disks(pub(super) Host);
 
 impl Stores for Disks {
     fn store(&self, group: &GroupId) -> Box<dyn LogStore> {

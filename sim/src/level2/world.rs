@@ -11,10 +11,11 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{Digest, rng::Rng, time::Instant};
+use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
 
 use super::{
     Options,
+    disk::Platter,
     host::Host,
     kernel::{Due, Kernel, Owner, SWEEP, Task},
     nat::NatBox,
@@ -144,6 +145,32 @@ impl World {
     #[must_use]
     pub fn is_running(&self, host: HostId) -> bool {
         self.kernel.with(|state| state.hosts[host.0].alive)
+    }
+
+    /// Copies all directories of a host, whether it runs or not.
+    pub(super) fn copy_disks(&self, host: HostId) -> Vec<(String, Platter)> {
+        let disks = self.kernel.with(|state| state.hosts[host.0].disks.clone());
+        let copy =
+            |disk: &Mutex<Platter>| disk.lock().unwrap_or_else(PoisonError::into_inner).copy();
+        disks.into_iter().map(|(name, disk)| (name, copy(&disk))).collect()
+    }
+
+    /// Replaces all directories of a stopped host.
+    pub(super) fn restore_disks(&self, host: HostId, copy: Vec<(String, Platter)>) {
+        let disks = copy.into_iter().map(|(name, disk)| (name, Arc::new(Mutex::new(disk))));
+        self.kernel.with(|state| state.hosts[host.0].disks = disks.collect());
+    }
+
+    /// Gives a stopped host a new key and empty directories. It keeps its address.
+    pub(super) fn reinstall(&self, id: HostId) {
+        self.kernel.with(|state| {
+            let host = &mut state.hosts[id.0];
+            let mut rng = state.rng.fork(&format!("reinstall {id} {}", host.boots));
+            host.key = SecretKey::from(rng.bytes());
+            for (name, disk) in &mut host.disks {
+                *disk = Arc::new(Mutex::new(Platter::new(rng.fork(name))));
+            }
+        });
     }
 
     fn start(&mut self, id: HostId) {

@@ -11,6 +11,7 @@ mod faults;
 mod functions;
 mod groups;
 mod level2;
+mod lifecycle;
 mod mutants;
 mod quic;
 mod reach;

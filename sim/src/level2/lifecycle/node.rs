@@ -1,0 +1,144 @@
+//! The program of a node: it opens the map and writes to it until it is stopped.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use mosaik_collections::{CollectionConfig, Map, MapReader};
+use mosaik_driver::{book::Books, groups::Admin};
+
+use super::ledger::Ledger;
+use crate::{
+    level2::{Host, Network, collections::Disks},
+    net::HostId,
+    swarm::millis,
+};
+
+/// A running node.
+pub(super) struct Node {
+    pub(super) network: Network,
+    pub(super) admin: Admin,
+    replica: Replica,
+}
+
+enum Replica {
+    Writer(Map<u64, u64>),
+    Reader(MapReader<u64, u64>),
+}
+
+/// How a node opens the map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Voter,
+    NonVoting,
+    Reader,
+    /// A voter of another cluster, without a client.
+    Foreign,
+}
+
+/// State that the nodes and the operator share. It outlives all processes.
+#[derive(Clone, Default)]
+pub(super) struct Shared(Arc<Mutex<State>>);
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) ledger: Ledger,
+    pub(super) nodes: BTreeMap<HostId, Arc<Node>>,
+    /// The seeds with which nodes start from now on.
+    pub(super) seeds: Vec<String>,
+    /// True if nodes also find each other without seeds, as with mDNS.
+    pub(super) multicast: bool,
+    /// True while clients write rarely, which keeps long waits cheap.
+    pub(super) slow: bool,
+    last_key: u64,
+}
+
+impl Node {
+    pub(super) async fn run(host: Host, role: Role, durable: bool, shared: Shared) {
+        let seeds = shared.lock().seeds.clone();
+        let mut builder = host.network("life cycle").with_bootstrap(seeds);
+        if role == Role::Foreign || !shared.lock().multicast {
+            builder = builder.with_books(Books::isolated());
+        }
+        if durable {
+            builder = builder.with_stores(Arc::new(Disks(host.clone())));
+        }
+        let network = builder.build().await.expect("nothing else runs on this host");
+        let node = Arc::new(Self::open(network, role));
+        let previous = shared.lock().nodes.insert(host.id(), Arc::clone(&node));
+        drop(previous);
+        if matches!(role, Role::Voter | Role::NonVoting) {
+            host.spawn(Arc::clone(&node).client(host.clone(), shared));
+        }
+        host.stopping().await;
+        node.network.shutdown().await;
+    }
+
+    /// Inserts a new key and records the outcome.
+    pub(super) async fn write(&self, shared: &Shared) -> Result<(), String> {
+        let key = shared.next_key();
+        let outcome = self.writer().insert(key, key).await;
+        shared.lock().ledger.record(key, &outcome);
+        outcome.map(drop).map_err(|error| error.to_string())
+    }
+
+    pub(super) fn writer(&self) -> &Map<u64, u64> {
+        let Replica::Writer(map) = &self.replica else { panic!("readers do not write") };
+        map
+    }
+
+    /// Reads the local replica.
+    pub(super) fn keys(&self) -> BTreeSet<u64> {
+        match &self.replica {
+            Replica::Writer(map) => map.keys().collect(),
+            Replica::Reader(map) => map.keys().collect(),
+        }
+    }
+
+    /// Waits until the local replica has every committed write.
+    pub(super) async fn sync(&self) -> Result<(), String> {
+        let synced = match &self.replica {
+            Replica::Writer(map) => map.sync().await,
+            Replica::Reader(map) => map.sync().await,
+        };
+        synced.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn open(network: Network, role: Role) -> Self {
+        if role == Role::Reader {
+            let map = Map::<u64, u64>::reader(&network, "map");
+            return Self { network, admin: map.admin(), replica: Replica::Reader(map) };
+        }
+        let config = CollectionConfig::default();
+        let config = if role == Role::NonVoting { config.non_voting() } else { config };
+        let map = Map::<u64, u64>::writer_with_config(&network, "map", config);
+        Self { network, admin: map.admin(), replica: Replica::Writer(map) }
+    }
+
+    async fn client(self: Arc<Self>, host: Host, shared: Shared) {
+        let mut rng = host.rng("client");
+        loop {
+            // The ledger checks failed writes too.
+            let _ = self.write(&shared).await;
+            let pause = millis(&mut rng, 1, if shared.lock().slow { 20_000 } else { 1_000 });
+            host.sleep(pause).await;
+        }
+    }
+}
+
+impl Shared {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn ledger(&self) -> Ledger {
+        self.lock().ledger.clone()
+    }
+
+    fn next_key(&self) -> u64 {
+        let mut state = self.lock();
+        state.last_key += 1;
+        state.last_key
+    }
+}

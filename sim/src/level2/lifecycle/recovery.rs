@@ -1,0 +1,108 @@
+//! Steps that restore storage, lose the quorum or resolve a split brain.
+
+use futures_util::future::try_join_all;
+use mosaik_proto::groups::Blocked;
+
+use super::{cluster::Cluster, node::Role};
+use crate::{net::HostId, verdict::Failure};
+
+pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
+    let count = 1 + cluster.rng.below(3);
+    let others: Vec<_> = (0..count).map(|_| cluster.spawn(Role::Foreign, true)).collect();
+    cluster.set_seeds(&others);
+    cluster.start(&others)?;
+    cluster.set_seeds(&cluster.voters);
+    let node = cluster.node(others[0]);
+    // The number of writes must not decide which cluster continues.
+    let writes = cluster.shared.ledger().acknowledged() as u64 + 100;
+    let writes = try_join_all((0..writes).map(|value| node.writer().insert(0, value)));
+    cluster.call("a write of the newcomers", writes)?;
+    cluster.until("the second cluster", |cluster| cluster.is_healthy(&others, &[]))?;
+
+    let first = cluster.voters[0];
+    let lineage = cluster.status(first).and_then(|status| status.lineage);
+    let lineage = lineage.ok_or_else(|| cluster.stalled("no lineage"))?;
+    let endpoint = cluster.world.host(first).endpoint();
+    cluster.call("a dial", async move { node.network.discovery().sync_with(endpoint).await })?;
+    cluster.until("the newcomers to stop", |cluster| {
+        let blocked = |host: &HostId| cluster.status(*host)?.blocked.clone();
+        others.iter().all(|host| blocked(host) == Some(Blocked::Stopped(lineage)))
+    })?;
+    cluster.verify()?;
+
+    // Six writers would exceed the default number of voters.
+    if count == 3 || cluster.rng.chance(500_000) {
+        return others.into_iter().try_for_each(|host| cluster.stop(host));
+    }
+    let node = cluster.node(cluster.roles(&others)?.0);
+    cluster.call("yield_to", async move { node.admin.yield_to(lineage).await })?;
+    others.into_iter().for_each(|host| cluster.add_voter(host));
+    Ok(())
+}
+
+pub(super) fn hot_copy(cluster: &mut Cluster) -> Result<(), Failure> {
+    let follower = cluster.roles(&cluster.voters)?.1[0];
+    let copy = cluster.world.copy_disks(follower);
+    cluster.idle(500, 10_000)?;
+    cluster.stop(follower)?;
+    cluster.idle(0, 8_000)?;
+    cluster.world.restore_disks(follower, copy);
+    cluster.start(&[follower])
+}
+
+pub(super) fn restore(cluster: &mut Cluster) -> Result<(), Failure> {
+    if cluster.readers.is_empty() {
+        cluster.add_reader();
+    }
+    let count = if cluster.rng.chance(500_000) { 1 } else { 3 };
+    cluster.resize(count)?;
+    let voters = cluster.voters.clone();
+    voters.iter().try_for_each(|host| cluster.stop(*host))?;
+    let copies: Vec<_> = voters.iter().map(|host| cluster.world.copy_disks(*host)).collect();
+    let backup = cluster.shared.ledger();
+
+    cluster.start(&voters)?;
+    cluster.settle()?;
+    cluster.idle(0, 5_000)?;
+    cluster.verify()?;
+    voters.iter().try_for_each(|host| cluster.stop(*host))?;
+
+    cluster.idle(0, 8_000)?;
+    voters.iter().zip(copies).for_each(|(host, copy)| cluster.world.restore_disks(*host, copy));
+    cluster.shared.lock().ledger.roll_back(&backup);
+    cluster.start(&voters)?;
+    // A reader notices killed writers only when its connections time out.
+    cluster.idle(8_000, 8_000)
+}
+
+pub(super) fn restart_alone(cluster: &mut Cluster) -> Result<(), Failure> {
+    // The commit point is stored lazily, so only older writes must be readable.
+    let ledger = cluster.shared.ledger();
+    cluster.idle(3_000, 5_000)?;
+    let mut voters = cluster.voters.clone();
+    voters.iter().try_for_each(|host| cluster.stop(*host))?;
+    cluster.rng.shuffle(&mut voters);
+    cluster.start(&voters[..1])?;
+    cluster.idle(1_000, 10_000)?;
+    ledger.check(voters[0], &cluster.node(voters[0]).keys())?;
+    cluster.start(&voters)
+}
+
+pub(super) fn recover(cluster: &mut Cluster) -> Result<(), Failure> {
+    let replicated = cluster.shared.ledger();
+    cluster.verify()?;
+    let lost = [cluster.take_voter(), cluster.take_voter()];
+    lost.into_iter().for_each(|host| cluster.kill(host));
+    cluster.idle(8_000, 15_000)?;
+    let survivor = cluster.voters[0];
+    let keys = cluster.node(survivor).keys();
+    replicated.check(survivor, &keys)?;
+    cluster.shared.lock().ledger.limit_to(&keys);
+    if cluster.rng.chance(500_000) {
+        cluster.stop(survivor)?;
+        cluster.start(&[survivor])?;
+        cluster.idle(3_000, 8_000)?;
+    }
+    let (node, gone) = (cluster.node(survivor), lost.map(|host| cluster.peer(host)));
+    cluster.call("recover", async move { node.admin.recover(gone).await })
+}
