@@ -164,6 +164,12 @@ impl Host {
         self.versions.get(self.boots.saturating_sub(1) as usize).copied()
     }
 
+    /// True if the driver reports its search for peers. Released ones do so only on request.
+    pub(crate) fn reports_search(&self) -> bool {
+        let config = &self.spec.discovery;
+        config.local_discovery || !config.no_automatic_bootstrap && self.old_version().is_none()
+    }
+
     /// The entry of a process that starts now.
     pub(crate) fn first_entry(&self, now: Instant) -> LocalEntry {
         let wall = self.clock.read(now).wall;

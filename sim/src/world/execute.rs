@@ -115,7 +115,7 @@ impl World {
         let found = others.iter().map(|host| self.hosts[host.0].address()).collect();
         let at = self.now + BOOK_DELAY;
         self.queue.push(at, Task::Feed(process, Event::Found(found)));
-        if self.hosts[process.host.0].spec.discovery.local_discovery {
+        if self.hosts[process.host.0].reports_search() {
             self.queue.push(at, Task::Feed(process, Event::Groups(Fact::Looking(false))));
         }
         let address = self.hosts[process.host.0].address();

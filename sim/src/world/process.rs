@@ -42,15 +42,14 @@ impl World {
         let now = host.clock.read(self.now);
         let node = Node::new(config, host.spec.network, host.peer, seed, now);
         let first = Event::LocalEntry(entry.signed().clone());
-        let looks = host.spec.discovery.local_discovery;
+        let looks = host.reports_search();
         host.running = Some(Running::new(node, entry));
         let (producers, consumers) = (host.producers.clone(), host.consumers.clone());
         self.net.start(process);
         self.trace.note(self.now, format_args!("{id} starts, boot {}", process.boot));
         self.feed(process, first);
         if looks {
-            // The node seeks with its first timeout, and founds no group before its book answered
-            // (GRP-56).
+            // No group bootstraps before the address book has answered (GRP-56).
             self.feed(process, Event::Groups(Fact::Looking(true)));
         }
         producers.into_iter().for_each(|spec| self.open_producer(id, spec));

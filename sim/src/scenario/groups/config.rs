@@ -48,7 +48,7 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
     let observers = if swarm.observers { 1 + draw.below(2) as usize } else { 0 };
     // Stores of the members: 0 and 1 decide for all, 2 draws for each.
     let durable = draw.below(3);
-    let mut timing = if draw.chance(750_000) { timing() } else { ConsensusConfig::default() };
+    let mut timing = if draw.chance(500_000) { timing() } else { ConsensusConfig::default() };
     if draw.chance(500_000) {
         timing.dead_voter_timeout = Duration::from_secs(8);
         timing.command_timeout = Duration::from_secs(5);
