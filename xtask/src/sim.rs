@@ -22,11 +22,12 @@ const GROUPS: [&str; 2] = [
 const FUNCTIONS: &str = "run --release -q -p mosaik-sim -- functions --seeds 60";
 /// Runs seeds of shared collections, each against a sequential model.
 const COLLECTIONS: &str = "run --release -q -p mosaik-sim -- collections --seeds 100";
-/// Runs seeds of a cluster's life cycle, and an hour of packet loss at two short round trips.
-const LIFECYCLE: [&str; 3] = [
-    "run --release -q -p mosaik-sim -- lifecycle --seeds 45",
+/// Runs seeds of a cluster's life cycle, and an hour of packet loss at three round trips.
+const LIFECYCLE: [&str; 4] = [
+    "run --release -q -p mosaik-sim -- lifecycle --seeds 48",
     "run --release -q -p mosaik-sim -- lifecycle --seeds 1 --loss-for 60 --round-trip 1",
     "run --release -q -p mosaik-sim -- lifecycle --seeds 1 --loss-for 60 --round-trip 20",
+    "run --release -q -p mosaik-sim -- lifecycle --seeds 1 --loss-for 60 --round-trip 200",
 ];
 /// Seeds of the first run, which shows how many fit the next.
 const FIRST: u64 = 20;

@@ -39,7 +39,7 @@ const MEMBERS: usize = 6;
 const LEAVING: [usize; 2] = [WRITERS - 1, MEMBERS - 1];
 /// Bytes of the log after which a snapshot is made, and that stay behind it: little, so that members that were away
 /// fetch snapshots.
-const LOG: (u64, u64) = (2_048, 512);
+pub(super) const LOG: (u64, u64) = (2_048, 512);
 /// The longest pause of a player between two writes.
 const PAUSE: Duration = Duration::from_millis(120);
 /// The time for all members to be online after the faults.
@@ -200,15 +200,18 @@ impl Ledger {
 
 /// The disks of a host, one for each group.
 #[derive(Debug)]
-pub(super) struct Disks(pub(super) Host);
+pub(super) struct Disks {
+    pub(super) host: Host,
+    pub(super) log_bytes: (u64, u64),
+}
 
 impl Stores for Disks {
     fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
-        Box::new(Wal::on(Box::new(self.0.disk(&group.to_string()))))
+        Box::new(Wal::on(Box::new(self.host.disk(&group.to_string()))))
     }
 
     fn log_bytes(&self) -> (u64, u64) {
-        LOG
+        self.log_bytes
     }
 }
 
@@ -242,7 +245,8 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
     let seeds: Vec<_> = (0..MEMBERS).map(|member| host.endpoint_of(HostId(member))).collect();
     let discovery = ConfigBuilder::default().with_bootstrap(seeds);
     let network = host.network("collections").with_discovery(discovery);
-    let network = network.with_stores(Arc::new(Disks(host.clone()))).build().await;
+    let network =
+        network.with_stores(Arc::new(Disks { host: host.clone(), log_bytes: LOG })).build().await;
     let network = network.expect("nothing runs on this host");
     let place = Place { host: host.clone(), ledger: Arc::clone(&ledger) };
     loop {

@@ -47,6 +47,8 @@ pub enum Step {
     HotCopy,
     /// All voters are restored from cold copies while a reader keeps running.
     Restore,
+    /// A backup of a running voter is restored on new hosts while a reader keeps running.
+    Backup,
     /// One voter restarts without a quorum and serves local reads.
     RestartAlone,
     /// Two voters are lost, and the survivor calls `recover`.
@@ -116,6 +118,7 @@ impl Step {
         Self::Newcomers,
         Self::HotCopy,
         Self::Restore,
+        Self::Backup,
         Self::RestartAlone,
         Self::Recover,
         Self::LongPartition,
@@ -138,6 +141,7 @@ impl Step {
             Self::Newcomers => recovery::newcomers(cluster)?,
             Self::HotCopy => recovery::hot_copy(cluster)?,
             Self::Restore => recovery::restore(cluster)?,
+            Self::Backup => recovery::backup(cluster)?,
             Self::RestartAlone => recovery::restart_alone(cluster)?,
             Self::Recover => recovery::recover(cluster)?,
             Self::LongPartition => outage = Some(outages::long_partition(cluster)?),

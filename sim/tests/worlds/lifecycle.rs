@@ -37,7 +37,9 @@ fn the_median_failover_on_a_lan_meets_its_target() {
     }
 }
 
+/// `cargo xtask sim` runs the full hour, also at 1 ms and 20 ms.
 #[test]
-fn an_hour_of_packet_loss_at_200_ms_causes_no_election() {
-    run(1, 200, &[Step::PacketLoss(Duration::from_hours(1))]);
+fn packet_loss_at_200_ms_causes_no_election() {
+    let minutes = if cfg!(debug_assertions) { 5 } else { 60 };
+    run(1, 200, &[Step::PacketLoss(Duration::from_mins(minutes))]);
 }

@@ -35,6 +35,7 @@ impl Cluster {
         world.speak_quic(Paths::default());
         let (mut rng, shared) = (generator(seed).fork("operator"), Shared::default());
         shared.lock().multicast = rng.chance(500_000);
+        shared.lock().snapshots = rng.fork("snapshots").chance(500_000);
         let pinned = rng.chance(500_000);
         Self { world, rng, shared, voters: Vec::new(), readers: Vec::new(), pinned }
     }
@@ -156,7 +157,7 @@ impl Cluster {
         Ok(self.world.now().since(begin))
     }
 
-    /// Waits until all nodes are online, and agree on the leader and on the intended voters.
+    /// Waits until all nodes are online, and agree on the term and on the intended voters.
     pub(super) fn settle(&mut self) -> Result<(), Failure> {
         self.until("a healthy cluster", |it| it.is_healthy(&it.voters, &it.readers))
     }
@@ -169,7 +170,7 @@ impl Cluster {
                 status.voters.iter().any(|voter| voter.linked && Some(voter.seat) == seat)
             };
             status.online
-                && (status.lineage, status.leader) == (first.lineage, first.leader)
+                && (status.lineage, status.term) == (first.lineage, first.term)
                 && status.voters.len() == voters.len()
                 && voters.iter().all(votes)
         };

@@ -7,10 +7,14 @@ use std::{
 
 use mosaik_collections::{CollectionConfig, Map, MapReader};
 use mosaik_driver::{book::Books, groups::Admin};
+use mosaik_proto::limits;
 
 use super::ledger::Ledger;
 use crate::{
-    level2::{Host, Network, collections::Disks},
+    level2::{
+        Host, Network,
+        collections::{Disks, LOG},
+    },
     net::HostId,
     swarm::millis,
 };
@@ -51,6 +55,8 @@ pub(super) struct State {
     pub(super) multicast: bool,
     /// True while clients write rarely, which keeps long waits cheap.
     pub(super) slow: bool,
+    /// True if snapshots are frequent. With the default size there are none.
+    pub(super) snapshots: bool,
     last_key: u64,
 }
 
@@ -62,7 +68,9 @@ impl Node {
             builder = builder.with_books(Books::isolated());
         }
         if durable {
-            builder = builder.with_stores(Arc::new(Disks(host.clone())));
+            let default = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
+            let log_bytes = if shared.lock().snapshots { LOG } else { default };
+            builder = builder.with_stores(Arc::new(Disks { host: host.clone(), log_bytes }));
         }
         let network = builder.build().await.expect("nothing else runs on this host");
         let node = Arc::new(Self::open(network, role));

@@ -1,6 +1,7 @@
 //! Steps that restore storage, lose the quorum or resolve a split brain.
 
 use futures_util::future::try_join_all;
+use mosaik_driver::{backup::restore_disk, storage::Wal};
 use mosaik_proto::groups::Blocked;
 
 use super::{cluster::Cluster, node::Role};
@@ -73,6 +74,36 @@ pub(super) fn restore(cluster: &mut Cluster) -> Result<(), Failure> {
     cluster.start(&voters)?;
     // A reader notices killed writers only when its connections time out.
     cluster.idle(8_000, 8_000)
+}
+
+pub(super) fn backup(cluster: &mut Cluster) -> Result<(), Failure> {
+    if cluster.readers.is_empty() {
+        cluster.add_reader();
+    }
+    let (source, saved) = (cluster.voters[0], cluster.shared.ledger());
+    cluster.idle(1_000, 1_000)?;
+    let copy = cluster.world.copy_disks(source);
+    cluster.idle(0, 5_000)?;
+    let (group, version) =
+        (cluster.node(source).admin.id().to_string(), cluster.node(source).writer().version());
+    std::mem::take(&mut cluster.voters).into_iter().try_for_each(|host| cluster.stop(host))?;
+    cluster.idle(0, 8_000)?;
+
+    cluster.world.restore_disks(source, copy);
+    let target = cluster.spawn(Role::Voter, true);
+    let (from, to) = (cluster.world.host(source).disk(&group), cluster.world.host(target));
+    restore_disk(&from, &mut Wal::on(Box::new(to.disk(&group))), to.peer_id(), to.now().wall)
+        .map_err(Failure::safety)?;
+    cluster.shared.lock().ledger = saved;
+    cluster.add_voter(target);
+    cluster.start(&[target])?;
+    cluster.write(&[target])?;
+    if cluster.node(target).writer().version() <= version {
+        return Err(Failure::safety("versions went backwards"));
+    }
+    // The reader's seeds are gone.
+    let (reader, endpoint) = (cluster.node(cluster.readers[0]), to.endpoint());
+    cluster.call("a dial", async move { reader.network.discovery().sync_with(endpoint).await })
 }
 
 pub(super) fn restart_alone(cluster: &mut Cluster) -> Result<(), Failure> {
