@@ -116,6 +116,8 @@ impl Collections {
         world.run_until(calm)?;
         ledger.book().calm = true;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
+        // The faults may have prevented every write so far.
+        world.run_for(4 * PAUSE)?;
         ledger.book().over = true;
         world.run_for(GOODBYE)?;
         let limit = world.now() + RECOVERY;

@@ -4,7 +4,7 @@ use std::mem;
 
 use mosaik_proto::{
     core::Core as _,
-    discovery::Abilities,
+    discovery::{Abilities, SearchEvent},
     groups::Fact,
     ids::{ConsumerId, ProducerId},
     node::{self, Event, Node},
@@ -55,6 +55,11 @@ impl World {
         producers.into_iter().for_each(|spec| self.open_producer(id, spec));
         consumers.into_iter().for_each(|spec| self.open_consumer(id, spec));
         self.join_groups(id);
+    }
+
+    /// Lets the running process of a host bootstrap groups without reaching its seeds.
+    pub fn allow_solo_bootstrap(&mut self, id: HostId) {
+        self.feed(self.hosts[id.0].process(), Event::Search(SearchEvent::Solo));
     }
 
     /// Sets the abilities that a host advertises, one entry per start. Later starts are up to date.

@@ -135,6 +135,14 @@ impl Play {
         self.world.inject(Fault::Cut(paths));
     }
 
+    /// Lets both sides of a partition bootstrap, which their seeds would otherwise prevent.
+    fn start_apart(&mut self, a: &[usize], b: &[usize]) {
+        self.part(a, b);
+        self.run(SECOND);
+        self.world.hosts().for_each(|host| self.world.allow_solo_bootstrap(host));
+        self.run(3 * SECOND);
+    }
+
     fn others(&self, of: HostId) -> Vec<usize> {
         self.world.hosts().map(|host| host.0).filter(|host| *host != of.0).collect()
     }
@@ -203,7 +211,7 @@ fn one_seed_has_one_trace() {
 fn older_copies_are_noticed_and_cost_nothing() {
     let mut restored = 0;
     // Seeds that restore copies.
-    for seed in [7, 22, 32] {
+    for seed in [7, 22, 35] {
         let run = Groups { copies: true, ..Groups::new(seed) };
         let report = run.run().unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
         restored += report.faults.0.get("older copy restored").copied().unwrap_or_default();
@@ -216,8 +224,7 @@ fn older_copies_are_noticed_and_cost_nothing() {
 #[test]
 fn equal_length_rivals_do_not_merge() {
     let mut play = Play::new(11, "mm");
-    play.part(&[0], &[1]);
-    play.run(4 * SECOND);
+    play.start_apart(&[0], &[1]);
     play.commit(HostId(0), 1, 10);
     play.commit(HostId(1), 1, 20);
     assert_ne!(play.lineage(HostId(0)), play.lineage(HostId(1)));
@@ -234,8 +241,7 @@ fn equal_length_rivals_do_not_merge() {
 #[test]
 fn no_false_prefix_is_kept() {
     let mut play = Play::new(12, "mmm");
-    play.part(&[0], &[1, 2]);
-    play.run(4 * SECOND);
+    play.start_apart(&[0], &[1, 2]);
     for value in 1..=3 {
         play.commit(HostId(0), 1, value);
     }
