@@ -41,8 +41,10 @@ impl Removals {
 
     /// The next voter whose removal is to be requested from the leader.
     pub(super) fn next_due(&mut self, timing: &ConsensusConfig, now: Instant) -> Option<PeerId> {
-        let due = self.0.iter_mut().find(|removal| removal.retry <= now)?;
-        due.retry = now + timing.heartbeat_interval;
+        let due = self.0.iter_mut().find(|removal| removal.retry <= now && now < removal.until)?;
+        // No request may still be in flight when the removal is reported as refused.
+        let retry = now + timing.heartbeat_interval;
+        due.retry = if retry + timing.election_timeout / 2 > due.until { due.until } else { retry };
         Some(due.peer)
     }
 

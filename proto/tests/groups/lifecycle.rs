@@ -150,6 +150,8 @@ pub(crate) fn grp_63_only_a_dead_voter_is_removed() {
         };
         assert_eq!(remove(&mut cluster, 2), Err(OperatorError::NotGone(peer(2))));
         cluster.crash(2);
+        cluster.run(SECOND);
+        assert_eq!(voters(&cluster, asks), 3, "a refused removal has no later effect");
         assert_eq!(remove(&mut cluster, 2), Ok(()));
         assert_eq!(voters(&cluster, asks), 2);
         cluster.crash(1 - asks);
