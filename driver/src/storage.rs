@@ -42,6 +42,7 @@
 mod active;
 mod aside;
 mod chain;
+mod commit_file;
 mod contents;
 mod copy;
 pub(crate) mod directory;

@@ -54,14 +54,14 @@ pub(super) fn detect(dir: &Path, seat: SeatId, last: Index, now: SystemTime) -> 
 /// Whether the file is a copy, and what it records about an earlier copy.
 fn read(dir: &Path, seat: SeatId) -> Option<(bool, Option<(Index, Duration)>)> {
     let file = File::open(dir.join(IDENTITY)).ok()?;
-    let record: Record = hint::read(&file, seat)?;
+    let record: Record = hint::read(&file, 0, seat)?;
     Some((record.file != file_id(&file).ok()?, record.copied))
 }
 
 fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Result<()> {
     let temporary = dir.join(format!("{IDENTITY}.tmp"));
     let file = File::create(&temporary)?;
-    hint::write(&file, seat, &Record { file: file_id(&file)?, copied })?;
+    hint::write(&file, 0, seat, &Record { file: file_id(&file)?, copied })?;
     if copied.is_some() {
         file.sync_data()?;
     }

@@ -10,9 +10,9 @@ use mosaik_proto::{
 
 use super::{
     Damage, SnapshotReader, StoreError,
+    commit_file::CommitFile,
     contents::Fold,
     disk::Disk,
-    hint,
     record::Record,
     recovery::{Replay, open_segments, segment_numbers},
     segment::Segment,
@@ -49,7 +49,7 @@ impl Scan {
         let snapshots: Vec<_> =
             snapshots.filter_map(|name| Some((name, disk.open(name).ok()?))).collect();
         // Read before the log, which then contains the entry.
-        let point = segments.first().and_then(|it| hint::saved_commit(disk, it.header.seat));
+        let point = segments.first().and_then(|it| CommitFile::read(disk, it.header.seat));
         let mut replay: Option<Replay<Outline>> = None;
         for (newer, segment) in segments.iter_mut().enumerate().rev() {
             let mut next = Replay::begin(replay.take(), segment)?;

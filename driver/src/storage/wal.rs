@@ -18,10 +18,10 @@ use super::{
     Loaded, LogStore, SnapshotReader, StoreError,
     active::{Open, found},
     aside,
+    commit_file::CommitFile,
     copy::{self, Copied},
     directory::{Directory, Owner},
     disk::{Disk, remove},
-    hint,
     memory::seat_of,
     record::Record,
     recovery,
@@ -45,8 +45,7 @@ pub struct Wal {
     staged: Option<Staged>,
     /// True if a record refers to the staged snapshot, and may not be durable.
     spent: bool,
-    /// True if the commit point was written and not synced.
-    commit_dirty: bool,
+    commit: CommitFile,
     /// True for the store of a group, which records its identity to detect copies.
     owned: bool,
     copied: Option<Copied>,
@@ -82,7 +81,7 @@ impl Wal {
             open: None,
             staged: None,
             spent: false,
-            commit_dirty: false,
+            commit: CommitFile::default(),
             owned: false,
             copied: None,
         }
@@ -148,8 +147,13 @@ impl Wal {
             let _ = open.sync(&*self.disk);
             let _ = open.active.finish();
         }
-        if take(&mut self.commit_dirty) {
-            let _ = hint::sync_commit(&*self.disk);
+        self.sync_commit();
+    }
+
+    /// The commit point is only a hint, so a failure does not stop the store.
+    fn sync_commit(&mut self) {
+        if let Err(error) = self.commit.sync(&*self.disk) {
+            tracing::debug!(%error, "cannot sync the commit point");
         }
     }
 }
@@ -254,14 +258,13 @@ impl LogStore for Wal {
 
     fn save_commit(&mut self, point: CommitPoint) {
         let Some(open) = &self.open else { return };
-        match hint::save_commit(&*self.disk, open.state.seat, point) {
-            Ok(()) => self.commit_dirty = true,
-            Err(error) => tracing::debug!(%error, "cannot store the commit point"),
+        if let Err(error) = self.commit.write(&*self.disk, open.state.seat, point) {
+            tracing::debug!(%error, "cannot store the commit point");
         }
     }
 
     fn saved_commit(&self) -> Option<CommitPoint> {
-        hint::saved_commit(&*self.disk, self.open.as_ref()?.state.seat)
+        CommitFile::read(&*self.disk, self.open.as_ref()?.state.seat)
     }
 
     fn copied(&self) -> Option<Copied> {
@@ -269,6 +272,7 @@ impl LogStore for Wal {
     }
 
     fn settle(&mut self) -> Result<(), StoreError> {
+        self.sync_commit();
         self.run(|open, disk| {
             open.sync(disk)?;
             open.active.sync_mark()

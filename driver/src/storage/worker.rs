@@ -370,6 +370,7 @@ impl Worker {
                 store.save_commit(point);
                 Ok(())
             });
+            self.before = Before::Settling(None);
             self.note(saved);
         }
     }

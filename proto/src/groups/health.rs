@@ -186,17 +186,19 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
                  its files is kept: {place}"
             )
         }
-        None => String::from("this member knows that its group has a history, and nobody leads it"),
+        None => {
+            String::from("the group exists, but this member is not a voter and cannot reach one")
+        }
     };
     if has > Index(0) {
-        let _ = write!(text, "; its copy has commands up to {has}");
+        let _ = write!(text, "; its log ends at index {has}");
     }
     let names: Vec<String> = linked.iter().map(|peer| format!("{peer}")).collect();
     if names.is_empty() {
-        text.push_str("; nobody is linked");
+        text.push_str("; no member is connected");
     } else {
-        let _ = write!(text, "; linked without it are {}", names.join(", "));
+        let _ = write!(text, "; connected non-voters: {}", names.join(", "));
     }
-    text.push_str(": start a member that has the history, or call recover to go on without it");
+    text.push_str(". Start a voter, or call recover to continue with the data on this member");
     text
 }

@@ -46,3 +46,5 @@ pub const RESTORE_GAP: u64 = 1 << 40;
 pub const RESTORE_INDEX: u64 = 1 << 52;
 /// How long a restored member waits for other restores of the same backup before it leads.
 pub const RESTORE_DELAY: Duration = Duration::from_secs(1);
+/// Commit points that a busy store writes before it syncs one. A power failure can lose this many.
+pub const UNSYNCED_COMMIT_POINTS: u32 = 10;

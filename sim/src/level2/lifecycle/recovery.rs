@@ -111,16 +111,7 @@ pub(super) fn restart_alone(cluster: &mut Cluster) -> Result<(), Failure> {
     let ledger = cluster.shared.ledger();
     cluster.idle(3_000, 5_000)?;
     let mut voters = cluster.voters.clone();
-    for host in &voters {
-        if cluster.rng.chance(500_000) {
-            cluster.shut_down(*host)?;
-        } else {
-            // SIGKILL keeps the page cache. A power cut may lose the commit point (STORE-21).
-            let cached = cluster.world.copy_disks(*host);
-            cluster.kill(*host);
-            cluster.world.restore_disks(*host, cached);
-        }
-    }
+    voters.iter().try_for_each(|host| cluster.stop(*host))?;
     cluster.rng.shuffle(&mut voters);
     cluster.start(&voters[..1])?;
     cluster.idle(1_000, 10_000)?;
