@@ -225,3 +225,15 @@ pub(crate) fn grp_17_a_recovery_may_outlast_the_election_timeout() {
     cluster.input(0, Input::Recover { request, gone });
     cluster.until("a reply", 5 * SECOND, |c| c.replies(0) == [(request, Ok(()))]);
 }
+
+#[test]
+pub(crate) fn grp_21_a_voter_that_restarted_into_another_lineage_is_not_awaited() {
+    let (mut cluster, commands) = formed(1, 2, |_| config());
+    cluster.partition(&[1]);
+    cluster.strangers.insert((0, 1));
+    cluster.restart_all([1]);
+    cluster.commit(1);
+    cluster.heal();
+    cluster.until("one group", 10 * SECOND, |c| c.is_full() && c.is_even());
+    holds_all(&cluster, &commands);
+}

@@ -32,6 +32,7 @@ const SCHEDULES: &[Schedule] = tests! {
         grp_24_one_of_two_voters_resigns
         grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum
         grp_62_the_crash_of_a_tool_costs_no_quorum
+        grp_21_a_voter_that_restarted_into_another_lineage_is_not_awaited
         grp_63_only_a_dead_voter_is_removed
         grp_64_a_restart_without_quorum_applies_what_was_committed
         grp_18_a_copy_of_a_running_follower_catches_up

@@ -222,9 +222,8 @@ pub(crate) fn sessions_are_part_of_snapshots() {
         let leader = cluster.leader().unwrap();
         let late = (leader + 1) % 3;
         // It forwards commands, and does not hear what becomes of them.
-        (0..5).for_each(|_| {
-            cluster.execute(late);
-        });
+        cluster.commit(late);
+        let sent: Vec<_> = (0..5).map(|_| cluster.execute(late)).collect();
         cluster.run(Duration::from_micros(2_500));
         cluster.partition(&[late]);
         cluster.until("they go on", 10 * SECOND, |c| {
@@ -235,11 +234,8 @@ pub(crate) fn sessions_are_part_of_snapshots() {
         cluster.run(SECOND);
         cluster.heal();
         catches_up(&mut cluster);
-        cluster.until("all of its commands end", 40 * SECOND, |c| {
-            c.executed
-                .iter()
-                .filter(|(_, at)| **at == late)
-                .all(|(command, at)| c.hosts[*at].outcomes.contains_key(command))
+        cluster.until("its commands are committed", 10 * SECOND, |c| {
+            sent.iter().all(|command| c.committed(late, *command))
         });
         catches_up(&mut cluster);
     }

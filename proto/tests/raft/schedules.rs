@@ -78,6 +78,10 @@ pub(crate) fn raft_10_two_leaders_two_changes() {
 #[test]
 pub(crate) fn half_rule_with_one_step_change() {
     let mut cluster = formed_by(&[0, 1], 3, false, 5);
+    // 1 is still linked when the change begins, or 2 would replace it.
+    cluster.heal();
+    cluster
+        .play(&[(0, 2), (2, 0)], |cluster| cluster.hosts[0].raft().membership().voters.len() == 3);
     cluster.island(&[0, 2]);
     cluster.pump();
     assert_eq!(last(&cluster, 0), last(&cluster, 2));
