@@ -1,6 +1,7 @@
 //! The content of a collection on one member: what every kind has in common, and a file for each kind.
 
 pub(crate) mod entries;
+mod leases;
 pub(crate) mod ranks;
 pub(crate) mod row;
 pub(crate) mod slot;

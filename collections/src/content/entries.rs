@@ -2,7 +2,6 @@
 
 use std::{
     any::type_name,
-    collections::BTreeSet,
     marker::PhantomData,
     ops::{Bound, RangeBounds},
     time::Duration,
@@ -11,16 +10,13 @@ use std::{
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Exchanged, Lease, Leased, RestoreError, Table,
-        lease::Watch,
+        Blob, Exchanged, Lease, RestoreError, Table,
         table::{Command, Condition, Step},
     },
     ids::UniqueId,
-    limits,
-    time::Instant,
 };
 
-use super::{Content, Held, Kind, SessionNumber};
+use super::{Content, Held, Kind, SessionNumber, leases::Leases};
 use crate::{
     Key, Value,
     key::{ByKey, key, key_of, signature, type_id, value_of},
@@ -34,23 +30,10 @@ pub(crate) struct Entries<K, V> {
     value: PhantomData<fn() -> V>,
 }
 
-/// The leases of the entries, as this member sees them.
-#[derive(Clone, Default)]
-struct Leases {
-    watch: Watch,
-    /// Keys that may have another lease since the last look.
-    fresh: BTreeSet<Blob>,
-    /// Keys that may belong to a former process of this node, and when to check them again: the
-    /// command that ends them is lost while the group is offline.
-    former: Option<(Instant, BTreeSet<Blob>)>,
-    /// The number of this member's session.
-    session: SessionNumber,
-}
-
 impl<K, V> Entries<K, V> {
     /// The session of this member, to which its keys are bound.
     pub(crate) const fn session(&self) -> SessionNumber {
-        self.leases.session
+        self.leases.session()
     }
 }
 
@@ -79,7 +62,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         Self {
             table: Table::default(),
             by_key: ByKey::default(),
-            leases: Leases { session, ..Leases::default() },
+            leases: Leases::new(session),
             value: PhantomData,
         }
     }
@@ -114,8 +97,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         let table = Table::read(bytes)?;
         let mut by_key = ByKey::with_capacity_and_hasher(table.len(), Default::default());
         by_key.extend(table.iter().filter_map(|(key, value)| Some((key_of(key)?, value.clone()))));
-        let mut leases = self.leases.clone();
-        leases.fresh.extend(table.leases().map(|(key, _)| key.clone()));
+        let leases = self.leases.restored(&table);
         Ok(Self { by_key, table, leases, value: PhantomData })
     }
 
@@ -146,47 +128,6 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         self.leases.upkeep(&self.table, here)
-    }
-}
-
-impl Leases {
-    /// Notes which leases a command may change.
-    fn note(&mut self, command: &Command) {
-        if let Command::Transact { then, or_else, .. } = command {
-            let lends = |step: &&Step| matches!(step, Step::Lend(..) | Step::Renew(_));
-            let lent = then.iter().chain(or_else).filter(lends);
-            self.fresh.extend(lent.map(|step| step.key().clone()));
-        }
-    }
-
-    fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
-        if self.fresh.is_empty() && self.former.is_none() && self.watch.is_idle() {
-            return Upkeep::default();
-        }
-        let (now, me) = (here.now(), here.peer());
-        if let Some((_, keys)) = self.former.take_if(|(at, _)| *at <= now) {
-            self.fresh.extend(keys);
-        }
-        let mut over = Vec::new();
-        for key in std::mem::take(&mut self.fresh) {
-            self.watch.note(&key, table, now);
-            // Entries of a former process of this node end now: their session is over.
-            if let Some(Leased { lease: Lease::While(session), since }) = table.leased(&key)
-                && me.is_none_or(|me| me == session.peer)
-                && session.number != self.session
-            {
-                over.extend(me.map(|_| (key.clone(), *since)));
-                let retry = || (now + limits::LEASE_AGAIN, BTreeSet::new());
-                self.former.get_or_insert_with(retry).1.insert(key);
-            }
-        }
-        let ended = self.watch.over(table, now, |session| here.has_member(&session.peer));
-        if here.leads() {
-            over.extend(ended);
-        }
-        let commands = if over.is_empty() { Vec::new() } else { vec![Command::End(over)] };
-        let retry = self.former.as_ref().map(|(at, _)| *at);
-        Upkeep { commands, again: self.watch.next(now).into_iter().chain(retry).min() }
     }
 }
 
