@@ -1,79 +1,104 @@
 //! One budget for all instances of a service: so many requests a second, however many instances there are.
 //!
-//! The budget is an entry of a map that lives for a second. Instances take shares of it in advance, so most requests need no
-//! round trip. Here three instances in one process are asked as fast as possible for three seconds.
+//! The budget is a map entry with a TTL of one second. Instances reserve parts of it in advance, so most requests need no
+//! round trip. Each busy instance may reserve an equal share; otherwise the leader, which writes fastest, would get it all.
+//! Here three instances in one process are called as fast as possible for three seconds.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use mosaik::{
-    collections::{Condition, Map, Step},
+    collections::{Condition, Map, Set, Step},
     *,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 use tower::{Layer, Service};
 
 /// Requests a second, of all instances together.
 const BUDGET: u64 = 500;
-/// Requests that an instance takes from the budget at once.
-const SHARE: u64 = 25;
+/// Requests that an instance reserves at once.
+const BATCH: u64 = 25;
+/// Time for which an instance counts as busy after its first request in a window.
+const BUSY: Duration = Duration::from_secs(2);
 
-/// A second, and what is taken of it.
+/// A window of one second, and how much of its budget is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Second {
-    /// Drawn by the instance that began it.
-    name: Digest,
-    taken: u64,
+struct Window {
+    /// Chosen by the instance that opened it.
+    id: Digest,
+    reserved: u64,
 }
 
-/// Lets requests through as long as there is budget.
+/// What one instance has reserved and used of a window.
+#[derive(Clone, Copy, Default)]
+struct Share {
+    window: Option<Digest>,
+    reserved: u64,
+    used: u64,
+}
+
+/// Admits requests while there is budget.
 #[derive(Clone)]
 struct Limiter {
-    seconds: Arc<Map<(), Second>>,
-    /// What this instance has left, and of which second.
-    share: Arc<Mutex<(Option<Digest>, u64)>>,
+    me: PeerId,
+    windows: Arc<Map<(), Window>>,
+    busy: Arc<Set<PeerId>>,
+    share: Arc<Mutex<Share>>,
 }
 
 impl Limiter {
-    fn new(network: &Network) -> Self {
-        Self { seconds: Arc::new(Map::new(network, "requests")), share: Arc::default() }
+    async fn new(network: &Network) -> anyhow::Result<Self> {
+        let (windows, busy) = (Map::new(network, "requests"), Set::new(network, "busy instances"));
+        windows.when().online().await;
+        let me = network.local().id();
+        busy.insert_for(me, BUSY).await?;
+        Ok(Self { me, windows: Arc::new(windows), busy: Arc::new(busy), share: Arc::default() })
     }
 
-    /// True if one request more is within the budget.
+    /// True if one more request is within the budget.
     async fn admits(&self) -> bool {
+        let mut share = self.share.lock().await;
         loop {
-            let second = self.seconds.get(&());
-            {
-                let (of, left) = &mut *self.share.lock().expect("nobody panics");
-                if *left > 0 && second.is_some_and(|second| Some(second.name) == *of) {
-                    *left -= 1;
-                    return true;
-                }
+            let window = self.windows.get(&());
+            if share.window != window.map(|window| window.id) {
+                *share = Share { window: window.map(|window| window.id), ..Share::default() };
+                drop(self.busy.insert_for(self.me, BUSY));
             }
-            let take = self.seconds.transact();
-            let (name, take) = match second {
-                Some(Second { taken, .. }) if taken + SHARE > BUDGET => return false,
-                Some(it) => {
-                    let more = Second { taken: it.taken + SHARE, ..it };
-                    (it.name, take.when(Condition::Is((), it)).then(Step::Update((), more)))
+            if share.used < share.reserved {
+                share.used += 1;
+                return true;
+            }
+            let fair = BUDGET.div_ceil(self.busy.len().max(1) as u64);
+            let left = BUDGET - window.map_or(0, |window| window.reserved);
+            let count = BATCH.min(left).min(fair.saturating_sub(share.reserved));
+            if count == 0 {
+                return false;
+            }
+            let reserve = self.windows.transact();
+            let (id, reserve) = match window {
+                Some(old) => {
+                    let new = Window { reserved: old.reserved + count, ..old };
+                    (old.id, reserve.when(Condition::Is((), old)).then(Step::Update((), new)))
                 }
                 None => {
-                    let new = Second { name: Digest::random(), taken: SHARE };
-                    let begin = Step::InsertFor((), new, Duration::from_secs(1));
-                    (new.name, take.when(Condition::Absent(())).then(begin))
+                    let new = Window { id: Digest::random(), reserved: count };
+                    let open = Step::InsertFor((), new, Duration::from_secs(1));
+                    (new.id, reserve.when(Condition::Absent(())).then(open))
                 }
             };
-            match take.await {
-                Ok(taken) if taken.matched() => {
-                    *self.share.lock().expect("nobody panics") = (Some(name), SHARE);
+            match reserve.await {
+                Ok(result) if result.matched() => {
+                    share.reserved += count;
+                    share.window = Some(id);
                 }
-                // Another instance was first: look again.
+                // Another instance was first: read again.
                 Ok(_) => {}
-                // Without the others nobody knows what is left.
+                // Without a quorum the remaining budget is unknown.
                 Err(_) => return false,
             }
         }
@@ -131,13 +156,10 @@ async fn main() -> anyhow::Result<()> {
     let nodes = [Network::new(id).await?, Network::new(id).await?, Network::new(id).await?];
     nodes[0].discovery().sync_with(nodes[1].local().addr()).await?;
     nodes[0].discovery().sync_with(nodes[2].local().addr()).await?;
-    let limiters = nodes.each_ref().map(Limiter::new);
-    for limiter in &limiters {
-        limiter.seconds.when().online().await;
-    }
+    let limiters = try_join_all(nodes.iter().map(Limiter::new)).await?;
 
     let begun = Instant::now();
-    let instances = limiters.map(|limiter| async move {
+    let instances = limiters.into_iter().map(|limiter| async move {
         let greet =
             tower::service_fn(async |name: &str| Ok::<_, anyhow::Error>(format!("hello, {name}")));
         let mut service = limiter.layer(greet);

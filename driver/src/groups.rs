@@ -53,6 +53,7 @@ mod crowd;
 mod durability;
 mod encoding;
 mod error;
+mod execute;
 mod executor;
 mod former;
 mod futures;
@@ -98,6 +99,8 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
+#[doc(hidden)]
+pub use self::commands::UnsentWrite;
 pub use self::{
     admin::{Admin, RetireNodeError},
     barrier::SyncError,
@@ -105,7 +108,8 @@ pub use self::{
     builder::{FoundersArg, GroupBuilder, Groups},
     calling::{Call, CallError, CallFuture},
     error::{CommandError, QueryError},
-    futures::{ExecuteFuture, ExecuteManyFuture, QueryFuture, QueryResultAt},
+    execute::{ExecuteFuture, ExecuteManyFuture},
+    futures::{QueryFuture, QueryResultAt},
     group::{Consistency, Group},
     machine::{
         Answering, ApplyContext, Command, Image, LeadershipPreference, StateMachine, StateSync,

@@ -300,6 +300,9 @@ impl Groups {
             let listed = entry.groups().iter().chain(entry.hidden_groups());
             let meant = listed.map(|id| self.meant(id));
             concerned.extend(meant.filter(|id| self.groups.contains_key(id)));
+            if entry.has_further_groups() {
+                concerned.extend(self.groups.keys().filter(|id| entry.is_in(id)));
+            }
         }
         for id in concerned {
             self.with_group(env, id, out, |group, cx| group.bonds.consider(&peer, cx));

@@ -11,6 +11,7 @@ mod config;
 mod kinds;
 mod leases;
 mod membership;
+mod order;
 mod recovery;
 mod sharing;
 mod stores;

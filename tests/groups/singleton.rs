@@ -116,3 +116,14 @@ impl Drop for Guard<'_> {
         self.0.fetch_sub(1, SeqCst);
     }
 }
+
+#[tokio::test]
+async fn tokens_rise_although_the_log_ends_with_each_run() {
+    let [node] = nodes().await;
+    let mut tokens = Vec::new();
+    for _ in 0..3 {
+        let run = node.groups().singleton(GroupKey::from_secret("report"), async |token| token);
+        tokens.push(soon(run).await.expect("it runs"));
+    }
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}

@@ -40,6 +40,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     /// Ends the node if nothing is left to wait for.
     pub(super) fn look_at_end(&mut self) {
         let delivered = self.streams.has_delivered() && self.links.has_settled();
+        let delivered = delivered && !self.groups.has_queued_commands();
         let Some(ending) =
             self.ending.take_if(|ending| delivered || ending.by <= self.clock.now.mono)
         else {

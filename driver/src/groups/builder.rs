@@ -95,7 +95,7 @@ enum Keep {
 /// Configures the membership in a group; [`join`](Self::join) begins it.
 #[must_use = "a group is joined by join()"]
 pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
-    groups: &'g Groups,
+    pub(super) groups: &'g Groups,
     key: GroupKey,
     machine: M,
     store: Keep,
@@ -248,8 +248,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// Takes part in the group; never waits. If this node is in it already, this is another handle of
     /// the same member, and the machine, the store and the rest of the configuration are dropped.
     ///
+    /// Beyond [`limits::GROUPS`] groups, or if the node's discovery entry is full, the handle is closed
+    /// from the start: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    ///
     /// # Panics
-    /// If this node is in the group with a machine of another type, or in [`limits::GROUPS`] groups.
+    /// If this node is in the group with a machine of another type.
     #[must_use = "the group is left when the last handle is dropped"]
     pub fn join(mut self) -> Group<M> {
         if let Some(zone) = &self.zone {

@@ -56,7 +56,7 @@ impl Callers {
         out: Arc<Outgoing>,
         clock: Clock,
     ) -> Self {
-        let (commands, reads) = (CommandQueue::default(), Reads::default());
+        let (commands, reads) = (CommandQueue::new(out.group), Reads::default());
         Self { tracer, commands, reads, metrics, requests: Mutex::default(), shown, out, clock }
     }
 

@@ -13,7 +13,7 @@ use super::{
     answers::Said,
     commands::Until,
     error::CommandError,
-    futures::ExecuteFuture,
+    execute::ExecuteFuture,
     group::Group,
     machine::{Answering, StateMachine},
 };

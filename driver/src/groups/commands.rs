@@ -1,145 +1,37 @@
 //! Commands of one node in one group: on their way to the loop, and until their outcome.
 
+mod call;
+mod gap;
+
 use std::{
     collections::VecDeque,
-    pin::Pin,
     sync::{Arc, Mutex},
-    task::{Context, Poll, Waker},
+    task::Waker,
 };
 
 use bytes::{Bytes, BytesMut};
-use event_listener::{Event, EventListener};
 use mosaik_proto::{
     groups::{Index, Outcome, Rejection},
+    ids::GroupId,
     limits,
     streams::item,
     time::Instant,
 };
 
-use super::{
-    answers::{Heard, Said},
-    crowd::Crowd,
-};
-use crate::sync::{answer::Answer, cell::lock};
+pub(crate) use self::call::{Call, Ending, Until, Word};
+use self::gap::Gap;
+pub use self::gap::UnsentWrite;
+use super::{answers::Said, crowd::Crowd};
+use crate::sync::cell::lock;
 
 /// If the open batch has less room than this, it gets another buffer.
 const ROOM: usize = 512;
 /// The size of a batch's buffer.
 const BUFFER: usize = limits::BATCH_BYTES as usize + ROOM;
-
-/// The way in which a call ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// The commands are in force, from the first place to the last.
-    Committed(Index, Index),
-    /// The command is in force at this place, and this came of it, if that is known.
-    Answered(Box<Heard>),
-    /// The commands are not in force.
-    Rejected(Rejection),
-    /// The commands are not in force: the group takes no more, because it was left, or because its
-    /// machine failed for the reason given.
-    Closed(Option<Arc<str>>),
-    /// Some of the commands may be in force.
-    Unknown,
-    /// The commands are in force, but this member's machine did not apply them.
-    Fenced(Index, Index),
-}
-
-impl Ending {
-    /// The ending as the error of a span, unless all went well.
-    pub(super) fn error(&self) -> Option<&dyn std::fmt::Debug> {
-        (!matches!(self, Self::Committed(..) | Self::Answered(_))).then_some(self)
-    }
-
-    /// The ending of a call whose parts ended like this.
-    fn and(self, other: Self) -> Self {
-        match (self, other) {
-            (Self::Committed(first, _), Self::Committed(_, last)) => Self::Committed(first, last),
-            (
-                first @ (Self::Rejected(_) | Self::Closed(_)),
-                Self::Rejected(_) | Self::Closed(_),
-            ) => first,
-            (
-                Self::Fenced(first, _) | Self::Committed(first, _),
-                Self::Fenced(_, last) | Self::Committed(_, last),
-            ) => Self::Fenced(first, last),
-            _ => Self::Unknown,
-        }
-    }
-}
-
-/// The word of the group that a call waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Until {
-    /// The leader has the command in its log.
-    Taken,
-    /// The outcome of the command.
-    Applied,
-    /// The outcome of the command, and what the machine said of it.
-    Answered,
-}
-
-/// A call of one or several commands. A caller that gives up drops the call; its commands stay
-/// under way.
-///
-/// The answer has a lock of its own, which nobody else wants: callers meet at the lock of all calls
-/// only to hand over a command.
-#[derive(Debug)]
-pub(crate) struct Call {
-    until: Until,
-    answer: Answer<Ending>,
-}
-
-impl Call {
-    pub(crate) fn new(commands: usize, until: Until) -> Arc<Self> {
-        Arc::new(Self { until, answer: Answer::new(commands) })
-    }
-
-    /// The ending of the call, when all of its commands ended.
-    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Ending> {
-        self.answer.poll(cx)
-    }
-
-    /// Notes that this many commands of the call ended like this.
-    fn note(&self, commands: usize, ending: Ending) -> Option<Waker> {
-        self.answer.add(commands, ending, Ending::and)
-    }
-
-    /// Gives up this many commands of the call, which were not handed over.
-    pub(crate) fn close(&self, commands: usize) {
-        // The only one to wake is the caller itself.
-        drop(self.note(commands, Ending::Closed(None)));
-    }
-}
-
-/// The word about commands that ended.
-#[derive(Clone, Debug)]
-pub(crate) struct Word {
-    pub(crate) outcome: Outcome,
-    /// True if this member's machine did not apply the commands.
-    pub(crate) fenced: bool,
-    /// The reason why the group takes no more commands, if that is the outcome.
-    pub(crate) closed: Option<Arc<str>>,
-}
-
-impl Word {
-    /// The ending of commands that stand from one place to another, if they are in force.
-    fn ending(&self, places: impl FnOnce(Index) -> (Index, Index)) -> Ending {
-        match self.outcome {
-            Outcome::Committed { index } => {
-                let (first, last) = places(index);
-                if self.fenced {
-                    Ending::Fenced(first, last)
-                } else {
-                    Ending::Committed(first, last)
-                }
-            }
-            Outcome::Rejected(Rejection::Closed) => Ending::Closed(self.closed.clone()),
-            Outcome::Rejected(why) => Ending::Rejected(why),
-            Outcome::Unknown => Ending::Unknown,
-        }
-    }
-}
+/// Commands at which a batch is closed. The core opens its window in quarters, so this always fits.
+const BATCH_COMMANDS: u32 = limits::COMMANDS_IN_FLIGHT as u32 / 4;
+/// Memory that a queued command needs besides its encoding.
+const OVERHEAD: u64 = 160;
 
 /// Commands that the loop takes together.
 #[derive(Debug)]
@@ -161,10 +53,12 @@ pub(crate) enum Again {
 /// The reason why a command was not taken.
 #[derive(Debug)]
 pub(crate) enum Refused<E> {
-    /// The group was left.
-    Ended,
-    /// The window is full.
+    /// The group takes no more commands, for this reason.
+    Ended(Rejection),
+    /// The queue is full, or was since a caller last received this error.
     Full,
+    /// An earlier write failed unnoticed. Holds the count of such refusals, this one included.
+    Gap(u64),
     /// The command could not be written.
     Unwritten(E),
 }
@@ -200,6 +94,12 @@ struct Open {
     long: bool,
 }
 
+impl Open {
+    fn is_full(&self) -> bool {
+        self.data.len() >= limits::BATCH_BYTES as usize || self.count >= BATCH_COMMANDS
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// Full batches, oldest first.
@@ -212,14 +112,18 @@ struct State {
     ended_commands: u64,
     /// Commands and bytes that the core allows in all.
     window: (u64, u64),
-    /// Commands without an outcome, oldest first. Bounded by the window.
+    /// Commands without an outcome, oldest first. Bounded by the window and the queue's limit.
     parts: VecDeque<Part>,
     /// Memory for parts that end together; empty.
     spare: Vec<Part>,
     /// The first command behind those whose callers wait until the leader has them.
     fed: u64,
     growth: Growth,
-    ended: bool,
+    ended: Option<Rejection>,
+    /// True from an overflow until a caller has received the error.
+    overflowed: bool,
+    /// Calls that were refused because of the gap, ever.
+    gap_refusals: u64,
 }
 
 /// The reasons for which the loop leaves the open batch to grow.
@@ -233,14 +137,20 @@ struct Growth {
 }
 
 /// The commands of one node in one group, numbered from 0 in the order of their calls.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CommandQueue {
     state: Mutex<State>,
-    /// Fires when there is room for commands, or at the end.
-    room: Event,
+    gap: Arc<Gap>,
+    /// Memory for commands that the core has not taken yet.
+    limit: u64,
 }
 
 impl CommandQueue {
+    pub(crate) fn new(group: GroupId) -> Self {
+        let gap = Arc::new(Gap::new(group));
+        Self { state: Mutex::default(), gap, limit: limits::COMMANDS_QUEUED_BYTES }
+    }
+
     // --- the loop's side -------------------------------------------------------------------
 
     /// The next batch, within the window.
@@ -275,19 +185,15 @@ impl CommandQueue {
 
     /// Notes how much the core allows in all. True if commands wait.
     pub(crate) fn open_window(&self, commands: u64, bytes: u64) -> bool {
-        let waits = {
-            let mut state = lock(&self.state);
-            state.window = (commands, bytes);
-            state.accepted.0 > state.taken.0
-        };
-        self.room.notify(usize::MAX);
-        waits
+        let mut state = lock(&self.state);
+        state.window = (commands, bytes);
+        state.accepted.0 > state.taken.0
     }
 
     /// Tells callers that the leader has their commands in its log.
     pub(crate) fn taken(&self, first: u64, count: u32, index: Index, wakers: &mut Vec<Waker>) {
         let state = &mut *lock(&self.state);
-        if first >= state.fed {
+        if first >= state.fed || self.gap.is_open() {
             return;
         }
         let end = first + u64::from(count);
@@ -326,7 +232,12 @@ impl CommandQueue {
         let before = wakers.len();
         for part in parts.drain(..) {
             let Some(call) = &part.call else { continue };
+            if !matches!(word.outcome, Outcome::Committed { .. }) {
+                call.fail(&self.gap, part.first);
+            }
             let ending = match word.ending(|index| part.places(first, index)) {
+                // The caller must not conclude that its earlier writes succeeded too.
+                Ending::Committed(..) if self.gap.precedes(part.first) => Ending::Unknown,
                 Ending::Committed(at, _) if call.until == Until::Answered => {
                     Ending::Answered(Box::new((at, answer(at))))
                 }
@@ -345,78 +256,102 @@ impl CommandQueue {
     pub(crate) fn end(&self) {
         let (parts, taken) = {
             let state = &mut *lock(&self.state);
-            state.ended = true;
+            state.ended.get_or_insert(Rejection::Closed);
             state.full.clear();
             state.open.data.clear();
             (std::mem::take(&mut state.parts), state.taken.0)
         };
         for part in parts {
             let Some(call) = part.call else { continue };
+            call.fail(&self.gap, part.first);
             let refused = part.first >= taken;
             let ending = if refused { Ending::Closed(None) } else { Ending::Unknown };
             if let Some(waker) = call.note(part.count as usize, ending) {
                 waker.wake();
             }
         }
-        // Callers that wait to hand over the rest of a call are woken as well.
-        self.room.notify(usize::MAX);
+    }
+
+    /// Refuses all commands of a group that never starts.
+    pub(crate) fn refuse(&self, why: Rejection) {
+        lock(&self.state).ended = Some(why);
     }
 
     // --- the handles' side -----------------------------------------------------------------
 
-    /// Takes a call of one command. `write` appends it to the batch with its length in front, in
-    /// the long form if asked to, and returns its payload's length. True if the loop is to look.
-    #[inline]
+    /// Takes a command of the state machine itself, which neither causes nor reports a gap. `write`
+    /// appends it to the batch with its length in front, in the long form if asked to, and returns
+    /// its payload's length. True if the loop is to look.
     pub(crate) fn call<E>(
         &self,
         until: Until,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<(Arc<Call>, bool), Refused<E>> {
         let call = Call::new(1, until);
-        let first = self.push(&call, write)?;
+        call.set_awaited();
+        let state = &mut *lock(&self.state);
+        if state.queued_bytes() >= self.limit {
+            return Err(Refused::Full);
+        }
+        let first = state.push(&call, write)?;
         Ok((call, first))
     }
 
-    /// Takes one command of a call, as [`call`](Self::call) does.
+    /// Takes the first command of a call of the application, as [`call`](Self::call) does.
     #[inline]
-    pub(crate) fn push<E>(
+    pub(crate) fn submit<E>(
         &self,
         call: &Arc<Call>,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
     ) -> Result<bool, Refused<E>> {
         let state = &mut *lock(&self.state);
-        state.check_room().map_err(|ended| if ended { Refused::Ended } else { Refused::Full })?;
-        let first = state.accepted.0 == state.taken.0;
-        state.write(write).map_err(Refused::Unwritten)?;
-        state.accept(call);
-        let ripe = state.ripens();
-        if state.open.data.len() >= limits::BATCH_BYTES as usize {
-            state.close_batch();
+        if state.ended.is_none() {
+            self.admit(state)?;
+            if self.gap.is_open() {
+                state.gap_refusals += 1;
+                return Err(Refused::Gap(state.gap_refusals));
+            }
         }
-        Ok(first || ripe)
+        state.push(call, write)
     }
 
-    /// Ready when there is room for commands, or at the end.
-    pub(crate) fn poll_room(
+    /// Takes a further command of a call. The limit applies to whole calls, so it is not checked.
+    pub(crate) fn push<E>(
         &self,
-        listener: &mut Option<EventListener>,
-        cx: &mut Context<'_>,
-    ) -> Poll<()> {
-        loop {
-            if lock(&self.state).check_room() != Err(false) {
-                *listener = None;
-                return Poll::Ready(());
-            }
-            // The order matters: listen first, look again, and only then sleep. So no change falls
-            // in between.
-            match listener {
-                None => *listener = Some(self.room.listen()),
-                Some(waiting) => match Pin::new(waiting).poll(cx) {
-                    Poll::Ready(()) => *listener = None,
-                    Poll::Pending => return Poll::Pending,
-                },
-            }
+        call: &Arc<Call>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        lock(&self.state).push(call, write)
+    }
+
+    /// True if a call that got [`Refused::Gap`] and was dropped unawaited may be pushed after all:
+    /// no other call has been made since, so the order holds.
+    pub(crate) fn readmit(&self, refusal: u64) -> bool {
+        let state = &mut *lock(&self.state);
+        state.gap_refusals == refusal && self.gap.is_open() && self.admit::<()>(state).is_ok()
+    }
+
+    /// Refuses calls from an overflow on, so that the accepted ones have no hole.
+    fn admit<E>(&self, state: &mut State) -> Result<(), Refused<E>> {
+        if !state.overflowed && state.queued_bytes() >= self.limit {
+            state.overflowed = true;
+            self.gap.on_overflow(self.limit);
         }
+        if state.overflowed { Err(Refused::Full) } else { Ok(()) }
+    }
+
+    /// Notes that a caller has received this error, so later writes hide nothing.
+    pub(crate) fn on_reported(&self, why: Rejection) {
+        match why {
+            Rejection::QueueFull => lock(&self.state).overflowed = false,
+            Rejection::EarlierWriteFailed => self.gap.close(),
+            _ => {}
+        }
+    }
+
+    /// Stands for a write that failed before it was queued.
+    pub(crate) fn unsent(&self) -> UnsentWrite {
+        UnsentWrite(Some((Arc::clone(&self.gap), lock(&self.state).accepted.0)))
     }
 
     /// True if commands wait for the loop.
@@ -427,18 +362,28 @@ impl CommandQueue {
 }
 
 impl State {
-    /// Ready if there is room; `Err(true)` at the end.
-    fn check_room(&self) -> Result<(), bool> {
-        // Before the core has said anything the usual window is assumed.
-        let commands = self.window.0.max(limits::COMMANDS_IN_FLIGHT);
-        let bytes = self.window.1.max(limits::COMMANDS_BYTES);
-        if self.ended {
-            Err(true)
-        } else if self.accepted.0 < commands && self.accepted.1 < bytes {
-            Ok(())
-        } else {
-            Err(false)
+    /// The memory of the commands that the core has not taken yet.
+    const fn queued_bytes(&self) -> u64 {
+        self.accepted.1.saturating_sub(self.taken.1) + (self.accepted.0 - self.taken.0) * OVERHEAD
+    }
+
+    #[inline]
+    fn push<E>(
+        &mut self,
+        call: &Arc<Call>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        if let Some(why) = self.ended {
+            return Err(Refused::Ended(why));
         }
+        let first = self.accepted.0 == self.taken.0;
+        self.write(write).map_err(Refused::Unwritten)?;
+        self.accept(call);
+        let ripe = self.ripens();
+        if self.open.is_full() {
+            self.close_batch();
+        }
+        Ok(first || ripe)
     }
 
     fn write<E>(
@@ -481,9 +426,8 @@ impl State {
 
     /// True if the open batch has less than what is under way.
     fn is_small(&self) -> bool {
-        let full = self.open.data.len() >= limits::BATCH_BYTES as usize;
         let under_way = self.taken.0.saturating_sub(self.ended_commands);
-        !full && (self.open.count as u64) < under_way
+        !self.open.is_full() && (self.open.count as u64) < under_way
     }
 
     /// True, once, if the open batch was held and is not small any more.

@@ -86,7 +86,10 @@ impl<M: StateMachine> fmt::Display for CommandError<M> {
                 write!(f, "a command has {bytes} bytes, above the limit of {limit}")
             }
             Self::Unknown(_) => {
-                f.write_str("it is not known whether the command is, or will be, in force")
+                f.write_str(
+                    "the command may have been committed: the leader or the quorum was lost, or an earlier \
+                     command that was not awaited failed; check the state before retrying",
+                )
             }
             Self::Fenced(at) => write!(
                 f,

@@ -13,8 +13,9 @@ use super::{
     admin::Admin,
     bonds::Bonds,
     cell::GroupCell,
-    commands::Until,
-    futures::{ExecuteFuture, ExecuteManyFuture, QueryFuture},
+    commands::{UnsentWrite, Until},
+    execute::{ExecuteFuture, ExecuteManyFuture},
+    futures::QueryFuture,
     handles::Access,
     hosted::Hosted,
     machine::StateMachine,
@@ -39,14 +40,18 @@ pub enum Consistency {
 /// Clones and further [`join`](crate::groups::GroupBuilder::join)s give handles of the same member; the
 /// group is left, in good order, when the last one is dropped or the node ends.
 ///
-/// The futures of [`execute`](Self::execute), [`feed`](Self::feed) and their kin are eager: the commands
-/// are on their way when the call returns, and stay so when the future is dropped. Calls of one node
-/// take effect in their order. Only where [`limits::COMMANDS_IN_FLIGHT`] commands or
-/// [`limits::COMMANDS_BYTES`] are under way already, a future takes its place when it is polled and
-/// there is room.
+/// # Write order
 ///
-/// [`limits::COMMANDS_IN_FLIGHT`]: mosaik_proto::limits::COMMANDS_IN_FLIGHT
-/// [`limits::COMMANDS_BYTES`]: mosaik_proto::limits::COMMANDS_BYTES
+/// [`execute`](Self::execute), [`feed`](Self::feed) and their variants queue their commands before they
+/// return, and dropping the future does not withdraw them. The commands of one node are applied in
+/// call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with [`Rejection::QueueFull`].
+///
+/// If a command fails and its future was dropped without being polled, the next awaited call fails with
+/// [`Rejection::EarlierWriteFailed`]. So it is enough to await the last of a series.
+///
+/// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
+/// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull
+/// [`Rejection::EarlierWriteFailed`]: mosaik_proto::groups::Rejection::EarlierWriteFailed
 pub struct Group<M: StateMachine> {
     cell: Arc<GroupCell>,
     hosted: Arc<Hosted<M>>,
@@ -157,6 +162,13 @@ impl<M: StateMachine> Group<M> {
         self.send(Until::Applied, command)
     }
 
+    /// Stands for a write that a layer above could not turn into a command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unsent_write(&self) -> UnsentWrite {
+        self.cell.callers.commands.unsent()
+    }
+
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
         ExecuteFuture::new(&self.cell, self.writes(), until, command)
     }
@@ -172,7 +184,7 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes(), Until::Applied, commands)
+        ExecuteManyFuture::new(&self.cell, self.writes(), Until::Applied, commands)
     }
 
     /// As [`execute`](Self::execute), but resolves as soon as the leader has the command in its log.
@@ -194,7 +206,7 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(Arc::clone(&self.cell), self.writes(), Until::Taken, commands)
+        ExecuteManyFuture::new(&self.cell, self.writes(), Until::Taken, commands)
     }
 
     /// Asks this member's machine. A [`Strong`](Consistency::Strong) query waits until everything that

@@ -12,7 +12,8 @@ use std::{
 
 use mosaik_proto::{
     Digest,
-    groups::{Blocked, GroupKey},
+    discovery::EntryError,
+    groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     limits,
 };
@@ -40,6 +41,8 @@ pub(crate) struct Registry {
     pub(super) labels: Arc<Labels>,
     /// The source of numbers that members draw, and how many it gave.
     chance: (Digest, AtomicU64),
+    /// The highest log index that this node has seen in a singleton's group.
+    pub(super) last_token: AtomicU64,
     #[cfg(feature = "conformance")]
     pub(super) stores: Option<Arc<dyn crate::conformance::Stores>>,
 }
@@ -51,6 +54,7 @@ impl Registry {
             groups: Mutex::default(),
             labels: Arc::default(),
             chance: (Digest::from_bytes(seed).derive("groups"), AtomicU64::new(0)),
+            last_token: AtomicU64::new(0),
             #[cfg(feature = "conformance")]
             stores: None,
         }
@@ -82,7 +86,6 @@ impl Registry {
             cell.out.announce();
             return (Arc::clone(cell), hosted);
         }
-        assert!(groups.len() < limits::GROUPS, "too many groups on one node");
         let (mut start, hosted) = start();
         let zone = start.zone.take();
         let cell = Arc::new(GroupCell::new(start, shared));
@@ -91,17 +94,22 @@ impl Registry {
             let why = Some(Blocked::InUse(why));
             cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
         }
+        let running = shared.life.read(|life| *life == Life::Running);
+        let has_room = (groups.len() < limits::GROUPS || groups.contains_key(&id))
+            && (!running || zone.is_some() || advertise(&groups, &cell, shared).is_ok());
+        if !has_room {
+            // Unadvertised, it would bootstrap alone and never replicate.
+            refuse(&cell);
+            return (cell, hosted);
+        }
         // A member that is still leaving goes on until it has left; then this one begins.
         groups.insert(id, Arc::clone(&cell));
         shared.metrics.groups.set(groups.len() as f64);
-        if shared.life.read(|life| *life != Life::Running) {
-            cell.shut();
-        } else {
+        if running {
             cell.out.announce();
-            match zone {
-                Some(zone) => shared.enter_zone(&zone, Part::Group(id)),
-                None => advertise(&groups, &cell, shared),
-            }
+            zone.inspect(|zone| shared.enter_zone(zone, Part::Group(id)));
+        } else {
+            cell.shut();
         }
         (cell, hosted)
     }
@@ -117,8 +125,7 @@ impl Registry {
                 return;
             }
             let _ = shared.edit(|entry| {
-                entry.groups().remove(cell.id());
-                entry.set_group_key(cell.id(), None);
+                entry.remove_group(cell.id());
                 entry.groups().remove(&cell.settings.former);
             });
         }
@@ -161,22 +168,35 @@ impl Registry {
     }
 }
 
-/// GRP-01: lists a group in our entry under its id, and under the id that members of the first
-/// release look for, as long as there is room.
-fn advertise(groups: &BTreeMap<GroupId, Arc<GroupCell>>, cell: &GroupCell, shared: &Shared) {
-    let both = shared.edit(|entry| {
+/// GRP-01: lists a group in our entry. Its key and the id that the first release looks for are listed
+/// as long as there is room.
+fn advertise(
+    groups: &BTreeMap<GroupId, Arc<GroupCell>>,
+    cell: &GroupCell,
+    shared: &Shared,
+) -> Result<(), EntryError> {
+    let full = shared.edit(|entry| {
         entry.groups().extend([*cell.id(), cell.settings.former]);
         entry.set_group_key(cell.id(), Some(cell.settings.key.trace()));
     });
-    let listed = both.or_else(|_| {
+    let listed = full.or_else(|_| {
         shared.edit(|entry| {
             let former: BTreeSet<_> = groups.values().map(|cell| cell.settings.former).collect();
             entry.groups().retain(|id| !former.contains(id));
-            entry.groups().insert(*cell.id());
+            if groups.len() >= limits::ENTRY_LIST / 2 {
+                entry.clear_group_keys();
+            }
+            entry.add_group(*cell.id());
         })
     });
-    // If the entry is full of groups, this one is known to this node only.
-    if let Err(error) = listed {
-        tracing::error!(%error, "the group cannot be advertised");
-    }
+    listed.map(drop)
+}
+
+/// Closes a group for which the node has no room.
+fn refuse(cell: &GroupCell) {
+    let why = Blocked::TooManyGroups;
+    tracing::error!(group = %cell.settings.title(), "{why}");
+    cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = Some(why));
+    cell.callers.commands.refuse(Rejection::TooManyGroups);
+    cell.shut();
 }

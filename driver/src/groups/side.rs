@@ -122,7 +122,8 @@ impl<R: Runtime> Side<R> {
         };
         turn.emptied = false;
         if let Message::Input(Input::Execute { data, .. }) = &message {
-            turn.emptied = data.len() < BATCH_BYTES as usize;
+            turn.emptied =
+                data.len() < BATCH_BYTES as usize && !cell.callers.commands.has_waiting();
             // These commands may come from a handle that was opened after `take` checked the role.
             while let Some(role) = cell.next_role() {
                 turn.first.extend(event(cell, role));
@@ -214,6 +215,11 @@ impl<R: Runtime> Side<R> {
     }
 
     // --- the end ---------------------------------------------------------------------------
+
+    /// True if commands wait for room in the window of a group.
+    pub(crate) fn has_queued_commands(&self) -> bool {
+        self.groups.values().any(|cell| cell.callers.commands.has_waiting())
+    }
 
     /// Ends every group's handles, because the node is over. The future resolves when all stores
     /// are closed.

@@ -1,11 +1,18 @@
 //! Singletons: a task that runs on one member of a group at a time.
 
-use std::{future::Future, pin::pin};
+use std::{
+    future::Future,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use futures_util::future::{Either, select};
 use mosaik_proto::groups::{GroupKey, Index};
 
-use super::{Groups, NoOp, builder::GroupBuilder};
+use super::{Group, Groups, NoOp, builder::GroupBuilder};
 
 impl Groups {
     /// Runs a task on one of the nodes that ask for it with this key, with the defaults of a group; see
@@ -27,8 +34,12 @@ impl GroupBuilder<'_, NoOp> {
     /// A member gives up its vote when its task returns, when this future is dropped and when the node shuts
     /// down, so the remaining members keep their quorum.
     ///
-    /// The task gets a number that is higher than that of every earlier run. A process can sleep and wake when another
-    /// member runs the task already: hand the number to whatever the task changes, and have that refuse lower ones.
+    /// The task gets a fencing token. A paused process can wake when another member already runs the task,
+    /// so pass the token to whatever the task changes, and have that reject lower ones.
+    ///
+    /// The token is higher than every earlier one as long as the group's log survives: in a data directory, or
+    /// on a member that stays. It is also higher than every token that this node has seen. It starts over only
+    /// if all members are in memory and all their nodes end.
     ///
     /// ```no_run
     /// # use mosaik_driver::groups::GroupKey;
@@ -46,25 +57,44 @@ impl GroupBuilder<'_, NoOp> {
         F: FnMut(Index) -> Fut,
         Fut: Future,
     {
+        let registry = Arc::clone(&self.groups.registry);
         // Others may use the same key for a group of their own.
         let group =
             self.with_key_of(|secret| secret.derive("mosaik singleton")).retiring_on_leave().join();
+        let seen = Seen { group: &group, last_token: &registry.last_token };
         loop {
             let leads = pin!(group.when().is_leader());
             if let Either::Right(_) = select(leads, pin!(group.when().closed())).await {
                 return None;
             }
-            // A command that is in force proves that this member leads, and its place is the number.
-            let Ok(fence) = group.execute(()).await else { continue };
+            // A committed command proves that this member leads, and its index is the token. A new
+            // log is first advanced past the tokens of the logs before it.
+            let behind =
+                registry.last_token.load(Ordering::Relaxed).saturating_sub(group.committed().0);
+            let Ok(range) = group.execute_many((0..=behind).map(drop)).await else { continue };
+            let fence = *range.end();
             if !group.is_leader() {
                 continue;
             }
             let over = select(group.when().is_follower(), group.when().closed());
             if let Either::Left((output, _)) = select(pin!(task(fence)), over).await {
+                drop(seen);
                 group.leave().await;
                 return Some(output);
             }
-            tracing::info!(%fence, "this member does not lead any more: its task is stopped, and another one begins it");
+            tracing::info!(%fence, "lost leadership: the singleton task was stopped and restarts on the new leader");
         }
+    }
+}
+
+/// Records the last token of a group when the node leaves it, also by cancellation.
+struct Seen<'a> {
+    group: &'a Group<NoOp>,
+    last_token: &'a AtomicU64,
+}
+
+impl Drop for Seen<'_> {
+    fn drop(&mut self) {
+        self.last_token.fetch_max(self.group.committed().0, Ordering::Relaxed);
     }
 }

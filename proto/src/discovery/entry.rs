@@ -115,7 +115,9 @@ impl PeerEntry {
     /// True if the peer produces a stream now.
     #[must_use]
     pub fn produces(&self, stream: &StreamId) -> bool {
-        self.0.streams.contains(stream) || self.0.functions.lists(stream) || self.hides(stream)
+        self.0.streams.contains(stream)
+            || self.0.functions.further_streams.contains(stream)
+            || self.hides(stream)
     }
 
     /// True if the peer produces a stream in a zone, which only the members are told.
@@ -160,13 +162,21 @@ impl PeerEntry {
     /// True if the peer is in a group now, in a zone or outside.
     #[must_use]
     pub fn is_in(&self, group: &GroupId) -> bool {
-        self.0.groups.contains(group) || self.hides_group(group)
+        self.0.groups.contains(group)
+            || self.0.functions.further_groups.contains(group)
+            || self.hides_group(group)
+    }
+
+    /// True if the peer is in more groups than [`groups`](Self::groups) has room for.
+    #[must_use]
+    pub fn has_further_groups(&self) -> bool {
+        !self.0.functions.further_groups.is_empty()
     }
 
     /// True if the peer produces more streams than [`streams`](Self::streams) has room for.
     #[must_use]
     pub fn has_further_streams(&self) -> bool {
-        self.0.functions.has_further()
+        !self.0.functions.further_streams.is_empty()
     }
 
     /// The streams that the peer produces now, up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of them;
@@ -211,7 +221,8 @@ impl PeerEntry {
         self.0.functions.has_key(key)
     }
 
-    /// The groups that the peer is in now.
+    /// The groups that the peer is in now, up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of them;
+    /// [`is_in`](Self::is_in) knows all.
     #[must_use]
     pub fn groups(&self) -> &BTreeSet<GroupId> {
         &self.0.groups

@@ -77,14 +77,14 @@ impl Draft<'_> {
             self.0.streams.insert(stream);
             self.0.functions.say_type(&stream, mark);
         } else {
-            self.0.functions.list_further(&stream, true);
+            self.0.functions.further_streams.insert(&stream);
         }
     }
 
     /// Removes a stream from those that we produce.
     pub fn remove_stream(&mut self, stream: &StreamId) {
         self.0.streams.remove(stream);
-        self.0.functions.list_further(stream, false);
+        self.0.functions.further_streams.remove(stream);
         self.0.functions.say_type(stream, None);
     }
 
@@ -107,6 +107,28 @@ impl Draft<'_> {
     /// The groups that we are in.
     pub fn groups(&mut self) -> &mut BTreeSet<GroupId> {
         &mut self.0.groups
+    }
+
+    /// Lists a group that we are in. Beyond [`limits::ENTRY_LIST`] groups it is listed in a short form,
+    /// which only [`PeerEntry::is_in`] sees.
+    pub fn add_group(&mut self, group: GroupId) {
+        if self.0.groups.len() < limits::ENTRY_LIST || self.0.groups.contains(&group) {
+            self.0.groups.insert(group);
+        } else {
+            self.0.functions.further_groups.insert(&group);
+        }
+    }
+
+    /// Removes a group and the note of its key.
+    pub fn remove_group(&mut self, group: &GroupId) {
+        self.0.groups.remove(group);
+        self.0.functions.further_groups.remove(group);
+        self.0.functions.say_key(group, None);
+    }
+
+    /// Withdraws the keys of all groups, to make room.
+    pub fn clear_group_keys(&mut self) {
+        self.0.functions.clear_keys();
     }
 
     /// Announces the key of a group that we list, by its trace, or withdraws it.
@@ -214,7 +236,8 @@ impl LocalEntry {
         stream: StreamId,
         mark: Option<TypeMark>,
     ) -> Result<(), EntryError> {
-        let new = !self.fields.streams.contains(&stream) && !self.fields.functions.lists(&stream);
+        let new = !self.fields.streams.contains(&stream)
+            && !self.fields.functions.further_streams.contains(&stream);
         Draft(&mut self.fields).add_stream(stream, mark);
         self.bytes += STREAM_BYTES;
         let checked = check_lists(&self.fields).and_then(|()| {

@@ -33,9 +33,12 @@ const GROUP_KEY: u8 = 3;
 const FURTHER: u8 = 4;
 /// The kind of the notes that hold the ways to a peer, each a numbered piece of them.
 const ACCESS: u8 = 5;
-/// Bytes that identify such a stream. A note lists `PER_NOTE` of them.
-const BEGIN: usize = 7;
-const PER_NOTE: usize = 3;
+/// The kind of the notes that list the groups for which there is no room among the others.
+const FURTHER_GROUPS: u8 = 6;
+/// Bytes that identify such a group. Four fit in a note, so that all groups of a node fit in its entry.
+const GROUP_PREFIX: usize = 5;
+/// Bytes that identify a further stream.
+const STREAM_PREFIX: usize = 7;
 /// Bytes that identify a group's key.
 const TRACE: usize = 11;
 
@@ -133,8 +136,10 @@ impl fmt::Debug for Abilities {
 pub(super) struct Functions {
     pub(super) served: BTreeSet<FunctionId>,
     notes: BTreeSet<Digest>,
-    /// Streams for which there is no room in their own list, by the beginning of the hash of their ids.
-    further: BTreeSet<[u8; BEGIN]>,
+    /// Streams for which there is no room in their own list.
+    pub(super) further_streams: Prefixes<FURTHER, STREAM_PREFIX>,
+    /// Groups for which there is no room in their own list.
+    pub(super) further_groups: Prefixes<FURTHER_GROUPS, GROUP_PREFIX>,
 }
 
 impl Functions {
@@ -147,7 +152,8 @@ impl Functions {
 
     /// The number of functions and notes, as the limit of the list counts them.
     pub(super) fn len(&self) -> usize {
-        self.served.len() + self.notes.len() + self.further.len().div_ceil(PER_NOTE)
+        let further = self.further_streams.note_count() + self.further_groups.note_count();
+        self.served.len() + self.notes.len() + further
     }
 
     /// The peer's abilities, as the notes list them.
@@ -231,38 +237,15 @@ impl Functions {
         self.of_kind(GROUP_KEY).any(|content| content.starts_with(trace))
     }
 
-    /// Adds a stream for which the list of streams has no room, or removes it.
-    pub(super) fn list_further(&mut self, stream: &StreamId, listed: bool) {
-        if listed {
-            self.further.insert(begin(stream));
-        } else {
-            self.further.remove(&begin(stream));
-        }
-    }
-
-    /// True if there are streams for which the list of streams has no room.
-    pub(super) fn has_further(&self) -> bool {
-        !self.further.is_empty()
-    }
-
-    /// True if a stream is among the further ones. Once in 2^56 streams it is another one, which
-    /// costs a question.
-    pub(super) fn lists(&self, stream: &StreamId) -> bool {
-        self.has_further() && self.further.contains(&begin(stream))
+    /// Removes the notes of all group keys, to make room.
+    pub(super) fn clear_keys(&mut self) {
+        self.notes.retain(|note| kind(note) != GROUP_KEY);
     }
 
     /// Everything that goes into notes, in the order of the wire.
     fn all_notes(&self) -> BTreeSet<Digest> {
         let mut all = self.notes.clone();
-        let mut further = self.further.iter().peekable();
-        while further.peek().is_some() {
-            let mut content = [0; CONTENT];
-            for place in content.chunks_exact_mut(BEGIN).take(PER_NOTE) {
-                let Some(begin) = further.next() else { break };
-                place.copy_from_slice(begin);
-            }
-            all.insert(note(FURTHER, content));
-        }
+        all.extend(self.further_streams.notes().chain(self.further_groups.notes()));
         all
     }
 
@@ -273,11 +256,59 @@ impl Functions {
     }
 }
 
-/// The first bytes of the hash of a stream's id: ids may be numbers, which begin alike.
-fn begin(stream: &StreamId) -> [u8; BEGIN] {
-    let mut begin = [0; BEGIN];
-    begin.copy_from_slice(&stream.hashed().as_bytes()[..BEGIN]);
-    begin
+/// A set of ids, stored as the first `N` bytes of their hashes in notes of one kind. An id that is
+/// not in the set matches a given member with probability 2^(-8N).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Prefixes<const KIND: u8, const N: usize>(BTreeSet<[u8; N]>);
+
+impl<const KIND: u8, const N: usize> Prefixes<KIND, N> {
+    /// Moves the notes of this kind out of `notes`.
+    fn take_from(notes: &mut BTreeSet<Digest>) -> Self {
+        let mut prefixes = BTreeSet::new();
+        for note in notes.extract_if(.., |note| kind(note) == KIND) {
+            let (listed, _) = note.as_bytes()[MAGIC.len() + 1..].as_chunks::<N>();
+            prefixes.extend(listed.iter().filter(|prefix| **prefix != [0; N]));
+        }
+        Self(prefixes)
+    }
+
+    pub(super) fn insert(&mut self, id: &Digest) {
+        self.0.insert(Self::prefix(id));
+    }
+
+    pub(super) fn remove(&mut self, id: &Digest) {
+        self.0.remove(&Self::prefix(id));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, id: &Digest) -> bool {
+        !self.is_empty() && self.0.contains(&Self::prefix(id))
+    }
+
+    fn note_count(&self) -> usize {
+        self.0.len().div_ceil(CONTENT / N)
+    }
+
+    fn notes(&self) -> impl Iterator<Item = Digest> {
+        let mut prefixes = self.0.iter();
+        (0..self.note_count()).map(move |_| {
+            let mut content = [0; CONTENT];
+            for (place, prefix) in content.chunks_exact_mut(N).zip(&mut prefixes) {
+                place.copy_from_slice(prefix);
+            }
+            note(KIND, content)
+        })
+    }
+
+    /// Ids are hashed because they may be numbers, which begin alike.
+    fn prefix(id: &Digest) -> [u8; N] {
+        let mut prefix = [0; N];
+        prefix.copy_from_slice(&id.hashed().as_bytes()[..N]);
+        prefix
+    }
 }
 
 fn note(kind: u8, content: [u8; CONTENT]) -> Digest {
@@ -298,14 +329,10 @@ fn is_note(id: &Digest) -> bool {
 
 impl From<BTreeSet<Digest>> for Functions {
     fn from(ids: BTreeSet<Digest>) -> Self {
-        let (notes, served): (BTreeSet<_>, _) = ids.into_iter().partition(is_note);
-        let (lists, notes) = notes.into_iter().partition(|note| kind(note) == FURTHER);
-        let lists: BTreeSet<Digest> = lists;
-        let begins = lists.iter().flat_map(|note| {
-            let (begins, _) = note.as_bytes()[MAGIC.len() + 1..].as_chunks::<BEGIN>();
-            begins.iter().copied().filter(|begin| *begin != [0; BEGIN]).collect::<Vec<_>>()
-        });
-        Self { served, notes, further: begins.collect() }
+        let (mut notes, served): (BTreeSet<_>, _) = ids.into_iter().partition(is_note);
+        let further_streams = Prefixes::take_from(&mut notes);
+        let further_groups = Prefixes::take_from(&mut notes);
+        Self { served, notes, further_streams, further_groups }
     }
 }
 
@@ -450,6 +477,21 @@ mod tests {
         });
         let fewer = fewer.unwrap();
         assert!(!fewer.has_further_streams() && fewer.produces(&StreamId::from_usize(99)));
+    }
+
+    #[test]
+    fn disc_09_all_groups_of_a_node_fit_in_its_entry() {
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let groups = || (0..limits::GROUPS).map(GroupId::from_usize);
+        local.edit(UnixMillis(6), |draft| groups().for_each(|it| draft.add_group(it))).unwrap();
+        let read: crate::discovery::SignedPeerEntry =
+            wire::decode(&wire::encode(local.signed())).unwrap();
+        assert_eq!(read.groups().len(), limits::ENTRY_LIST, "as many as released versions take");
+        assert!(groups().all(|group| read.is_in(&group)));
+        assert!(!read.is_in(&GroupId::from_usize(limits::GROUPS)));
+        local.edit(UnixMillis(7), |draft| groups().for_each(|it| draft.remove_group(&it))).unwrap();
+        assert!(groups().all(|group| !local.signed().is_in(&group)));
     }
 
     #[test]

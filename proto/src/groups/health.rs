@@ -69,6 +69,13 @@ pub enum Blocked {
     /// Another process has the directory that this member's log is in: this one takes part when it is free.
     #[error("{0}")]
     InUse(String),
+    /// The group was closed when it was opened, because this node has no room for it.
+    #[error(
+        "this node has no room for another group: it is in {} already, or its discovery entry is full; close \
+         some groups or streams, or combine collections in a Store",
+        crate::limits::GROUPS
+    )]
+    TooManyGroups,
     /// No other member was met: a group is founded when the bootstrap delay is over.
     #[error("nobody else was met yet")]
     Alone,

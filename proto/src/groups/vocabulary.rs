@@ -492,6 +492,24 @@ pub enum Rejection {
          yield_to, or has it go on instead with recover"
     )]
     Conflict,
+    /// [`limits::COMMANDS_QUEUED_BYTES`](crate::limits::COMMANDS_QUEUED_BYTES) of writes are queued on this
+    /// node. Later writes are refused too, until a caller has received this error.
+    #[error(
+        "the write queue is full ({} MiB), and writes since the overflow were refused too; await writes before issuing more",
+        crate::limits::COMMANDS_QUEUED_BYTES >> 20
+    )]
+    QueueFull,
+    /// An earlier write of this node failed, and its future was dropped without being polled. The
+    /// failure is reported once, so a retry can succeed.
+    #[error(
+        "an earlier write of this node that was not awaited failed; check for missing writes, then retry"
+    )]
+    EarlierWriteFailed,
+    /// This node could not open the group: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    #[error(
+        "this node has no room for another group or collection; close some, or combine collections in a Store"
+    )]
+    TooManyGroups,
 }
 
 /// Why an operator's request was refused. Nothing changed.

@@ -54,7 +54,8 @@ impl Groups {
         for entry in env.catalog.peers() {
             let peer = entry.id();
             let bonded = bonds.is_some_and(|bonds| bonds.get(&peer).is_some());
-            let listed = entry.groups().iter().any(|group| self.meant(group) == *id);
+            let listed =
+                entry.is_in(id) || entry.groups().iter().any(|group| self.meant(group) == *id);
             let reason = if bonded {
                 Reason::Connected
             } else if listed {

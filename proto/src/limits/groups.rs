@@ -127,6 +127,9 @@ pub const ANSWERS_BYTES: usize = 256 * 1024;
 pub const COMMANDS_IN_FLIGHT: u64 = 16 * 1024;
 /// Bytes of such commands, lengths included; one larger command may go alone.
 pub const COMMANDS_BYTES: u64 = 16 * 1024 * 1024;
+/// Memory for further commands of one node in one group, which wait for room in that window. Each counts
+/// with its encoding and 160 bytes. Writes beyond it fail.
+pub const COMMANDS_QUEUED_BYTES: u64 = 512 * 1024 * 1024;
 /// How long commands may gather before they are sent, while they are fewer than those under way.
 pub const COMMANDS_HOLD: Duration = Duration::from_millis(1);
 /// Commands of one session whose places are remembered. Also the most from the first without an

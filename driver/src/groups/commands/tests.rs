@@ -1,10 +1,17 @@
-use std::{convert::Infallible, task::Context};
+use std::{
+    convert::Infallible,
+    task::{Context, Poll},
+};
 
 use super::*;
 use crate::sync::framing::frame;
 
+fn queue() -> CommandQueue {
+    CommandQueue::new(GroupId::from_u8(1))
+}
+
 fn calls() -> CommandQueue {
-    let calls = CommandQueue::default();
+    let calls = queue();
     calls.open_window(limits::COMMANDS_IN_FLIGHT, limits::COMMANDS_BYTES);
     calls
 }
@@ -129,33 +136,77 @@ fn a_fed_command_is_settled_by_the_first_word() {
     assert_eq!(poll(&late), Some(Ending::Committed(Index(7), Index(7))));
 }
 
+/// Submits a command as a handle does.
+fn submit(calls: &CommandQueue) -> Result<Arc<Call>, Refused<Infallible>> {
+    let call = Call::new(1, Until::Applied);
+    calls.submit(&call, bytes(b"")).map(|_| call)
+}
+
 #[test]
-fn the_window_bounds_what_is_taken_and_what_is_accepted() {
-    let calls = CommandQueue::default();
-    assert!(calls.call(Until::Applied, bytes(b"early")).is_ok(), "the usual window is assumed");
-    assert!(take(&calls).is_none(), "the core has not opened it");
-    assert!(calls.open_window(limits::COMMANDS_IN_FLIGHT, limits::COMMANDS_BYTES));
-    assert!(take(&calls).is_some());
-    for _ in 1..limits::COMMANDS_IN_FLIGHT {
-        call(&calls, Until::Applied);
+fn grp_70_commands_beyond_the_window_wait_in_order() {
+    let (calls, all) = (queue(), 5 * limits::COMMANDS_IN_FLIGHT);
+    (0..all).for_each(|_| drop(submit(&calls).expect("there is room")));
+    assert!(take(&calls).is_none(), "the core has not opened the window");
+    let mut next = 0;
+    for round in 1..=5 {
+        let window = round * limits::COMMANDS_IN_FLIGHT;
+        assert!(calls.open_window(window, limits::COMMANDS_BYTES));
+        while let Some(batch) = take(&calls) {
+            assert_eq!(batch.first, next);
+            next += u64::from(batch.count);
+        }
+        assert_eq!(next, window);
     }
-    assert!(matches!(calls.call(Until::Applied, bytes(b"one more")), Err(Refused::Full)));
-    let mut taken = 0;
-    while let Some(batch) = take(&calls) {
-        taken += batch.count;
-    }
-    assert_eq!(u64::from(taken), limits::COMMANDS_IN_FLIGHT - 1);
-    let mut listener = None;
-    let mut cx = Context::from_waker(Waker::noop());
-    assert!(calls.poll_room(&mut listener, &mut cx).is_pending());
-    calls.open_window(limits::COMMANDS_IN_FLIGHT + 1, limits::COMMANDS_BYTES);
-    assert!(calls.poll_room(&mut listener, &mut cx).is_ready());
-    assert!(calls.call(Until::Applied, bytes(b"one more")).is_ok());
+}
+
+#[test]
+fn grp_70_an_overflow_refuses_calls_until_it_is_reported() {
+    let calls = CommandQueue { limit: 10 * OVERHEAD, ..calls() };
+    let accepted = (0..20).take_while(|_| submit(&calls).is_ok()).count();
+    assert_eq!(accepted, 10);
+    assert_eq!(take(&calls).map(|batch| batch.count), Some(10));
+    assert!(matches!(submit(&calls), Err(Refused::Full)), "it would follow a hole");
+    calls.on_reported(Rejection::QueueFull);
+    assert!(submit(&calls).is_ok());
+}
+
+#[test]
+fn grp_70_no_call_succeeds_after_an_unnoticed_failure() {
+    let calls = calls();
+    let [before, lost, after] = [(); 3].map(|()| submit(&calls).expect("there is room"));
+    drop(lost);
+    take(&calls);
+    ended(&calls, 1, 1, Outcome::Rejected(Rejection::Offline));
+    ended(&calls, 0, 1, committed(1));
+    ended(&calls, 2, 1, committed(2));
+    assert_eq!(poll(&before), Some(Ending::Committed(Index(1), Index(1))));
+    assert_eq!(poll(&after), Some(Ending::Unknown));
+    assert!(matches!(
+        [submit(&calls), submit(&calls)],
+        [Err(Refused::Gap(1)), Err(Refused::Gap(2))]
+    ));
+    assert!(!calls.readmit(1) && calls.readmit(2), "only the last keeps its place in the order");
+    calls.on_reported(Rejection::EarlierWriteFailed);
+    assert!(submit(&calls).is_ok());
+}
+
+#[test]
+fn grp_70_a_failure_that_a_caller_can_know_of_is_no_gap() {
+    let calls = calls();
+    let [cancelled, held] = [(); 2].map(|()| submit(&calls).expect("there is room"));
+    assert_eq!(poll(&cancelled), None);
+    drop(cancelled);
+    call(&calls, Until::Applied);
+    take(&calls);
+    ended(&calls, 0, 3, Outcome::Unknown);
+    assert!(submit(&calls).is_ok());
+    drop(held);
+    assert!(matches!(submit(&calls), Err(Refused::Gap(_))), "its caller gave up the result");
 }
 
 #[test]
 fn a_command_above_the_window_goes_alone() {
-    let calls = CommandQueue::default();
+    let calls = queue();
     calls.open_window(100, 10);
     let large = [7; 100];
     calls.call(Until::Applied, bytes(b"small")).expect("room");
@@ -177,12 +228,12 @@ fn at_the_end_everything_resolves() {
     calls.push(&half, bytes(b"one of two")).expect("room");
     calls.end();
     assert_eq!(poll(&half), None, "the caller has the other");
-    assert!(matches!(calls.push(&half, bytes(b"the other")), Err(Refused::Ended)));
+    assert!(matches!(calls.push(&half, bytes(b"the other")), Err(Refused::Ended(_))));
     half.close(1);
     assert_eq!(poll(&under_way), Some(Ending::Unknown), "the core had it");
     assert_eq!(poll(&waits), Some(Ending::Closed(None)));
     assert_eq!(poll(&half), Some(Ending::Closed(None)));
-    assert!(matches!(calls.call(Until::Applied, bytes(b"late")), Err(Refused::Ended)));
+    assert!(matches!(calls.call(Until::Applied, bytes(b"late")), Err(Refused::Ended(_))));
 }
 
 #[test]
@@ -193,7 +244,7 @@ fn a_call_that_was_handed_over_in_part_is_not_committed_at_the_end() {
     take(&calls);
     ended(&calls, 0, 1, committed(1));
     calls.end();
-    assert!(matches!(calls.push(&half, bytes(b"the other")), Err(Refused::Ended)));
+    assert!(matches!(calls.push(&half, bytes(b"the other")), Err(Refused::Ended(_))));
     half.close(1);
     assert_eq!(poll(&half), Some(Ending::Unknown), "one is in force, one is not");
 }
