@@ -262,15 +262,16 @@ async fn handshakes_that_never_end_leave_room_for_others() {
         let at = relay.local_addr().expect("bound");
         let dial = me.transport.dial(to.id, vec![at]);
         let mut packet = vec![0; 2_000];
-        let first = async {
-            let (length, _) = relay.recv_from(&mut packet).await.expect("a packet");
-            relay.send_to(&packet[..length], target).await.expect("sent");
-        };
-        tokio::select! {
+        let length = tokio::select! {
             _ = dial => panic!("nobody answered"),
-            () = first => {}
-        }
-        firsts.push(relay);
+            first = relay.recv(&mut packet) => first.expect("a packet"),
+        };
+        packet.truncate(length);
+        firsts.push((relay, packet));
+    }
+    // In one burst: on a slow machine early handshakes would time out and free their slots.
+    for (relay, packet) in &firsts {
+        relay.send_to(packet, target).await.expect("sent");
     }
     eventually(|| refused(&victim.node, "busy") >= 32).await;
     // Another address gets a seat at once, this one when the first handshakes have timed out.

@@ -215,7 +215,10 @@ fn three_hosts_on_one_wire() {
     // Who dies is missed, and found again.
     let [first, second, third] = all;
     second.process.signal("KILL");
-    first.sees("left", &second.name, 1, Instant::now() + PATIENCE);
+    // A host that is back before an observer has detected its death never left, for that observer.
+    for observer in [&first, &third] {
+        observer.sees("left", &second.name, 1, Instant::now() + PATIENCE);
+    }
     drop(second);
     let second = site.start(1, None);
     third.sees("joined", &second.name, 2, Instant::now() + PATIENCE);
