@@ -7,20 +7,25 @@ use std::{
     env, fs,
     path::{Path, PathBuf},
     process::{self, Command},
+    sync::{Mutex, MutexGuard, PoisonError},
     thread,
 };
 
 use kit::{Machine, Maker};
 use mosaik_tee::tdx::{ConfigFs, ProviderError, QuoteProvider};
 
+/// Held while a test has pipes. Between fork and exec, another test's `mkfifo` would hold them open
+/// too, and a request written then would be lost.
+static PIPES: Mutex<()> = Mutex::new(());
+
 /// A directory that is removed in the end.
-struct Folder(PathBuf);
+struct Folder(PathBuf, #[expect(dead_code, reason = "a lock")] MutexGuard<'static, ()>);
 
 impl Folder {
     fn new(name: &str) -> Self {
         let path = env::temp_dir().join(format!("mosaik-tee-{}-{name}", process::id()));
         fs::create_dir_all(&path).expect("a folder");
-        Self(path)
+        Self(path, PIPES.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The files of a report.
@@ -55,11 +60,12 @@ fn serve(report: &Path, generation: u64, writes: u64, machine: &Machine) {
 fn a_quote_is_made_for_the_report_data() {
     let folder = Folder::report("good", "tdx_guest\n");
     let provider = ConfigFs::report(&folder.0);
+    let report = &folder.0;
     thread::scope(|scope| {
-        scope.spawn(|| serve(&folder.0, 7, 1, &Machine::default()));
+        scope.spawn(|| serve(report, 7, 1, &Machine::default()));
         let quote = provider.tdx_quote(&[3; 64]).expect("a quote");
         assert_eq!(quote.report_data(), [3; 64]);
-        scope.spawn(|| serve(&folder.0, 8, 1, &Machine::default()));
+        scope.spawn(|| serve(report, 8, 1, &Machine::default()));
         let found = provider.measurements().expect("a quote");
         assert_eq!(found.mrtd().as_bytes(), &Machine::default().mrtd);
     });
@@ -68,10 +74,11 @@ fn a_quote_is_made_for_the_report_data() {
 #[test]
 fn a_report_that_others_write_to_is_asked_again() {
     let folder = Folder::report("interference", "tdx_guest\n");
+    let report = &folder.0;
     thread::scope(|scope| {
         scope.spawn(|| {
-            serve(&folder.0, 7, 2, &Machine::default());
-            serve(&folder.0, 9, 1, &Machine::default());
+            serve(report, 7, 2, &Machine::default());
+            serve(report, 9, 1, &Machine::default());
         });
         let quote = ConfigFs::report(&folder.0).tdx_quote(&[4; 64]).expect("the second quote");
         assert_eq!(quote.report_data(), [4; 64]);
