@@ -410,7 +410,8 @@ macro_rules! stream {
 /// |---|---|---|---|
 /// | `require`, `require_ticket` | each side demands it of the other | handlers must satisfy it | callers must satisfy it |
 /// | `timeout`, `online_when` | the caller | – | the caller |
-/// | `max_concurrent` | the handler | the handler | – |
+/// | `own` | the caller | – | the caller |
+/// | `max_concurrent`, `keyed_timeout` | the handler | the handler | – |
 #[macro_export]
 macro_rules! function {
     ($($t:tt)*) => {

@@ -248,7 +248,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
 
     /// Arms the timer for the next deadline. True if it fired or the moment has passed.
     fn poll_deadline(&mut self, cx: &mut Context<'_>) -> bool {
-        let end = self.ending.as_ref().map(|ending| ending.by);
+        let end = self.ending.as_ref().map(Ending::deadline);
         let polled = self.links.polled().and_then(|polled| polled.deadline());
         let all =
             [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];

@@ -23,7 +23,7 @@
 //! # Once or more
 //!
 //! A handler that is lost with a call may have run it, and the next one runs it again. Where that matters use
-//! [`Caller::call_once`]: such a call never runs twice, and [`CallError::may_have_run`] says what is not known.
+//! [`Caller::call_once`]: a retry with the same key does not run again, and [`CallError::may_have_run`] says what is not known.
 //!
 //! # Compared with mosaik 0.4.2
 //!
@@ -41,6 +41,7 @@ pub mod handler;
 mod metrics;
 mod outbox;
 pub(crate) mod registry;
+mod requests;
 pub(crate) mod side;
 mod stats;
 mod streamed;
@@ -55,7 +56,7 @@ pub use self::{
     error::{CallError, Rejection},
     handle::Functions,
     handler::Handler,
-    streamed::Requests,
+    requests::{Requests, UploadError},
 };
 
 /// States of callers, and futures that wait for them.

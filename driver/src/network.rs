@@ -147,18 +147,19 @@ impl Network {
         self.reporter.report(Request::FULL).await
     }
 
-    /// Ends the node. Resolves when accepted items were delivered, peers have been told and nothing
-    /// of the node runs any more: a program may end right behind it. Later calls wait for the same
+    /// Ends the node. Resolves when calls in flight have finished, accepted items were delivered, peers
+    /// have been told and nothing of the node runs any more: a program may end right behind it. Later calls wait for the same
     /// end. Cancel safe: the end goes on.
     ///
-    /// Consumers that do not take their items are waited for [`limits::DELIVERY`] long; the log and
-    /// the producers' events tell which consumer missed what.
+    /// New calls go to other handlers. Calls in flight, in both directions, and consumers that do not
+    /// take their items are waited for [`limits::DELIVERY`] long. Functions that still run are then
+    /// stopped; the log and the producers' events tell which consumer missed what.
     /// [`shutdown_within`](Self::shutdown_within) sets another time.
     pub fn shutdown(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.shutdown_within(limits::DELIVERY)
     }
 
-    /// Ends the node as [`shutdown`](Self::shutdown) does, with this much time for deliveries; with
+    /// Ends the node as [`shutdown`](Self::shutdown) does, with this much time for calls and deliveries; with
     /// zero none are waited for. The farewells behind them take up to a second or two more. A later
     /// call can make the time shorter, not longer.
     pub fn shutdown_within(

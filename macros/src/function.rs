@@ -13,6 +13,8 @@
 //! | `require_ticket` | `require_ticket` | both | caller | handler |
 //! | `timeout` | `with_call_timeout` | caller | – | caller |
 //! | `online_when` | `online_when` | caller | – | caller |
+//! | `own` | `with_own` | caller | – | caller |
+//! | `keyed_timeout` | `with_keyed_timeout` | handler | handler | – |
 //! | `max_concurrent` | `with_max_concurrent` | handler | handler | – |
 //!
 //! The prefix of a requirement names who must satisfy it, so the other side checks it.
@@ -60,12 +62,14 @@ impl Side {
 }
 
 /// A key, the builder's method for it, and the side that has it; both check requirements.
-const KEYS: [(&str, &str, Option<Side>); 5] = [
+const KEYS: [(&str, &str, Option<Side>); 7] = [
     ("require", "require", None),
     ("require_ticket", "require_ticket", None),
     ("timeout", "with_call_timeout", Some(Side::Caller)),
     ("online_when", "online_when", Some(Side::Caller)),
     ("max_concurrent", "with_max_concurrent", Some(Side::Handler)),
+    ("own", "with_own", Some(Side::Caller)),
+    ("keyed_timeout", "with_keyed_timeout", Some(Side::Handler)),
 ];
 
 /// A parsed `function!`.
@@ -300,6 +304,8 @@ mod tests {
             ("timeout", "with_call_timeout", ["c", "error", "c"]),
             ("online_when", "online_when", ["c", "error", "c"]),
             ("max_concurrent", "with_max_concurrent", ["h", "h", "error"]),
+            ("own", "with_own", ["c", "error", "c"]),
+            ("keyed_timeout", "with_keyed_timeout", ["h", "h", "error"]),
         ] {
             for (prefix, lands) in [("", plain), ("handler", handler), ("caller", caller)] {
                 let input = format!("{prefix} {key}: value");

@@ -17,11 +17,12 @@
 //! | a call | is given up by |
 //! |---|---|
 //! | waits for a handler | a peer that serves it, the end of its time |
+//! | is in the caller's backlog, because all handlers are full | a response or a probe that makes room; its deadline |
 //! | is at one handler, or at two (hedged) | an answer; a refusal or a lost line: the next handler; the end of its time |
 //! | with a key, was at a handler that was lost | that handler, if it is still the same process; otherwise `Lost` |
 //!
-//! **Once or more.** A call without a key may run again elsewhere when its handler is lost. A call with a key never
-//! runs twice: the handler remembers its answer, and no other gets it.
+//! **Once or more.** A call without a key may run again elsewhere when its handler is lost. A call with a key does
+//! not run again while its handler remembers the key, and no other handler gets it.
 //!
 //! # Invariants
 //!
@@ -30,12 +31,15 @@
 //!
 //! Rules: `docs/spec/functions.md`.
 
+mod backlog;
 mod calling;
 mod context;
 mod flow;
 pub(crate) mod frames;
 mod handlers;
+mod health;
 mod kept;
+mod key;
 mod keys;
 mod line;
 mod outgoing;
@@ -48,9 +52,10 @@ pub use self::vocabulary::{
 };
 use self::{
     calling::Calling,
-    context::{Cx, Shared},
+    context::{Cx, Shared, Timer, loopback},
+    key::Key,
     line::{Front, Heard, Line},
-    serving::Serving,
+    serving::{Incoming, Serving},
 };
 pub(crate) use self::{
     context::is_line,
@@ -64,6 +69,8 @@ use crate::{
     wire::CloseCode,
 };
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
 /// The core of functions. See the [module](self) for how it works.
@@ -72,17 +79,20 @@ pub(crate) struct Functions {
     calling: Calling,
     serving: Serving,
     shared: Shared,
+    /// True from [`Request::Drain`] until [`Report::Drained`].
+    draining: bool,
 }
 
 impl Functions {
     /// A core without functions.
     pub(crate) fn new() -> Self {
-        Self { calling: Calling::new(), serving: Serving::new(), shared: Shared::new() }
+        let (calling, serving, shared) = (Calling::new(), Serving::new(), Shared::new());
+        Self { calling, serving, shared, draining: false }
     }
 
     /// Handles an event.
     pub(crate) fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        let Self { calling, serving, shared } = self;
+        let Self { calling, serving, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match event {
             Event::Timeout => self.on_timeout(env, out),
@@ -109,6 +119,16 @@ impl Functions {
                 serving.shut(cx);
             }
         }
+        loop {
+            self.calling.advance(&mut Cx { env, shared: &mut self.shared, out: &mut *out });
+            if !core::mem::take(&mut self.shared.loopback_ready) {
+                break;
+            }
+            self.deliver_own(env, out);
+        }
+        if self.draining {
+            self.finish_drain(env, out);
+        }
     }
 
     /// The next report to the host; to be asked for after each step.
@@ -122,19 +142,34 @@ impl Functions {
     }
 
     fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
-        let Self { calling, serving, shared } = self;
+        let Self { calling, serving, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match request {
             Request::Serve { function, form, demands, max_concurrent } => {
                 serving.serve(function, form, (demands, max_concurrent));
+                calling.set_own(function, true, cx);
             }
-            Request::Withdraw(function) => serving.withdraw(&function, cx),
+            Request::KeyedTimeout(function, limit) => serving.set_keyed_timeout(&function, limit),
+            Request::Withdraw(function) => {
+                serving.withdraw(&function, cx);
+                calling.set_own(function, false, cx);
+            }
+            Request::IncludeOwn(caller) => calling.include_own(caller, cx),
+            Request::Drain => {
+                serving.drain(cx);
+                calling.drain();
+                self.draining = true;
+            }
             Request::OpenCaller { caller, function, demands, ranking } => {
                 calling.open(caller, function, (demands, ranking), cx);
             }
             Request::CloseCaller(caller) => calling.close(caller, cx),
             Request::Call { call, caller, argument, terms } => {
-                calling.call(call, caller, (argument, terms), cx);
+                let key = terms.key.map(|head| Key { head, tail: None });
+                calling.call(call, caller, (argument, terms, key), cx);
+            }
+            Request::CallOnce { call, caller, argument, terms, key } => {
+                calling.call(call, caller, (argument, terms, Some(Key::whole(&key))), cx);
             }
             Request::GiveUp(call) => calling.give_up(call, cx),
             Request::Answer { invocation, outcome } => serving.answer(invocation, outcome, cx),
@@ -152,8 +187,47 @@ impl Functions {
     fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
         while let Some(timer) = self.shared.timers.pop_due(env.now.mono) {
             let cx = &mut Cx { env, shared: &mut self.shared, out: &mut *out };
-            self.calling.on_timer(timer, cx);
+            match timer {
+                Timer::Queued(channel, number) => {
+                    self.serving.give_back((channel, number), CloseCode::FUNCTION_NO_CAPACITY, cx);
+                }
+                Timer::Keyed(invocation) => self.serving.keyed_timeout(invocation, cx),
+                _ => self.calling.on_timer(timer, cx),
+            }
         }
+    }
+
+    /// FUN-14: moves frames between the two ends of the line on which this node calls itself.
+    fn deliver_own(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        let [calling, serving] = loopback();
+        for (from, to) in [(calling, serving), (serving, calling)] {
+            while let Some(line) = self.shared.lines.get_mut(&from)
+                && let Some((head, body)) = line.next()
+            {
+                line.drained((head.len() + body.len()) as u32);
+                self.on_data(env, to, Bytes::copy_from_slice(head.as_slice()), out);
+                self.on_data(env, to, body, out);
+            }
+        }
+    }
+
+    /// FUN-13: once all responses are written, tells every caller that its other calls did not run.
+    fn finish_drain(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        let served = || self.shared.lines.iter().filter(|(_, line)| !line.ours);
+        let idle = self.serving.is_drained() && self.calling.is_drained();
+        if !idle || !served().all(|(_, line)| line.is_flushed()) {
+            return;
+        }
+        self.draining = false;
+        let channels: Vec<_> = served().map(|(channel, _)| *channel).collect();
+        let cx = &mut Cx { env, shared: &mut self.shared, out };
+        for channel in channels.into_iter().filter(|channel| !loopback().contains(channel)) {
+            cx.with_line(Some((channel, frames::ALL_CALLS)), |line, number| {
+                line.refuse(number, CloseCode::FUNCTION_DRAINING);
+            });
+            cx.close(channel, CloseCode::GRACEFUL_SHUTDOWN);
+        }
+        cx.report(Report::Drained);
     }
 
     fn on_data(
@@ -171,7 +245,7 @@ impl Functions {
                 Err(_) => Err(frames::Violation),
             };
             let (peer, ours) = (line.peer, line.ours);
-            let Self { calling, serving, shared } = self;
+            let Self { calling, serving, shared, .. } = self;
             // The numbers of calls belong to their line.
             let flow_of =
                 |number, calling: &mut Calling, serving: &Serving, cx: &mut Cx<'_>| match ours {
@@ -181,10 +255,11 @@ impl Functions {
             let cx = &mut Cx { env, shared, out: &mut *out };
             match heard {
                 Ok(Heard::Whole(Front::Call(call), argument)) => {
-                    serving.call((channel, peer), (call, None), argument, cx);
+                    serving.call(Incoming { channel, peer, call, streamed: None, argument }, cx);
                 }
                 Ok(Heard::Whole(Front::Stream(streamed), argument)) => {
-                    serving.call((channel, peer), (streamed.call, Some(streamed)), argument, cx);
+                    let (call, streamed) = (streamed.call, Some(streamed));
+                    serving.call(Incoming { channel, peer, call, streamed, argument }, cx);
                 }
                 Ok(Heard::Flow(number, bytes)) => {
                     if let Some(flow) = flow_of(number, calling, serving, cx) {
@@ -201,12 +276,14 @@ impl Functions {
                     calling.answered(&peer, answer, value, cx);
                 }
                 Ok(Heard::Cancel(number)) => serving.cancel((channel, number), cx),
+                Ok(Heard::Refused(frames::ALL_CALLS, CloseCode::FUNCTION_DRAINING)) => {
+                    cx.close(channel, CloseCode::SUCCESS);
+                    calling.peer_drained(&peer, cx);
+                }
                 Ok(Heard::Refused(number, code)) => calling.refused(&peer, number, code, cx),
                 Ok(Heard::TooMuch(number)) => {
-                    if let Some(line) = cx.shared.lines.get_mut(&channel) {
-                        line.refuse(number, CloseCode::BUSY);
-                    }
-                    cx.flush(channel);
+                    let call = Some((channel, number));
+                    cx.with_line(call, |line, number| line.refuse(number, CloseCode::BUSY));
                 }
                 Ok(Heard::Nothing) => {}
                 Err(frames::Violation) => {

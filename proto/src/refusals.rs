@@ -53,6 +53,13 @@ impl Refusal {
             CloseCode::FUNCTION_OTHER_FORM => {
                 "one end has a stream as argument or answer where the other has one value"
             }
+            CloseCode::FUNCTION_TIMED_OUT => {
+                "the keyed call ran for too long and was stopped (see `with_keyed_timeout`)"
+            }
+            CloseCode::FUNCTION_ALREADY_EXECUTED => {
+                "a call with this key was already executed, and its response is no longer cached"
+            }
+            CloseCode::FUNCTION_DRAINING => "the handler's node is shutting down",
             CloseCode::FUNCTION_STOPPED => "the function was stopped while it ran",
             CloseCode::FUNCTION_FAILED => "the function panicked, or its result has no encoding",
             CloseCode::FUNCTION_BAD_ARGUMENT => "the argument is not of the function's type",

@@ -2,6 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
+#[path = "functions/keys.rs"]
+mod keys;
+#[path = "functions/stress.rs"]
+mod stress;
 #[path = "functions/world.rs"]
 mod world;
 

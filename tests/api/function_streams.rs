@@ -131,7 +131,7 @@ async fn a_lost_handler_ends_its_streams() -> anyhow::Result<()> {
     let count = soon(Count::online_caller(&b)).await;
     let mut items = count.stream(5);
     assert_eq!(soon(items.next()).await.expect("one").expect("it"), 5);
-    a.shutdown().await;
+    a.shutdown_within(Duration::from_millis(100)).await;
     let error = soon(items.next()).await.expect("an end").expect_err("it is lost");
     assert!(matches!(error, CallError::Transport(_)) && error.may_have_run(), "{error}");
     assert!(soon(items.next()).await.is_none());

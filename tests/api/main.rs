@@ -6,6 +6,7 @@ mod common;
 mod bounds;
 mod collections;
 mod declare;
+mod function_faults;
 mod function_streams;
 mod functions;
 mod ids;

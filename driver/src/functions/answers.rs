@@ -1,6 +1,7 @@
 //! Calls whose answer or argument is a stream, at the caller.
 
 use std::{
+    convert::Infallible,
     fmt,
     future::poll_fn,
     marker::PhantomData,
@@ -23,7 +24,7 @@ use mosaik_proto::{
 use super::{
     caller::{Caller, Open, returned},
     error::CallError,
-    flow::{End, Reader},
+    flow::{End, ReadError, Reader, Unsendable},
     registry::Pending,
 };
 use crate::datum::Datum;
@@ -50,21 +51,26 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// as the function takes them. The answer may come before the last one; the others are dropped then.
     ///
     /// # Errors
-    /// As [`call`](Self::call). The caller's time limit is for a handler to begin; no other one goes on if that is lost.
+    /// As [`call`](Self::call). The caller's time limit is for a handler to begin; no other one goes on if that is lost. An
+    /// item that cannot be encoded aborts the upload with [`CallError::Transport`], because the function may have read
+    /// earlier ones.
     pub async fn upload(
         &self,
         requests: impl Stream<Item = Req> + Send,
     ) -> Result<Res, CallError<E>> {
         let call = self.ongoing(Bytes::new(), Form { fed: true, ..Form::PLAIN });
         let answer = poll_fn(|cx| call.pending.poll(cx));
-        let sends = call.end.pour(requests.map(Ok::<_, ()>));
+        let sends = async {
+            let Ok(()) = call.end.pour(requests.map(Ok::<_, Infallible>)).await?;
+            call.end.finish().await;
+            Ok(())
+        };
         match select(answer, pin!(sends)).await {
             Either::Left((answer, _)) => returned(answer),
-            Either::Right((Ok(_), answer)) => {
-                call.end.finish();
-                returned(answer.await)
+            Either::Right((Ok(()), answer)) => returned(answer.await),
+            Either::Right((Err(error), _)) => {
+                Err(CallError::Transport(Box::new(UploadAborted(error))))
             }
-            Either::Right((Err(error), _)) => Err(CallError::Encode(Box::new(error))),
         }
     }
 
@@ -73,10 +79,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let call = registry.number();
         // The loop finds it when the first bytes come.
         let end = Arc::new(End::new(&registry.pipes, Flow::Call(call)));
-        let pending = registry.call(call, &self.cell, argument, self.terms(form));
+        let pending = registry.call(call, &self.cell, argument, self.terms(form), None);
         Ongoing { call, pending, end, open }
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("the upload was aborted, and the function may have read a part of it: {0}")]
+struct UploadAborted(#[source] Unsendable);
 
 /// A call with streams that goes on. Dropped before its end it is given up.
 struct Ongoing {
@@ -115,6 +125,12 @@ impl<Res: Datum, E: Datum> Stream for Answers<Res, E> {
                 Poll::Ready(Some(Ok(bytes))) => {
                     Some(Res::decode(&bytes).map_err(|error| CallError::Decode(Box::new(error))))
                 }
+                // The reason for which the call ended says more than the partial item.
+                Poll::Ready(Some(Err(error @ ReadError::Truncated))) => match call.pending.poll(cx)
+                {
+                    Poll::Ready(Err(failure)) => Some(Err(failure.into())),
+                    _ => Some(Err(CallError::Decode(Box::new(error)))),
+                },
                 Poll::Ready(Some(Err(error))) => Some(Err(CallError::Decode(Box::new(error)))),
                 Poll::Ready(None) => match call.pending.poll(cx) {
                     Poll::Ready(Ok(Returned::Ok(_))) => None,

@@ -14,7 +14,7 @@ use futures_util::{Stream, StreamExt as _, stream::FuturesUnordered};
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerInfo},
-    functions::{Demands, Failure, Form, Ranking, Returned, Target, Terms},
+    functions::{Demands, Failure, Form, Ranking, Request, Returned, Target, Terms},
     ids::{CallId, CallerId, FunctionId, Tag},
     limits,
     streams::Condition,
@@ -105,24 +105,25 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         timeout: Duration,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
         let terms = Terms { timeout, hedge: self.hedge, ..self.terms(Form::PLAIN) };
-        self.begin(&request, terms)
+        self.begin(&request, terms, None)
     }
 
-    /// Calls the function so that it runs once at most, whatever happens. A call with the same key, also one that is made
-    /// later by this node, gets the answer of the first one, as long as the handler that ran it remembers it
-    /// ([`ANSWERS_KEPT`](limits::ANSWERS_KEPT)).
+    /// Calls the function with an idempotency key. A later call of this node with the same key does not run it again,
+    /// and gets the first response. All 32 bytes of the key count.
+    ///
+    /// The function continues if this future is dropped or times out, up to the handler's
+    /// [keyed timeout](super::handler::Builder::with_keyed_timeout). A node remembers its last
+    /// [`KEYS_KEPT`](limits::KEYS_KEPT) keys, in memory; a retry with an older key runs again.
     ///
     /// # Errors
     /// As [`call`](Self::call). [`CallError::Transport`] if the handler that had the call is gone.
+    /// [`CallError::already_executed`] if the first response is no longer cached.
     pub fn call_once<K: Into<Digest>>(
         &self,
         key: K,
         request: Req,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, K, Req, Res, E> {
-        let digest = key.into();
-        let key = digest.as_bytes().first_chunk().copied();
-        let terms = Terms { key, ..self.terms(Form::PLAIN) };
-        self.begin(&request, terms)
+        self.begin(&request, self.terms(Form::PLAIN), Some(key.into()))
     }
 
     /// Calls the function at every handler that is there now. The stream has one result for each, in the order in which
@@ -137,7 +138,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             .map(|handler| {
                 let peer = handler.id();
                 let terms = Terms { target: Target::Peer(peer), ..self.terms(Form::PLAIN) };
-                let result = self.begin(request, terms);
+                let result = self.begin(request, terms, None);
                 async move { (peer, result.await) }
             })
             .collect();
@@ -169,12 +170,13 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: &Req,
         terms: Terms,
+        key: Option<Digest>,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
         let argument = self.argument(request);
         async move {
             let registry = &self.open.registry;
             let call = registry.number();
-            let pending = registry.call(call, &self.cell, argument?, terms);
+            let pending = registry.call(call, &self.cell, argument?, terms, key);
             let waits = Waits { call, pending: &pending, registry };
             let result = poll_fn(|cx| waits.pending.poll(cx)).await;
             // There is nothing left to be given up.
@@ -233,6 +235,7 @@ pub struct Builder<'a, Req, Res, E = ()> {
     demands: Demands,
     ranking: Ranking,
     online_when: Condition,
+    own: bool,
     timeout: Duration,
     hedge: Option<Duration>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -247,6 +250,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             demands: Demands::default(),
             ranking: Ranking::default(),
             online_when: Condition::at_least(1),
+            own: false,
             timeout: TIMEOUT,
             hedge: None,
             types: PhantomData,
@@ -287,6 +291,12 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// a zone it is another function than the one of the same id outside. A later call takes the place of an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
+        self
+    }
+
+    /// Uses a handler on this node too, under the same rules as any other. Default: only other nodes.
+    pub const fn with_own(mut self, yes: bool) -> Self {
+        self.own = yes;
         self
     }
 
@@ -345,6 +355,9 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 Tracer::new(registry.shared.me, function),
             )
         });
+        if self.own {
+            registry.outbox.post(Request::IncludeOwn(cell.id()));
+        }
         let when = When::new(Arc::clone(&cell.status), SearchTrigger::of(&registry.shared));
         let open = Arc::new(Open { id: cell.id(), registry });
         Caller { function, cell, open, when, timeout, hedge, types: PhantomData }

@@ -10,12 +10,13 @@ use mosaik_proto::{
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// Why every handler refused a call: the reason of the last one.
+/// Why a handler refused or aborted a call. If several refused, the reason of the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rejection {
     /// The code that the handler gave.
     pub error_code: CloseCode,
+    may_have_run: bool,
 }
 
 impl fmt::Display for Rejection {
@@ -33,10 +34,11 @@ pub enum CallError<E> {
     Timeout,
     /// Nobody served the function in time. It did not run.
     Unavailable,
-    /// Every handler refused, and it did not run; or it failed
-    /// ([`FUNCTION_FAILED`](CloseCode::FUNCTION_FAILED)).
+    /// Every handler refused, and it did not run. Or it began and has no response: it panicked, an upload broke off, a
+    /// keyed call was stopped, or its response is [no longer cached](Self::already_executed).
+    /// [`may_have_run`](Self::may_have_run) tells these apart.
     Rejected(Rejection),
-    /// The handler was lost, or this node ended, before the answer came. It may have run.
+    /// The handler was lost, an upload could not be sent, or this node ended, before the answer came. It may have run.
     Transport(Cause),
     /// The argument has no encoding, or is above [`CALL_BYTES`](mosaik_proto::limits::CALL_BYTES). It did not run.
     Encode(Cause),
@@ -50,9 +52,16 @@ impl<E> CallError<E> {
     pub const fn may_have_run(&self) -> bool {
         match self {
             Self::Application(_) | Self::Timeout | Self::Transport(_) | Self::Decode(_) => true,
-            Self::Rejected(why) => why.error_code.code() == CloseCode::FUNCTION_FAILED.code(),
+            Self::Rejected(why) => why.may_have_run,
             Self::Unavailable | Self::Encode(_) => false,
         }
+    }
+
+    /// True if an earlier [`call_once`](super::Caller::call_once) with this key ran, and its response is no longer cached.
+    #[must_use]
+    pub const fn already_executed(&self) -> bool {
+        let code = CloseCode::FUNCTION_ALREADY_EXECUTED.code();
+        matches!(self, Self::Rejected(why) if why.error_code.code() == code)
     }
 }
 
@@ -63,11 +72,14 @@ struct HandlerLost;
 
 impl<E> From<Failure> for CallError<E> {
     fn from(failure: Failure) -> Self {
+        let rejected =
+            |error_code, may_have_run| Self::Rejected(Rejection { error_code, may_have_run });
         match failure {
             Failure::Unavailable => Self::Unavailable,
-            Failure::Rejected(error_code) => Self::Rejected(Rejection { error_code }),
+            Failure::Rejected(code) => rejected(code, code == CloseCode::FUNCTION_FAILED),
+            Failure::Aborted(code) => rejected(code, true),
             Failure::Timeout => Self::Timeout,
-            Failure::Busy => Self::Rejected(Rejection { error_code: CloseCode::BUSY }),
+            Failure::Busy => rejected(CloseCode::BUSY, false),
             _ => Self::Transport(Box::new(HandlerLost)),
         }
     }
@@ -82,8 +94,11 @@ impl<E: fmt::Debug> fmt::Display for CallError<E> {
             ),
             Self::Unavailable => f.write_str(
                 "nobody served the function in time, so it did not run; `when().available()` waits \
-                 for a handler",
+                 for a handler, and a handler on this node needs a caller with `with_own(true)`",
             ),
+            Self::Rejected(reason) if reason.may_have_run && !self.already_executed() => {
+                write!(f, "the call has no result, but the function may have run: {reason}")
+            }
             Self::Rejected(reason) => write!(f, "the call has no result: {reason}"),
             Self::Transport(error) => write!(f, "{error}"),
             Self::Encode(error) => write!(f, "the argument cannot be sent: {error}"),

@@ -44,10 +44,11 @@ impl Pipes {
         }
     }
 
-    /// Ends every pipe, because the node has ended.
+    /// Ends every pipe, because the node has ended. Uploads are aborted when their functions are dropped.
     pub(super) fn end(&self) {
         let open = std::mem::take(&mut *lock(&self.open));
-        open.into_values().for_each(|pipe| pipe.end());
+        let calls = open.iter().filter(|(flow, _)| matches!(flow, Flow::Call(_)));
+        calls.for_each(|(_, pipe)| pipe.end());
     }
 }
 
@@ -58,8 +59,10 @@ pub(super) struct Pipe(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     came: VecDeque<Bytes>,
-    /// Nothing more comes.
+    /// The other end has sent everything.
     ended: bool,
+    /// The function of an upload has returned or was stopped, so nothing more is accepted.
+    released: bool,
     reader: Option<Waker>,
     given: u64,
     allowed: u64,
@@ -70,7 +73,9 @@ impl Pipe {
     /// Takes bytes of the other end; none are its end.
     pub(super) fn come(&self, bytes: Bytes) {
         self.change(|state| {
-            if bytes.is_empty() {
+            if state.released {
+                return None;
+            } else if bytes.is_empty() {
                 state.ended = true;
             } else {
                 state.came.push_back(bytes);
@@ -98,11 +103,12 @@ impl Pipe {
     }
 
     /// The next bytes, or `None` behind the last.
-    fn poll(&self, cx: &Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
         let state = &mut *lock(&self.0);
         match state.came.pop_front() {
-            Some(bytes) => Poll::Ready(Some(bytes)),
+            Some(bytes) => Poll::Ready(Some(Ok(bytes))),
             None if state.ended => Poll::Ready(None),
+            None if state.released => Poll::Ready(Some(Err(ReadError::Aborted))),
             None => {
                 state.reader = Some(cx.waker().clone());
                 Poll::Pending
@@ -122,6 +128,18 @@ impl Pipe {
     }
 }
 
+/// Held by the function of an upload. Dropping it aborts the upload, unless that is complete.
+pub(super) struct UploadGuard(Arc<Pipe>);
+
+impl Drop for UploadGuard {
+    fn drop(&mut self) {
+        self.0.change(|state| {
+            state.released = true;
+            state.reader.take()
+        });
+    }
+}
+
 /// One end of a call with streams. The loop knows it as long as this lives.
 #[derive(Debug)]
 pub(super) struct End {
@@ -135,16 +153,26 @@ pub(super) struct End {
 #[error("an item of a stream cannot be sent: {0}")]
 pub(super) struct Unsendable(String);
 
-/// The error of a reader whose bytes are no sequence of items.
+/// Why a reader has no next item.
 #[derive(Debug, thiserror::Error)]
-#[error("what came is not a stream of items")]
-pub(super) struct Malformed;
+pub(super) enum ReadError {
+    #[error("the received bytes are not a stream of items")]
+    Malformed,
+    #[error("the stream ended within an item")]
+    Truncated,
+    #[error("the call ended before the stream")]
+    Aborted,
+}
 
 impl End {
     pub(super) fn new(pipes: &Arc<Pipes>, flow: Flow) -> Self {
         let pipe = Arc::<Pipe>::default();
         lock(&pipes.open).insert(flow, Arc::clone(&pipe));
         Self { flow, pipe, pipes: Arc::clone(pipes) }
+    }
+
+    pub(super) fn guard(&self) -> UploadGuard {
+        UploadGuard(Arc::clone(&self.pipe))
     }
 
     /// Sends all items of a stream, as the other end has room. Ends with the stream's own error, behind the items before it.
@@ -160,15 +188,13 @@ impl End {
                 next => next.map(Some),
             });
             let over = match next.await {
-                Some(Some(Ok(item))) => {
-                    append(&mut batch, &item)?;
-                    if batch.len() < BATCH {
-                        continue;
-                    }
-                    None
-                }
-                Some(Some(Err(error))) => Some(Err(error)),
-                Some(None) => Some(Ok(())),
+                Some(Some(Ok(item))) => match append(&mut batch, &item) {
+                    Ok(()) if batch.len() < BATCH => continue,
+                    Ok(()) => None,
+                    Err(unsendable) => Some(Err(unsendable)),
+                },
+                Some(Some(Err(error))) => Some(Ok(Err(error))),
+                Some(None) => Some(Ok(Ok(()))),
                 None => None,
             };
             if !batch.is_empty() {
@@ -176,13 +202,19 @@ impl End {
                 self.send(batch.split().freeze());
             }
             if let Some(over) = over {
-                return Ok(over);
+                return over;
             }
         }
     }
 
-    /// Says that the streamed argument is complete.
-    pub(super) fn finish(&self) {
+    /// Marks the upload as complete. Waits until a handler has begun, because the core would drop an earlier mark.
+    pub(super) async fn finish(&self) {
+        poll_fn(|cx| {
+            let state = &mut *lock(&self.pipe.0);
+            state.writer = Some(cx.waker().clone());
+            if state.allowed > 0 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
         self.send(Bytes::new());
     }
 
@@ -220,8 +252,15 @@ impl Reader {
         Self { end, buffer: BytesMut::new(), untold: 0 }
     }
 
+    /// Waits until the [`UploadGuard`] is dropped.
+    pub(super) fn poll_released(&self, cx: &Context<'_>) -> Poll<()> {
+        let state = &mut *lock(&self.end.pipe.0);
+        state.reader = Some(cx.waker().clone());
+        if state.released { Poll::Ready(()) } else { Poll::Pending }
+    }
+
     /// The next item, or `None` behind the last.
-    pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, Malformed>>> {
+    pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
         loop {
             match cut(&mut self.buffer) {
                 Ok(Some(item)) => return Poll::Ready(Some(Ok(item))),
@@ -229,7 +268,8 @@ impl Reader {
                 Err(malformed) => return Poll::Ready(Some(Err(malformed))),
             }
             match self.end.pipe.poll(cx) {
-                Poll::Ready(Some(bytes)) => {
+                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
+                Poll::Ready(Some(Ok(bytes))) => {
                     self.untold += bytes.len() as u64;
                     self.buffer.extend_from_slice(&bytes);
                     if self.untold >= TOLD {
@@ -240,7 +280,7 @@ impl Reader {
                 Poll::Ready(None) if self.buffer.is_empty() => return Poll::Ready(None),
                 Poll::Ready(None) => {
                     self.buffer.clear();
-                    return Poll::Ready(Some(Err(Malformed)));
+                    return Poll::Ready(Some(Err(ReadError::Truncated)));
                 }
                 Poll::Pending => return Poll::Pending,
             }
@@ -249,7 +289,7 @@ impl Reader {
 }
 
 /// Takes the first item off, if it is whole.
-fn cut(buffer: &mut BytesMut) -> Result<Option<Bytes>, Malformed> {
+fn cut(buffer: &mut BytesMut) -> Result<Option<Bytes>, ReadError> {
     let length = match **buffer {
         [first, second, ..] if first & 0x80 == 0 => {
             usize::from(u16::from_be_bytes([first, second]))
@@ -258,7 +298,7 @@ fn cut(buffer: &mut BytesMut) -> Result<Option<Bytes>, Malformed> {
         _ => return Ok(None),
     };
     if length > limits::CALL_BYTES {
-        return Err(Malformed);
+        return Err(ReadError::Malformed);
     }
     let Ok((at, length)) = item::locate(buffer, 0) else { return Ok(None) };
     buffer.advance(at);

@@ -1,11 +1,11 @@
 //! Handlers: functions that this node serves.
 
-use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
-    discovery::PeerInfo,
+    discovery::{EntryError, PeerInfo},
     functions::{Demands, Returned},
     ids::FunctionId,
     limits,
@@ -72,6 +72,11 @@ pub enum BuilderError {
         "this node serves the function already; drop that handler first, or name the function (`with_function_id`)"
     )]
     AlreadyExists,
+    /// This node's entry has no room to advertise another function, so no caller would find it.
+    #[error(
+        "the function cannot be advertised, so it is not served: {0}; serve fewer functions on this node"
+    )]
+    NotAdvertised(EntryError),
 }
 
 /// Configures a handler; [`serve`](Self::serve) begins it.
@@ -81,6 +86,7 @@ pub struct Builder<'a, Req, Res, E = ()> {
     function: Option<FunctionId>,
     demands: Demands,
     max_concurrent: usize,
+    keyed_timeout: Option<Duration>,
     zone: Option<Zone>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -88,7 +94,16 @@ pub struct Builder<'a, Req, Res, E = ()> {
 impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     pub(super) fn new(registry: &'a Arc<Registry>, function: Option<FunctionId>) -> Self {
         let (demands, max_concurrent) = (Demands::default(), usize::MAX);
-        Self { registry, function, demands, max_concurrent, zone: None, types: PhantomData }
+        let (keyed_timeout, zone) = (None, None);
+        Self {
+            registry,
+            function,
+            demands,
+            max_concurrent,
+            keyed_timeout,
+            zone,
+            types: PhantomData,
+        }
     }
 
     /// The id of the function. Default: that of its types.
@@ -128,9 +143,16 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Calls that may run at once; others go to other handlers. Default: no limit.
+    /// Calls that may run at once; others go to other handlers, or queue until their timeout. Default: no limit.
     pub const fn with_max_concurrent(mut self, calls: usize) -> Self {
         self.max_concurrent = calls;
+        self
+    }
+
+    /// How long a [keyed call](super::Caller::call_once) may run. It is then stopped at its next `await` and releases its
+    /// slot; retries get an error and do not run it again. Default: three times the caller's timeout, and at least 3 s.
+    pub const fn with_keyed_timeout(mut self, timeout: Duration) -> Self {
+        self.keyed_timeout = Some(timeout);
         self
     }
 
@@ -138,7 +160,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// at the next `await` when nobody waits for it any more.
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already.
+    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
     pub fn serve<F, Fut>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
@@ -153,7 +175,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// Serves a function that is a type, with its state.
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already.
+    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
     pub fn serve_fn<F>(mut self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Function<Req = Req, Res = Res, Err = E>,
@@ -181,10 +203,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let stats = Arc::new(Stats::new(metrics, reported));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
-        let terms = (self.demands, self.max_concurrent);
-        if !registry.serve(function, run, terms, self.zone.as_ref()) {
-            return Err(BuilderError::AlreadyExists);
-        }
+        let terms = (self.demands, self.max_concurrent, self.keyed_timeout);
+        registry.serve(function, run, terms, self.zone.as_ref())?;
         Ok(Handler { function, registry, stats, types: PhantomData })
     }
 }

@@ -7,7 +7,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
     time::Duration,
@@ -16,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
+    Digest,
     functions::{Demands, Failure, Flow, Form, Ranking, Request, Returned, Terms},
     ids::{CallId, CallerId, FunctionId},
     tickets::Zone,
@@ -26,12 +27,13 @@ use super::{
     cell::CallerCell,
     definition::CallContext,
     flow::{End, Pipe, Pipes},
+    handler::BuilderError,
     metrics::CallerMetrics,
     outbox::Outbox,
     stats::Stats,
 };
 use crate::{
-    shared::{Life, Shared},
+    shared::Shared,
     sync::cell::lock,
     trace::{Operation, Span},
     zones::Part,
@@ -77,6 +79,8 @@ pub(crate) struct Registry {
     calls: Mutex<BTreeMap<CallId, Arc<Pending>>>,
     pub(super) pipes: Arc<Pipes>,
     last: AtomicU64,
+    /// True once the loop handles no more requests, which is some time before the node has stopped.
+    ended: AtomicBool,
 }
 
 /// A call that waits for its answer.
@@ -143,6 +147,7 @@ impl Registry {
             pipes: Arc::new(Pipes::new(Arc::clone(&outbox))),
             outbox,
             last: AtomicU64::new(0),
+            ended: AtomicBool::new(false),
         }
     }
 
@@ -150,23 +155,19 @@ impl Registry {
         self.last.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn has_ended(&self) -> bool {
-        self.shared.life.read(|life| *life == Life::Stopped)
-    }
-
     // --- serving ---------------------------------------------------------------------------
 
-    /// Serves a function. False if this node does so already.
+    /// Serves a function and advertises it.
     pub(super) fn serve(
         &self,
         function: FunctionId,
         run: Arc<dyn Run>,
-        (demands, max_concurrent): (Demands, usize),
+        (demands, max_concurrent, keyed_timeout): (Demands, usize, Option<Duration>),
         zone: Option<&Zone>,
-    ) -> bool {
+    ) -> Result<(), BuilderError> {
         let mut served = lock(&self.served);
         if served.contains_key(&function) {
-            return false;
+            return Err(BuilderError::AlreadyExists);
         }
         // A handler waits for calls. The inspection handler is not the program's own.
         if function != mosaik_proto::inspect::FUNCTION {
@@ -174,28 +175,37 @@ impl Registry {
         }
         let form = run.form();
         served.insert(function, run);
-        self.outbox.post(Request::Serve { function, form, demands, max_concurrent });
+        let serve = Request::Serve { function, form, demands, max_concurrent };
+        let limit = keyed_timeout.map(|limit| Request::KeyedTimeout(function, limit));
+        self.outbox.post_all([serve].into_iter().chain(limit));
         // Others learn of it when it can be called.
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, Part::Function(function));
-            return true;
+            return Ok(());
         }
         let listed = self.shared.edit(|entry| {
             entry.functions().insert(function);
         });
-        if let Err(error) = listed {
-            tracing::error!(%function, %error, "the function is not listed in this node's entry, so nobody finds it");
+        if listed.is_err() {
+            self.outbox.post(Request::Withdraw(function));
+            let run = served.remove(&function);
+            // The function may own other handlers, whose drop takes the lock.
+            drop(served);
+            drop(run);
         }
-        true
+        listed.map_err(BuilderError::NotAdvertised)
     }
 
     pub(super) fn withdraw(&self, function: &FunctionId) {
         let mut served = lock(&self.served);
         if served.remove(function).is_some() {
             if !self.shared.leave_zone(&Part::Function(*function)) {
-                let _ = self.shared.edit(|entry| {
+                let unlisted = self.shared.edit(|entry| {
                     entry.functions().remove(function);
                 });
+                if let Err(error) = unlisted {
+                    tracing::warn!(%function, %error, "a dropped function is still advertised; its calls are refused");
+                }
             }
             self.outbox.post(Request::Withdraw(*function));
         }
@@ -246,16 +256,22 @@ impl Registry {
         cell: &CallerCell,
         argument: Bytes,
         terms: Terms,
+        key: Option<Digest>,
     ) -> Arc<Pending> {
         let (caller, pending) = (cell.id(), Arc::new(Pending::new(cell)));
         let terms = Terms { span: pending.span.id(), ..terms };
         lock(&self.calls).insert(call, Arc::clone(&pending));
         // Behind the insertion, so that the end of the node finds every call.
-        if self.has_ended() {
-            self.answer(call, Err(Failure::Unavailable), Duration::ZERO);
+        if self.ended.load(Ordering::SeqCst) {
+            // Nothing is known any more about earlier calls with the key.
+            let failure = if key.is_some() { Failure::Lost } else { Failure::Unavailable };
+            self.answer(call, Err(failure), Duration::ZERO);
         } else {
             self.shared.start_search();
-            self.outbox.post(Request::Call { call, caller, argument, terms });
+            self.outbox.post(match key {
+                Some(key) => Request::CallOnce { call, caller, argument, terms, key },
+                None => Request::Call { call, caller, argument, terms },
+            });
         }
         pending
     }
@@ -276,6 +292,7 @@ impl Registry {
 
     /// Ends every call, because the node has ended.
     pub(crate) fn end(&self) {
+        self.ended.store(true, Ordering::SeqCst);
         let calls = std::mem::take(&mut *lock(&self.calls));
         calls.into_values().for_each(|pending| pending.answer(Err(Failure::Lost), Duration::ZERO));
         self.pipes.end();

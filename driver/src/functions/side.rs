@@ -38,12 +38,23 @@ pub(crate) struct Side<R> {
     running: BTreeMap<InvocationId, AbortHandle>,
     /// Functions that are to run when the step is over.
     invoked: Vec<Invoked>,
+    drained: bool,
 }
 
 impl<R: Runtime> Side<R> {
     pub(crate) fn new(runtime: &Arc<R>, registry: Arc<Registry>) -> Self {
         let (requests, running, invoked) = Default::default();
-        Self { runtime: Arc::clone(runtime), registry, requests, running, invoked }
+        Self { runtime: Arc::clone(runtime), registry, requests, running, invoked, drained: false }
+    }
+
+    /// Starts the drain, after the requests that handles have made so far.
+    pub(crate) fn drain(&self) {
+        self.registry.outbox.post(Request::Drain);
+    }
+
+    /// True once the calls that were in flight at [`drain`](Self::drain) have ended.
+    pub(crate) const fn is_drained(&self) -> bool {
+        self.drained
     }
 
     /// Begins a turn: there are requests.
@@ -116,6 +127,7 @@ impl<R: Runtime> Side<R> {
                     cell.show(peers);
                 }
             }
+            Report::Drained => self.drained = true,
             _ => {}
         }
     }

@@ -1,13 +1,6 @@
 //! Functions whose answer or argument is a stream, at the handler.
 
-use std::{
-    fmt,
-    future::Future,
-    marker::PhantomData,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{
@@ -25,6 +18,7 @@ use super::{
     flow::{End, Reader},
     handler::{Builder, BuilderError, Handler, argument, encode},
     registry::{Outcome, Run},
+    requests::Requests,
     stats::{Counted, Stats},
 };
 use crate::datum::Datum;
@@ -35,7 +29,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// is polled while there is room for its items. It is dropped when nobody waits for it any more.
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already.
+    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
     pub fn serve_stream<F, S>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
@@ -49,9 +43,10 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
 
     /// Serves a closure that is given a stream of requests and returns one result, for callers that use
     /// [`Caller::upload`](super::Caller::upload). Callers send as the function takes; it may return before the last request.
+    /// [`Requests`] describes aborted uploads.
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already.
+    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
     pub fn serve_upload<F, Fut>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Requests<Req>, CallContext) -> Fut + Send + Sync + 'static,
@@ -133,54 +128,20 @@ impl<Req: Datum, Res: Datum, E: Datum> Run for Fed<Req, Res, E> {
         let Some(end) = end else {
             return Box::pin(async { Err(CloseCode::FUNCTION_OTHER_FORM) });
         };
-        let reader = Reader::new(Arc::new(end));
+        let guard = end.guard();
         let (broken, breaks) = AbortHandle::new_pair();
-        let requests = Requests { reader, broken, types: PhantomData };
-        let result = (self.call)(requests, context);
+        let result =
+            (self.call)(Requests::new(Reader::new(Arc::new(end)), broken.clone()), context);
         Box::pin(async move {
-            let mut counted = counted;
-            // A request that is none of this function's ends the call, whatever the function makes of it.
+            let (mut counted, _guard) = (counted, guard);
+            // An undecodable item fails the call, even if the function ignores the error.
             let returned = match Abortable::new(result, breaks).await {
-                Ok(Ok(value)) => encode(&value).map(Returned::Ok),
+                Ok(Ok(value)) if !broken.is_aborted() => encode(&value).map(Returned::Ok),
                 Ok(Err(error)) => encode(&error).map(Returned::Err),
-                Err(_) => Err(CloseCode::FUNCTION_BAD_ARGUMENT),
+                _ => Err(CloseCode::FUNCTION_BAD_ARGUMENT),
             };
             counted.served = returned.is_ok();
             returned
         })
-    }
-}
-
-/// The requests of one call, as its caller sends them. The stream ends behind the last one; if the caller is lost before, the
-/// function is stopped.
-pub struct Requests<Req> {
-    reader: Reader,
-    broken: AbortHandle,
-    types: PhantomData<fn() -> Req>,
-}
-
-impl<Req: Datum> Stream for Requests<Req> {
-    type Item = Req;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Req>> {
-        match self.reader.poll(cx) {
-            Poll::Ready(Some(Ok(bytes))) => match Req::decode(&bytes) {
-                Ok(request) => return Poll::Ready(Some(request)),
-                Err(error) => {
-                    tracing::info!(%error, "a call ends: a request is not of this function's type");
-                }
-            },
-            Poll::Ready(Some(Err(error))) => tracing::info!(%error, "a call ends"),
-            Poll::Ready(None) => return Poll::Ready(None),
-            Poll::Pending => return Poll::Pending,
-        }
-        self.broken.abort();
-        Poll::Pending
-    }
-}
-
-impl<Req> fmt::Debug for Requests<Req> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Requests").finish_non_exhaustive()
     }
 }

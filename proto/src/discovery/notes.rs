@@ -71,6 +71,8 @@ abilities! {
     SHARED_STREAMS = 6,
     /// Reads and answers calls with streams (FUN-08).
     CALL_STREAMS = 7,
+    /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
+    CALL_OPTIONS = 14,
     /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
     LIFECYCLE = 9,
 }

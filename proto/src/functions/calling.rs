@@ -1,5 +1,9 @@
 //! The caller's side: who gets a call, and who gets it next if that fails.
 
+mod callers;
+mod queueing;
+mod responses;
+
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
@@ -9,17 +13,19 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    Action, Demands, Failure, Flow, Form, Ranking, Report, Returned, Target, Terms,
-    context::{Cx, Timer, Way},
+    Failure, Flow, Form, Report, Returned, Target, Terms,
+    backlog::Pin,
+    context::{Cx, Timer},
     frames,
-    handlers::{Caller, Handler},
-    keys::{self, Bound, Key, Keys},
-    line::Line,
+    handlers::{Caller, Choice},
+    health::Outcome,
+    key::Key,
+    keys::{self, Bound, Keys},
 };
 use crate::{
     by_peer::ByPeer,
-    discovery::PeerEntry,
-    ids::{CallId, CallerId, ChannelId, FunctionId, PeerId},
+    discovery::Abilities,
+    ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
     limits,
     time::Instant,
     trace::wants_spans,
@@ -36,6 +42,14 @@ pub(super) struct Calling {
     calls: BTreeMap<CallId, Call>,
     attempts: BTreeMap<u64, Attempt>,
     keys: Keys,
+    /// The functions that this node serves itself.
+    own: BTreeSet<FunctionId>,
+    /// Peers that are shutting down, with the link on which they said so: their next process has another link.
+    draining: BTreeMap<PeerId, Option<LinkId>>,
+    /// Callers whose backlog may be able to advance.
+    ready: BTreeSet<CallerId>,
+    /// Calls that this node's own shutdown waits for.
+    awaited: BTreeSet<CallId>,
     last: u64,
 }
 
@@ -48,17 +62,40 @@ struct Call {
     begun: Instant,
     /// Handlers that refused or were lost in this round.
     tried: BTreeSet<PeerId>,
+    /// Handlers that had no capacity for it since it was last queued.
+    full: BTreeSet<PeerId>,
     /// The attempts under way, by their numbers.
     attempts: BTreeSet<u64>,
     /// The last refusal.
     refusal: Option<CloseCode>,
     /// True if a handler was lost that had the call.
     lost: bool,
-    /// The key of a call that must run once at most.
+    /// The idempotency key, scoped to the function.
     key: Option<Key>,
+    /// The unscoped head of that key, as handlers get it.
+    head: [u8; 16],
     rounds: u32,
     /// True if a handler has begun with a call with streams.
     began: bool,
+}
+
+impl Call {
+    fn left(&self, now: Instant) -> Duration {
+        self.terms.timeout.saturating_sub(now.since(self.begun))
+    }
+
+    /// The key and the options for a handler. One that is not `able` to read options gets 16 bytes of the key.
+    fn options(&self, bound: Option<Bound>, able: bool) -> (Option<[u8; 16]>, frames::Options) {
+        let Some(key) = self.key.map(|key| Key { head: self.head, ..key }) else {
+            return Default::default();
+        };
+        if able {
+            let timeout = millis(self.terms.timeout);
+            return (Some(key.head), frames::Options { tail: key.tail, timeout, queue: false });
+        }
+        let shares_head = bound.is_some_and(|bound| bound.shares_head);
+        (Some(if shares_head { key.folded() } else { key.head }), frames::Options::default())
+    }
 }
 
 /// A call at one handler.
@@ -80,233 +117,138 @@ impl Calling {
             calls: BTreeMap::new(),
             attempts: BTreeMap::new(),
             keys: Keys::new(),
+            own: BTreeSet::new(),
+            draining: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            awaited: BTreeSet::new(),
             last: 0,
         }
     }
-
-    // --- callers ---------------------------------------------------------------------------
-
-    pub(super) fn open(
-        &mut self,
-        id: CallerId,
-        function: FunctionId,
-        (demands, ranking): (Demands, Ranking),
-        cx: &mut Cx<'_>,
-    ) {
-        let (handlers, waiting) = (BTreeMap::new(), BTreeSet::new());
-        self.callers.insert(id, Caller { function, demands, ranking, handlers, waiting });
-        self.by_function.insert((function, id));
-        for peer in cx.env.catalog.peers().filter(|entry| entry.serves(&function)) {
-            self.look(id, &peer.id(), Some(peer), cx);
-        }
-    }
-
-    pub(super) fn close(&mut self, id: CallerId, cx: &mut Cx<'_>) {
-        let calls = self.calls.iter().filter(|(_, call)| call.caller == id);
-        for call in calls.map(|(call, _)| *call).collect::<Vec<_>>() {
-            self.give_up(call, cx);
-        }
-        let Some(caller) = self.callers.remove(&id) else { return };
-        self.by_function.remove(&(caller.function, id));
-        for peer in caller.handlers.keys() {
-            if self.known.remove(peer, &id) {
-                cx.out.push(Action::Unwant(*peer));
-                // A guest visits node after node, and every line that stayed would keep its link.
-                let visits = cx.env.catalog.local().is_some_and(|ours| ours.is_guest());
-                if let Some(line) = cx.shared.ours.get(peer).copied().filter(|_| visits) {
-                    cx.close(line, CloseCode::SUCCESS);
-                }
-            }
-        }
-    }
-
-    /// Looks at a peer anew: its entry, its tickets or its link changed.
-    pub(super) fn consider(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let entry = cx.env.catalog.get(peer);
-        let mut concerned: BTreeSet<CallerId> = self.known.of(peer).collect();
-        let served = |entry: &'_ &PeerEntry| {
-            entry.functions().iter().chain(entry.hidden_functions()).copied().collect::<Vec<_>>()
-        };
-        for function in entry.iter().flat_map(served) {
-            let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
-            concerned.extend(self.by_function.range(all).map(|(_, id)| *id));
-        }
-        for id in concerned {
-            self.look(id, peer, entry, cx);
-        }
-    }
-
-    /// The handlers that callers of a function know, if there are callers.
-    pub(super) fn handlers_of(&self, function: &FunctionId) -> Option<BTreeSet<PeerId>> {
-        let mut callers = self.callers_of(*function).peekable();
-        callers.peek()?;
-        Some(callers.flat_map(|caller| caller.handlers.keys().copied()).collect())
-    }
-
-    /// The callers of a function.
-    pub(super) fn callers_of(&self, function: FunctionId) -> impl Iterator<Item = &Caller> {
-        let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
-        self.by_function.range(all).filter_map(|(_, id)| self.callers.get(id))
-    }
-
-    /// Whether a peer is a handler for a caller.
-    fn look(&mut self, id: CallerId, peer: &PeerId, entry: Option<&PeerEntry>, cx: &mut Cx<'_>) {
-        let Some(caller) = self.callers.get_mut(&id) else { return };
-        let entry = entry.filter(|entry| entry.serves(&caller.function));
-        let entry = entry.filter(|entry| cx.judge(&caller.demands, entry).is_ok());
-        let known = caller.handlers.contains_key(peer);
-        let room = caller.handlers.len() < limits::HANDLERS;
-        let changed = match (entry, caller.handlers.get_mut(peer)) {
-            (Some(entry), Some(handler)) if handler.entry == *entry => false,
-            (Some(entry), Some(handler)) => {
-                handler.entry = entry.clone();
-                handler.rank = caller.ranking.of(&cx.info(entry));
-                true
-            }
-            (Some(entry), None) if room => {
-                let rank = caller.ranking.of(&cx.info(entry));
-                caller.handlers.insert(*peer, Handler::new(entry.clone(), rank));
-                true
-            }
-            (Some(_), None) => false,
-            (None, _) => caller.handlers.remove(peer).is_some(),
-        };
-        let knows = caller.handlers.contains_key(peer);
-        if changed {
-            let peers = caller.entries();
-            cx.report(Report::Handlers { caller: id, peers });
-        }
-        if knows && !known && self.known.add(*peer, id) {
-            cx.out.push(Action::Want(*peer));
-        } else if known && !knows && self.known.remove(peer, &id) {
-            cx.out.push(Action::Unwant(*peer));
-        }
-        if knows || changed {
-            self.wake(id, cx);
-        }
-    }
-
-    /// Tries the calls again that found nobody to go to.
-    fn wake(&mut self, id: CallerId, cx: &mut Cx<'_>) {
-        let Some(caller) = self.callers.get_mut(&id) else { return };
-        for call in core::mem::take(&mut caller.waiting) {
-            self.dispatch(call, cx);
-        }
-    }
-
-    /// Notes that there is a link with a peer now.
-    pub(super) fn connected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        // Its entry is looked at anew: it may be that of its next life, which remembers no keys (FUN-06).
-        self.consider(peer, cx);
-    }
-
-    // --- calls -----------------------------------------------------------------------------
 
     pub(super) fn call(
         &mut self,
         id: CallId,
         caller: CallerId,
-        (argument, terms): (Bytes, Terms),
+        (argument, terms, key): (Bytes, Terms, Option<Key>),
         cx: &mut Cx<'_>,
     ) {
-        if self.calls.len() >= limits::CALLS {
-            let (result, took) = (Err(Failure::Busy), Duration::ZERO);
-            return cx.report(Report::Answered { call: id, result, took });
-        }
-        let (key, function) = (terms.key, self.callers.get(&caller).map(|it| it.function));
+        let scoped = |key: Key| Some(key.scoped(self.callers.get(&caller)?.function.as_bytes()));
         let call = Call {
             caller,
             argument,
             terms,
             begun: cx.now(),
             tried: BTreeSet::new(),
+            full: BTreeSet::new(),
             attempts: BTreeSet::new(),
             refusal: None,
             lost: false,
-            key: key.zip(function).map(|(key, function)| (function, key)),
+            key: key.and_then(scoped),
+            head: key.map_or([0; 16], |key| key.head),
             rounds: 0,
             began: false,
         };
+        if self.calls.len() >= limits::CALLS {
+            let failure =
+                if self.had_it(&call) { Failure::Aborted(CloseCode::BUSY) } else { Failure::Busy };
+            let (result, took) = (Err(failure), Duration::ZERO);
+            return cx.report(Report::Answered { call: id, result, took });
+        }
+        // A retry of a keyed call needs no slot, so it does not queue.
+        let is_retry = self.bound(&call).is_some();
         self.calls.insert(id, call);
         cx.shared.timers.set(Timer::Deadline(id), Some(cx.env.now.mono + terms.timeout));
-        self.dispatch(id, cx);
+        if is_retry { self.dispatch(id, cx) } else { self.enqueue_or_dispatch(id, cx) }
     }
 
     /// FUN-04: gives a call to the best handler that was not asked yet.
     fn dispatch(&mut self, id: CallId, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.get(&id) else { return };
-        let Some(caller) = self.callers.get(&call.caller) else { return };
-        let bound = call.key.and_then(|key| self.keys.get(&key));
-        if let Some(Bound { peer, life, .. }) = bound {
-            let handler = caller.handlers.get(&peer);
-            if handler.is_none_or(|it| keys::life(&it.entry) != life) {
-                // FUN-06: the only one that could answer without running it again is not there any more.
-                return self.end(id, Err(Failure::Lost), cx);
-            }
+        if self.key_is_lost(call) {
+            return self.end(id, Err(Failure::Lost), cx);
         }
-        let plain = call.terms.form == Form::PLAIN;
+        match self.choose(call, false, cx) {
+            Choice::Handler(peer) => self.attempt(id, peer, false, cx),
+            _ if !call.attempts.is_empty() => {}
+            Choice::Full => self.enqueue(id, cx),
+            Choice::Nobody => self.wait(id, cx),
+        }
+    }
+
+    fn bound(&self, call: &Call) -> Option<Bound> {
+        self.keys.get(call.key.as_ref()?)
+    }
+
+    /// FUN-06: true if the only process that could answer without running the call again is gone.
+    fn key_is_lost(&self, call: &Call) -> bool {
+        self.bound(call).is_some_and(|Bound { peer, life, .. }| {
+            let handler = self.callers.get(&call.caller).and_then(|it| it.handlers.get(&peer));
+            handler.is_none_or(|it| keys::life(&it.entry) != life)
+        })
+    }
+
+    fn pin(&self, call: &Call) -> Pin {
+        match call.terms.target {
+            Target::Best => self.bound(call).map(|bound| bound.peer),
+            Target::Peer(only) => Some(only),
+        }
+    }
+
+    /// Picks a handler. A `queued` call respects the handlers' windows; any other finds out by asking.
+    fn choose(&self, call: &Call, queued: bool, cx: &Cx<'_>) -> Choice {
+        let Some(caller) = self.callers.get(&call.caller) else { return Choice::Nobody };
+        let pin = self.pin(call);
         let may = |peer: &PeerId| {
-            let meant = match call.terms.target {
-                Target::Best => bound.is_none_or(|bound| bound.peer == *peer),
-                Target::Peer(only) => only == *peer,
-            };
-            let asked = || call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
-            let able = meant && !call.tried.contains(peer) && !asked();
-            if able { cx.env.paths.rtt(peer) } else { None }
+            let meant = pin.map_or_else(|| !self.draining.contains_key(peer), |pin| pin == *peer);
+            if meant && !call.tried.contains(peer) { cx.rtt(peer) } else { None }
         };
-        match caller.best(cx.env.now.mono, may) {
-            Some(peer) if plain || caller.knows_streams(&peer) => self.attempt(id, peer, cx),
+        caller.best(cx.now(), may, |peer, handler| {
+            let asked = call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
+            !asked && !call.full.contains(peer) && (!queued || handler.has_room())
+        })
+    }
+
+    fn attempt(&mut self, id: CallId, peer: PeerId, queued: bool, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let (form, now) = (call.terms.form, cx.now());
+        if form != Form::PLAIN && !cx.is_able(&peer, Abilities::CALL_STREAMS) {
             // FUN-08: its program is too old to understand the question.
-            Some(peer) => self.pass_over(id, peer, CloseCode::FUNCTION_OTHER_FORM, cx),
-            None if !call.attempts.is_empty() => {}
-            None => self.wait(id, cx),
+            call.refusal = Some(CloseCode::FUNCTION_OTHER_FORM);
+            call.tried.insert(peer);
+            return self.dispatch(id, cx);
         }
-    }
-
-    /// Goes on with the other handlers.
-    fn pass_over(&mut self, id: CallId, peer: PeerId, code: CloseCode, cx: &mut Cx<'_>) {
-        let Some(call) = self.calls.get_mut(&id) else { return };
-        call.refusal = Some(code);
-        call.tried.insert(peer);
-        self.dispatch(id, cx);
-    }
-
-    fn attempt(&mut self, id: CallId, peer: PeerId, cx: &mut Cx<'_>) {
         let Some(channel) = cx.line_to(peer) else { return };
-        let Some(call) = self.calls.get_mut(&id) else { return };
         let Some(caller) = self.callers.get_mut(&call.caller) else { return };
+        let function = caller.function;
+        let Some(handler) = caller.begin(&peer, now) else { return };
+        let bound = call.key.map(|key| self.keys.begin(key, peer, keys::life(&handler.entry)));
+        let able = handler.entry.abilities().has(Abilities::CALL_OPTIONS);
+        let (key, options) = call.options(bound, able);
         self.last += 1;
-        let (number, now) = (self.last, cx.now());
-        let left = call.terms.timeout.saturating_sub(now.since(call.begun));
+        let number = self.last;
         let front = frames::Call {
             number,
-            function: caller.function,
-            left: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
-            key: call.terms.key,
+            function,
+            left: millis(call.left(now)),
+            key,
             size: call.argument.len() as u32,
-            span: call.terms.span.filter(|_| wants_spans(cx.env.catalog.get(&peer))),
+            span: call.terms.span.filter(|_| wants_spans(Some(&handler.entry))),
+            options: frames::Options { queue: queued && able, ..options },
         };
         if let Some(line) = cx.shared.lines.get_mut(&channel) {
-            let (form, argument) = (call.terms.form, call.argument.clone());
             if form == Form::PLAIN {
-                line.call(front, argument);
+                line.call(front, call.argument.clone());
             } else {
                 let window = if form.streamed { limits::FLOW_WINDOW } else { 0 };
-                line.stream(frames::Streamed { call: front, form, window }, argument);
-            }
-        }
-        if let Some(handler) = caller.handlers.get_mut(&peer) {
-            handler.begin(now);
-            if let Some(key) = call.key {
-                self.keys.begin(key, peer, keys::life(&handler.entry));
+                line.stream(frames::Streamed { call: front, form, window }, call.argument.clone());
             }
         }
         call.attempts.insert(number);
-        let timed = call.terms.form == Form::PLAIN;
+        let timed = form == Form::PLAIN;
         self.attempts.insert(number, Attempt { call: id, peer, at: now, timed });
         // With a key two handlers would run it twice, and two streams have no first one.
-        let alone = call.attempts.len() == 1 && call.terms.form == Form::PLAIN;
-        if let (Some(after), None, true) = (call.terms.hedge, call.terms.key, alone) {
+        let alone = call.attempts.len() == 1 && form == Form::PLAIN;
+        if let (Some(after), None, true) = (call.terms.hedge, call.key, alone) {
             cx.shared.timers.set(Timer::Hedge(id), Some(now + after));
         }
         cx.flush(channel);
@@ -317,9 +259,12 @@ impl Calling {
         let Some(call) = self.calls.get(&id) else { return };
         let again = !call.tried.is_empty();
         if let Some(code) = call.refusal {
-            let passes = matches!(code, CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY);
+            // During a rolling restart another handler is about to appear.
+            let passes = is_overload(code)
+                || code == CloseCode::FUNCTION_DRAINING && call.terms.target == Target::Best;
             if !passes && cx.now().since(call.begun) >= limits::CALL_GRACE {
-                let failure = if call.lost { Failure::Lost } else { Failure::Rejected(code) };
+                let failure =
+                    if self.had_it(call) { Failure::Lost } else { Failure::Rejected(code) };
                 return self.end(id, Err(failure), cx);
             }
         } else if call.lost && call.key.is_none() && matches!(call.terms.target, Target::Peer(_)) {
@@ -340,13 +285,22 @@ impl Calling {
         match timer {
             Timer::Deadline(id) => self.overdue(id, cx),
             Timer::Again(id) => {
-                if let Some(call) = self.calls.get_mut(&id) {
+                // A call that was woken in the meantime must not go to a second handler.
+                if let Some(call) = self.calls.get_mut(&id)
+                    && self.callers.get_mut(&call.caller).is_some_and(|it| it.waiting.remove(&id))
+                {
                     call.tried.clear();
                     call.rounds += 1;
                     self.dispatch(id, cx);
                 }
             }
-            Timer::Hedge(id) => self.dispatch(id, cx),
+            Timer::Hedge(id) => {
+                if self.calls.get(&id).is_some_and(|call| !call.attempts.is_empty()) {
+                    self.dispatch(id, cx);
+                }
+            }
+            Timer::Probe(caller) => self.probe(caller, cx),
+            Timer::Queued(..) | Timer::Keyed(_) => {}
             Timer::Tickets(peer) => self.consider(&peer, cx),
             Timer::Idle(channel) => {
                 let Some(line) = cx.shared.lines.get(&channel) else { return };
@@ -375,8 +329,7 @@ impl Calling {
 
     /// True if a handler had the call, or another one with its key, and is not known to have left it.
     fn had_it(&self, call: &Call) -> bool {
-        let bound = call.key.and_then(|key| self.keys.get(&key));
-        call.lost || bound.is_some_and(|bound| bound.may_have_run)
+        call.lost || self.bound(call).is_some()
     }
 
     fn end(&mut self, id: CallId, result: Result<Returned, Failure>, cx: &mut Cx<'_>) {
@@ -395,9 +348,13 @@ impl Calling {
         }
         if let Some(caller) = self.callers.get_mut(&call.caller) {
             caller.waiting.remove(&id);
+            caller.backlog.remove(id);
         }
+        self.awaited.remove(&id);
         for number in call.attempts {
-            let Some(attempt) = self.over(number, (call.caller, false), cx) else { continue };
+            let Some(attempt) = self.over(number, (call.caller, Outcome::Cancelled), cx) else {
+                continue;
+            };
             let channel = cx.shared.ours.get(&attempt.peer).copied();
             let mut unheard = false;
             cx.with_line(channel.map(|channel| (channel, number)), |line, number| {
@@ -411,21 +368,22 @@ impl Calling {
     fn over(
         &mut self,
         number: u64,
-        (caller, heard): (CallerId, bool),
+        (id, outcome): (CallerId, Outcome),
         cx: &mut Cx<'_>,
     ) -> Option<Attempt> {
         let attempt = self.attempts.remove(&number)?;
-        let handler =
-            self.callers.get_mut(&caller).and_then(|it| it.handlers.get_mut(&attempt.peer));
-        if let Some(handler) = handler {
-            handler.end(heard, cx.now());
-            if attempt.timed {
-                handler.measured(cx.now().since(attempt.at), cx.now());
+        if let Some(caller) = self.callers.get_mut(&id) {
+            if let Some(handler) = caller.handlers.get_mut(&attempt.peer) {
+                handler.end(outcome, attempt.timed.then(|| cx.now().since(attempt.at)), cx.now());
+            }
+            if !caller.backlog.is_empty() {
+                self.ready.insert(id);
             }
         }
         if let Some(channel) = cx.shared.ours.get(&attempt.peer)
             && let Some(line) = cx.shared.lines.get_mut(channel)
             && line.used.replace(cx.env.now.mono).is_none()
+            && attempt.peer != cx.env.catalog.local_id()
         {
             // One timer per line, not one per call: it looks for itself whether the line was used since.
             let idle = cx.env.now.mono + limits::LINE_IDLE;
@@ -451,91 +409,17 @@ impl Calling {
         Some((*channel, number))
     }
 
-    /// The attempt with this number at this peer, taken off its call.
-    fn take(&mut self, number: u64, peer: &PeerId, cx: &mut Cx<'_>) -> Option<CallId> {
-        let id = self.attempts.get(&number).filter(|attempt| attempt.peer == *peer)?.call;
-        let call = self.calls.get_mut(&id)?;
-        call.attempts.remove(&number);
-        let caller = call.caller;
-        self.over(number, (caller, true), cx)?;
-        Some(id)
-    }
-
-    // --- answers ---------------------------------------------------------------------------
-
-    pub(super) fn answered(
-        &mut self,
-        peer: &PeerId,
-        answer: frames::Answer,
-        value: Bytes,
-        cx: &mut Cx<'_>,
-    ) {
-        let Some(id) = self.take(answer.number, peer, cx) else { return };
-        let Some(call) = self.calls.get(&id) else { return };
-        call.key.into_iter().for_each(|key| self.keys.end(key, true));
-        if let Some(caller) = self.callers.get(&call.caller) {
-            cx.shared.refusals.forget(&(Way::Called, caller.function, *peer));
-        }
-        let returned = if answer.failed { Returned::Err(value) } else { Returned::Ok(value) };
-        self.end(id, Ok(returned), cx);
-    }
-
-    /// FUN-04: another handler gets a call that was refused.
-    pub(super) fn refused(&mut self, peer: &PeerId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
-        let Some(id) = self.take(number, peer, cx) else { return };
-        let Some(call) = self.calls.get_mut(&id) else { return };
-        if let Some(caller) = self.callers.get(&call.caller) {
-            cx.refused((Way::Called, caller.function, *peer), code);
-        }
-        let ran = matches!(code, CloseCode::FUNCTION_STOPPED | CloseCode::FUNCTION_FAILED);
-        let may_have_run = call.key.is_some_and(|key| {
-            self.keys.end(key, ran);
-            self.keys.get(&key).is_some_and(|bound| bound.may_have_run)
+    /// FUN-13: the shutdown waits for the calls that are at a handler or in a backlog now.
+    pub(super) fn drain(&mut self) {
+        let in_flight = self.calls.iter().filter(|(id, call)| {
+            !call.attempts.is_empty()
+                || self.callers.get(&call.caller).is_some_and(|it| it.backlog.contains(**id))
         });
-        match code {
-            // What made it panic would do so elsewhere too, and of a stream something may be gone.
-            _ if code == CloseCode::FUNCTION_FAILED
-                || call.began && code != CloseCode::FUNCTION_STOPPED =>
-            {
-                return self.end(id, Err(Failure::Rejected(code)), cx);
-            }
-            // An earlier attempt may have run, and who refuses now does not say.
-            CloseCode::FUNCTION_STOPPED if call.terms.form != Form::PLAIN => {
-                return self.end(id, Err(Failure::Lost), cx);
-            }
-            _ if may_have_run => {
-                return self.end(id, Err(Failure::Lost), cx);
-            }
-            CloseCode::FUNCTION_STOPPED => call.lost = true,
-            _ => call.refusal = Some(code),
-        }
-        call.tried.insert(*peer);
-        self.dispatch(id, cx);
+        self.awaited = in_flight.map(|(id, _)| *id).collect();
     }
 
-    /// Goes on with the calls of a line that ended: elsewhere, unless they must not run twice.
-    pub(super) fn lost(&mut self, line: &Line, cx: &mut Cx<'_>) {
-        let unsent: BTreeSet<u64> = Cx::unsent(line).into_iter().collect();
-        let there = self.attempts.iter().filter(|(_, attempt)| attempt.peer == line.peer);
-        for number in there.map(|(number, _)| *number).collect::<Vec<_>>() {
-            let Some(id) = self.take(number, &line.peer, cx) else { continue };
-            let Some(call) = self.calls.get_mut(&id) else { continue };
-            let sent = !unsent.contains(&number);
-            call.key.into_iter().for_each(|key| self.keys.end(key, sent));
-            if !sent {
-                // Nobody had it: it goes elsewhere.
-            } else if call.terms.form != Form::PLAIN {
-                // Items may have come or gone, and nobody else can go on behind them.
-                self.end(id, Err(Failure::Lost), cx);
-                continue;
-            } else {
-                call.lost = true;
-                if call.key.is_none() {
-                    call.tried.insert(line.peer);
-                }
-            }
-            self.dispatch(id, cx);
-        }
+    pub(super) fn is_drained(&self) -> bool {
+        self.awaited.is_empty()
     }
 
     /// Ends all calls, because the node ends.
@@ -546,4 +430,13 @@ impl Calling {
             self.end(id, Err(failure), cx);
         }
     }
+}
+
+/// True for a refusal that ends once the handler has finished other calls.
+const fn is_overload(code: CloseCode) -> bool {
+    matches!(code, CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY)
+}
+
+fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }

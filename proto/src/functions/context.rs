@@ -4,14 +4,15 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
+use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::{Action, Demands, Env, Report, frames, line::Line};
 use crate::{
     core::Outbox,
-    discovery::{PeerEntry, PeerInfo},
-    ids::{CallId, ChannelId, FunctionId, PeerId},
+    discovery::{Abilities, PeerEntry, PeerInfo},
+    ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     limits,
     refusals::{By, Refusals},
     tickets::Leases,
@@ -32,6 +33,12 @@ pub(super) enum Timer {
     Tickets(PeerId),
     /// A line had no call for a while.
     Idle(ChannelId),
+    /// A caller with a backlog tries its full handlers again.
+    Probe(CallerId),
+    /// A call has waited for a slot at this handler for too long.
+    Queued(ChannelId, u64),
+    /// A keyed call has run for too long.
+    Keyed(InvocationId),
 }
 
 /// Which end of calls this node is.
@@ -45,6 +52,11 @@ pub(super) enum Way {
 
 /// Ids of our channels for calls begin here, within those for streams.
 const FIRST: u64 = 1 << 40;
+
+/// The calling and the serving end of the line on which a node calls itself. No transport sees these ids.
+pub(super) fn loopback() -> [ChannelId; 2] {
+    [FIRST - 2, FIRST - 1].map(|n| Protocol::Stream.channel(n))
+}
 
 /// True for a channel that this node opened for calls.
 pub(crate) fn is_line(channel: ChannelId) -> bool {
@@ -63,6 +75,8 @@ pub(super) struct Shared {
     pub(super) refusals: Refusals<(Way, FunctionId, PeerId)>,
     pub(super) timers: TimerQueue<Timer>,
     pub(super) reports: VecDeque<Report>,
+    /// True if the loopback line may have frames to deliver.
+    pub(super) loopback_ready: bool,
 }
 
 impl Shared {
@@ -75,6 +89,7 @@ impl Shared {
             refusals: Refusals::new(),
             timers: TimerQueue::new(),
             reports: VecDeque::new(),
+            loopback_ready: false,
         }
     }
 }
@@ -86,7 +101,32 @@ pub(super) struct Cx<'a> {
     pub(super) out: &'a mut Outbox<Action>,
 }
 
-impl Cx<'_> {
+impl<'a> Cx<'a> {
+    pub(super) fn is_me(&self, peer: &PeerId) -> bool {
+        *peer == self.env.catalog.local_id()
+    }
+
+    /// The entry of a peer, or of this node.
+    pub(super) fn entry(&self, peer: &PeerId) -> Option<&'a PeerEntry> {
+        let catalog = self.env.catalog;
+        let own = || catalog.local().filter(|_| self.is_me(peer)).map(|signed| signed.entry());
+        catalog.get(peer).or_else(own)
+    }
+
+    /// The round-trip time to a peer that can be called now.
+    pub(super) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.env.paths.rtt(peer).or_else(|| self.is_me(peer).then_some(Duration::ZERO))
+    }
+
+    pub(super) fn link(&self, peer: &PeerId) -> Option<LinkId> {
+        self.env.paths.get(peer).map(|path| path.link)
+    }
+
+    /// True if a peer advertises an ability.
+    pub(super) fn is_able(&self, peer: &PeerId, ability: Abilities) -> bool {
+        self.entry(peer).is_some_and(|entry| entry.abilities().has(ability))
+    }
+
     pub(super) const fn now(&self) -> Instant {
         self.env.now.mono
     }
@@ -109,7 +149,14 @@ impl Cx<'_> {
         if let Some(channel) = self.shared.ours.get(&peer) {
             return Some(*channel);
         }
-        let link = self.env.paths.get(&peer)?.link;
+        if self.is_me(&peer) {
+            let [calling, serving] = loopback();
+            self.shared.ours.insert(peer, calling);
+            self.shared.lines.insert(calling, Line::new(peer, true, FrameReader::new()));
+            self.shared.lines.insert(serving, Line::new(peer, false, FrameReader::new()));
+            return Some(calling);
+        }
+        let link = self.link(&peer)?;
         let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
         self.shared.opened += 1;
         self.out.push(Action::Open { link, channel });
@@ -123,6 +170,10 @@ impl Cx<'_> {
     /// Sends what waits on a line, as far as there is room.
     pub(super) fn flush(&mut self, channel: ChannelId) {
         let Some(line) = self.shared.lines.get_mut(&channel) else { return };
+        if loopback().contains(&channel) {
+            self.shared.loopback_ready = true;
+            return;
+        }
         while let Some((head, body)) = line.next() {
             self.out.push(Action::Write { channel, head, body });
         }
@@ -181,7 +232,7 @@ impl Cx<'_> {
 
     /// The entry of a peer with the round-trip time to it.
     pub(super) fn info(&self, entry: &PeerEntry) -> PeerInfo {
-        PeerInfo::new(entry.clone(), self.env.paths.rtt(&entry.id()))
+        PeerInfo::new(entry.clone(), self.rtt(&entry.id()))
     }
 
     /// The calls on a line of which nothing was sent.

@@ -47,6 +47,10 @@ impl Flows {
         self.0.remove(&number);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The number of flows that may bring something here.
     pub(super) fn fed(&self) -> usize {
         self.0.values().filter(|flow| flow.granted > 0).count()

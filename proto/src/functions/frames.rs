@@ -12,6 +12,7 @@
 //! | 39 `FLOW` | both | number (u64), bytes of a stream; without any, the end of a streamed argument |
 //! | 40 `GRANT` | both | number, bytes of a stream that may be sent in all |
 //! | 41 `SPAN` | caller | number, span of the call that follows (TRC-03) |
+//! | 42 `OPTIONS` | caller | tail of the key, timeout, whether to queue, kind; then a `CALL` or `STREAM` payload |
 
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,10 @@ pub(super) const STREAM: u8 = 38;
 pub(super) const FLOW: u8 = 39;
 pub(super) const GRANT: u8 = 40;
 pub(super) const SPAN: u8 = 41;
+pub(super) const OPTIONS: u8 = 42;
+
+/// The number in a `REFUSED` that refuses all unanswered calls of its line (FUN-13). No call has it.
+pub(super) const ALL_CALLS: u64 = 0;
 
 /// Bytes of a number in front of a `PART` or a `FLOW`.
 pub(super) const NUMBER: usize = 8;
@@ -45,6 +50,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
     match kind {
         CALL | ANSWER => Some((FRONT + limits::CALL_PART) as u32),
         STREAM => Some((FRONT + 12 + limits::CALL_PART) as u32),
+        OPTIONS => Some((FRONT + 12 + 24 + limits::CALL_PART) as u32),
         PART | FLOW => Some((NUMBER + limits::CALL_PART) as u32),
         CANCEL => Some(10),
         REFUSED => Some(15),
@@ -66,6 +72,20 @@ pub(super) struct Call {
     /// The span of a trace, which travels in a frame of its own.
     #[serde(skip)]
     pub(super) span: Option<SpanContext>,
+    /// Sent in an `OPTIONS` frame around the call, unless they are the default.
+    #[serde(skip)]
+    pub(super) options: Options,
+}
+
+/// The parts of a call that only handlers with the ability `CALL_OPTIONS` read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Options {
+    /// The second half of the key.
+    pub(super) tail: Option<[u8; 16]>,
+    /// The whole timeout of a keyed call in milliseconds.
+    pub(super) timeout: u32,
+    /// True if the call should wait for a slot, because the caller found all handlers full.
+    pub(super) queue: bool,
 }
 
 /// The front of a `STREAM`.
@@ -115,6 +135,17 @@ impl Message {
             STREAM => {
                 let (streamed, rest) = wire::decode_first(&payload)?;
                 Ok(Self::Stream(streamed, behind(&payload, rest.len())))
+            }
+            OPTIONS => {
+                let ((options, kind), rest): ((Options, u8), _) = wire::decode_first(&payload)?;
+                if !matches!(kind, CALL | STREAM) {
+                    return Err(DecodeError);
+                }
+                let mut message = Self::read(kind, behind(&payload, rest.len()))?;
+                if let Self::Call(call, _) | Self::Stream(Streamed { call, .. }, _) = &mut message {
+                    call.options = options;
+                }
+                Ok(message)
             }
             FLOW if payload.len() >= NUMBER => Ok(Self::Flow(payload.get_u64(), payload)),
             GRANT => wire::decode(&payload).map(|(number, bytes)| Self::Grant(number, bytes)),

@@ -2,14 +2,8 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use crate::{
-    discovery::PeerEntry,
-    ids::{FunctionId, PeerId},
-    limits,
-};
-
-/// A key, which names a job of one function.
-pub(super) type Key = (FunctionId, [u8; 16]);
+use super::key::Key;
+use crate::{discovery::PeerEntry, ids::PeerId, limits};
 
 /// Tells the lives of a peer's process apart, by the moment of its start. Its incarnation does not: that of a process
 /// whose clock went back becomes the one before.
@@ -17,7 +11,8 @@ pub(super) fn life(entry: &PeerEntry) -> i64 {
     entry.started_at().timestamp_millis()
 }
 
-/// The handlers that calls with keys went to. No other one gets a call with the same key, now or later.
+/// The handlers that calls with keys went to. No other one gets a call with the same key, now or later. Keys are
+/// scoped to a function.
 #[derive(Debug)]
 pub(super) struct Keys {
     bound: BTreeMap<Key, Bound>,
@@ -35,6 +30,8 @@ pub(super) struct Bound {
     under_way: u32,
     /// True if the function may have run there.
     pub(super) may_have_run: bool,
+    /// True if another key had the same head first. A handler that compares only heads then gets the folded key.
+    pub(super) shares_head: bool,
 }
 
 impl Keys {
@@ -47,9 +44,12 @@ impl Keys {
     }
 
     /// Notes that a call goes to a handler.
-    pub(super) fn begin(&mut self, key: Key, peer: PeerId, life: i64) {
-        let fresh = Bound { peer, life, under_way: 0, may_have_run: false };
-        self.bound.entry(key).or_insert(fresh).under_way += 1;
+    pub(super) fn begin(&mut self, key: Key, peer: PeerId, life: i64) -> Bound {
+        let shares_head = self.bound.range(key.siblings()).next().is_some();
+        let fresh = Bound { peer, life, under_way: 0, may_have_run: false, shares_head };
+        let bound = self.bound.entry(key).or_insert(fresh);
+        bound.under_way += 1;
+        *bound
     }
 
     /// Notes that a call is over at its handler. If the function did not run, and no other call is under way there, the
@@ -63,7 +63,7 @@ impl Keys {
             self.bound.remove(&key);
         }
         // As many as a handler remembers.
-        while self.ended.len() > limits::ANSWERS_KEPT {
+        while self.ended.len() > limits::KEYS_KEPT {
             let Some(oldest) = self.ended.pop_front() else { return };
             self.bound.remove(&oldest);
         }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn fun_06_who_may_have_run_it_binds() {
-        let (mut keys, key) = (Keys::new(), (FunctionId::zero(), [1; 16]));
+        let (mut keys, key) = (Keys::new(), Key { head: [1; 16], tail: None });
         let peer = PeerId::from_bytes([1; 32]);
         keys.begin(key, peer, 7);
         keys.begin(key, peer, 7);
@@ -89,12 +89,12 @@ mod tests {
         keys.begin(key, peer, 7);
         keys.end(key, false);
         assert!(keys.get(&key).is_some_and(|bound| bound.may_have_run));
-        for n in 0..limits::ANSWERS_KEPT as u64 {
+        for n in 0..limits::KEYS_KEPT as u64 {
             let mut other = [2; 16];
             other[..8].copy_from_slice(&n.to_be_bytes());
-            keys.begin((FunctionId::zero(), other), peer, 7);
-            keys.end((FunctionId::zero(), other), true);
+            keys.begin(Key { head: other, tail: None }, peer, 7);
+            keys.end(Key { head: other, tail: None }, true);
         }
-        assert_eq!((keys.get(&key), keys.bound.len()), (None, limits::ANSWERS_KEPT));
+        assert_eq!((keys.get(&key), keys.bound.len()), (None, limits::KEYS_KEPT));
     }
 }

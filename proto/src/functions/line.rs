@@ -12,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use super::{
     flow::{Flows, Next},
     frames::{
-        self, ANSWER, Answer, CALL, CANCEL, Call, FLOW, GRANT, Message, NUMBER, PART, REFUSED,
-        SPAN, STREAM, Streamed, Violation,
+        self, ANSWER, Answer, CALL, CANCEL, Call, FLOW, GRANT, Message, NUMBER, OPTIONS, Options,
+        PART, REFUSED, SPAN, STREAM, Streamed, Violation,
     },
     outgoing::{Outgoing, Sending},
 };
@@ -35,6 +35,10 @@ pub(super) struct Line {
     /// The end of the last call on a line of ours. `None` until there was one: then a timer looks at it.
     pub(super) used: Option<Instant>,
     waiting: VecDeque<Outgoing>,
+    /// Messages of several parts that start once the receiver has room for them (FUN-03).
+    deferred: VecDeque<Outgoing>,
+    /// The total size of the messages that are partly sent.
+    unfinished: usize,
     /// Bytes written and not yet taken by the transport.
     debt: u64,
     coming: BTreeMap<u64, Coming>,
@@ -83,6 +87,8 @@ impl Line {
             reader,
             used: None,
             waiting: VecDeque::new(),
+            deferred: VecDeque::new(),
+            unfinished: 0,
             debt: 0,
             coming: BTreeMap::new(),
             held: 0,
@@ -92,16 +98,24 @@ impl Line {
     }
 
     pub(super) fn call(&mut self, call: Call, argument: Bytes) {
-        self.put_span(&call);
-        self.put(call.number, CALL, wire::encode(&call).into(), argument);
+        self.put_call(&call, CALL, wire::encode(&call), argument);
     }
 
     /// Calls with streams. The handler may send up to the window; we may send when it says so.
     pub(super) fn stream(&mut self, streamed: Streamed, argument: Bytes) {
         let number = streamed.call.number;
         self.flows.open(number, 0, streamed.window);
-        self.put_span(&streamed.call);
-        self.put(number, STREAM, wire::encode(&streamed).into(), argument);
+        self.put_call(&streamed.call, STREAM, wire::encode(&streamed), argument);
+    }
+
+    fn put_call(&mut self, call: &Call, kind: u8, front: Bytes, argument: Bytes) {
+        self.put_span(call);
+        if call.options == Options::default() {
+            self.put(call.number, kind, front.into(), argument);
+        } else {
+            let front = [wire::encode(&(call.options, kind)), front].concat();
+            self.put(call.number, OPTIONS, front, argument);
+        }
     }
 
     /// Takes a call with streams, and tells the caller so with the bytes that it may send.
@@ -152,8 +166,19 @@ impl Line {
     /// Tells the handler that nobody waits any more. True if the call never left this node.
     pub(super) fn cancel(&mut self, number: u64) -> bool {
         self.flows.close(number);
-        let unheard = self.waiting.iter().any(|message| message.is_unsent(number));
-        self.waiting.retain(|message| message.number != number);
+        let mut unheard = false;
+        for queue in [&mut self.waiting, &mut self.deferred] {
+            queue.retain(|message| {
+                if message.number != number {
+                    return true;
+                }
+                unheard |= message.is_unsent(number);
+                if let Sending::Further(size) = message.front {
+                    self.unfinished -= size;
+                }
+                false
+            });
+        }
         if !unheard {
             self.put(number, CANCEL, wire::encode(&number).into(), Bytes::new());
         }
@@ -187,7 +212,7 @@ impl Line {
             if self.debt >= limits::CHANNEL_DEBT / 2 {
                 return None;
             }
-            let mut message = self.waiting.pop_front()?;
+            let mut message = self.next_message()?;
             let number = message.number;
             if matches!(message.front, Sending::Flow) {
                 let (next, again) = self.flows.next(number);
@@ -196,13 +221,22 @@ impl Line {
                 }
                 match next {
                     Next::Part(part) => return Some(self.send(FLOW, number, part)),
-                    Next::Last(last) => message = last,
-                    Next::Nothing => continue,
+                    Next::Last(last) => self.waiting.push_front(last),
+                    Next::Nothing => {}
                 }
+                continue;
             }
+            let size = if let Sending::Further(size) = message.front {
+                size
+            } else {
+                self.unfinished += message.rest.len();
+                message.rest.len()
+            };
             let part = message.rest.split_to(message.rest.len().min(limits::CALL_PART));
-            let front = core::mem::replace(&mut message.front, Sending::Further);
-            if !message.rest.is_empty() {
+            let front = core::mem::replace(&mut message.front, Sending::Further(size));
+            if message.rest.is_empty() {
+                self.unfinished -= size;
+            } else {
                 // The others go first.
                 self.waiting.push_back(message);
             }
@@ -216,6 +250,29 @@ impl Line {
         }
     }
 
+    /// The message whose turn it is. The limit is half of the receiver's, which hears of cancelled messages late.
+    fn next_message(&mut self) -> Option<Outgoing> {
+        let room = limits::CALLS_HELD / 2 - self.unfinished.min(limits::CALLS_HELD / 2);
+        loop {
+            if self.deferred.front().is_some_and(|message| message.rest.len() <= room) {
+                return self.deferred.pop_front();
+            }
+            let message = self.waiting.pop_front()?;
+            let size = message.rest.len();
+            let starts = size > limits::CALL_PART && matches!(message.front, Sending::First(..));
+            if !starts || size <= room && self.deferred.is_empty() {
+                return Some(message);
+            }
+            self.deferred.push_back(message);
+        }
+    }
+
+    /// True if everything was written, and one more frame would be written at once.
+    pub(super) fn is_flushed(&self) -> bool {
+        let queued = !(self.waiting.is_empty() && self.deferred.is_empty());
+        !queued && self.flows.is_empty() && self.debt < limits::CHANNEL_DEBT / 2
+    }
+
     fn send(&mut self, kind: u8, number: u64, part: Bytes) -> (Head, Bytes) {
         let head = Head::new().with(&header(kind, (NUMBER + part.len()) as u32));
         let head = head.with(&number.to_be_bytes());
@@ -225,8 +282,8 @@ impl Line {
 
     /// The messages of which nothing was sent.
     pub(super) fn unsent(&self) -> impl Iterator<Item = u64> + '_ {
-        let unsent = self.waiting.iter().filter(|message| message.is_unsent(message.number));
-        unsent.map(|message| message.number)
+        let queued = self.waiting.iter().chain(&self.deferred);
+        queued.filter(|message| message.is_unsent(message.number)).map(|message| message.number)
     }
 
     pub(super) fn drained(&mut self, bytes: u32) {
@@ -337,7 +394,8 @@ mod tests {
 
     fn call(number: u64, size: usize) -> (Call, Bytes) {
         let function = FunctionId::zero();
-        let call = Call { number, function, left: 1, key: None, span: None, size: size as u32 };
+        let (key, span, options) = (None, None, Options::default());
+        let call = Call { number, function, left: 1, key, span, options, size: size as u32 };
         (call, vec![number as u8; size].into())
     }
 

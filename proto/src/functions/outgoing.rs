@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::frames::{CALL, STREAM};
+use super::frames::{CALL, OPTIONS, STREAM};
 
 /// A message of which something is still to be sent.
 #[derive(Debug)]
@@ -19,7 +19,8 @@ pub(super) struct Outgoing {
 pub(super) enum Sending {
     /// The kind and the front of the first frame are still to be sent.
     First(u8, Vec<u8>),
-    Further,
+    /// Further parts of a message of this size.
+    Further(usize),
     /// The turn of a flow, which keeps its bytes itself.
     Flow,
 }
@@ -27,6 +28,6 @@ pub(super) enum Sending {
 impl Outgoing {
     /// True for the call with this number, if nothing of it was sent.
     pub(super) const fn is_unsent(&self, number: u64) -> bool {
-        self.number == number && matches!(self.front, Sending::First(CALL | STREAM, _))
+        self.number == number && matches!(self.front, Sending::First(CALL | STREAM | OPTIONS, _))
     }
 }

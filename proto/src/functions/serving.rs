@@ -1,19 +1,25 @@
 //! The handler's side: who may call, what runs, and who gets the answer.
 
+mod queue;
+
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
 
+use self::queue::Queue;
 use super::{
     Demands, Flow, Form, Report, Returned,
-    context::{Cx, Way},
+    context::{Cx, Timer, Way},
     frames::{Answer, Call, Streamed},
-    kept::{Kept, Key, Known},
+    kept::{Kept, Known},
+    key::Key,
 };
 use crate::{
+    discovery::{Abilities, PeerEntry},
     ids::{ChannelId, FunctionId, InvocationId, PeerId},
     limits,
+    time::Instant,
     wire::CloseCode,
 };
 
@@ -27,6 +33,9 @@ pub(super) struct Serving {
     /// The number of calls that wait on each line.
     counts: BTreeMap<ChannelId, usize>,
     kept: Kept,
+    queue: Queue,
+    /// True once the node is shutting down.
+    draining: bool,
     last: u64,
 }
 
@@ -36,6 +45,32 @@ struct Served {
     demands: Demands,
     max_concurrent: usize,
     running: usize,
+    keyed_timeout: Option<Duration>,
+    /// The line that last got a slot from the queue.
+    turn: ChannelId,
+}
+
+/// A call that has arrived in full.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    pub(super) channel: ChannelId,
+    pub(super) peer: PeerId,
+    pub(super) call: Call,
+    pub(super) streamed: Option<Streamed>,
+    pub(super) argument: Bytes,
+}
+
+impl Incoming {
+    const fn number(&self) -> (ChannelId, u64) {
+        (self.channel, self.call.number)
+    }
+
+    /// The key, scoped to the caller and the function. A streamed response cannot be replayed, so it has none.
+    fn key(&self) -> Option<Key> {
+        let head = self.call.key.filter(|_| self.streamed.is_none())?;
+        let scope = [*self.peer.as_bytes(), *self.call.function.as_bytes()];
+        Some(Key { head, tail: self.call.options.tail }.scoped(scope.as_flattened()))
+    }
 }
 
 /// A function that runs.
@@ -43,6 +78,7 @@ struct Served {
 struct Running {
     function: FunctionId,
     key: Option<Key>,
+    started: Instant,
     /// The calls that wait for it: more than one if a call with a key came again.
     waiting: Vec<(ChannelId, u64)>,
 }
@@ -55,6 +91,8 @@ impl Serving {
             waiting: BTreeMap::new(),
             counts: BTreeMap::new(),
             kept: Kept::default(),
+            queue: Queue::default(),
+            draining: false,
             last: 0,
         }
     }
@@ -65,12 +103,19 @@ impl Serving {
         form: Form,
         (demands, max_concurrent): (Demands, usize),
     ) {
-        self.served.insert(function, Served { form, demands, max_concurrent, running: 0 });
+        let (keyed_timeout, turn) = (None, ChannelId(0));
+        let served = Served { form, demands, max_concurrent, running: 0, keyed_timeout, turn };
+        self.served.insert(function, served);
+    }
+
+    pub(super) fn set_keyed_timeout(&mut self, function: &FunctionId, timeout: Duration) {
+        self.served.get_mut(function).into_iter().for_each(|it| it.keyed_timeout = Some(timeout));
     }
 
     /// Gives calls of a function back that is served no more: their callers go elsewhere.
     pub(super) fn withdraw(&mut self, function: &FunctionId, cx: &mut Cx<'_>) {
         self.served.remove(function);
+        self.refuse_queued(*function, CloseCode::FUNCTION_NOT_FOUND, cx);
         let running = self.running.iter().filter(|(_, running)| running.function == *function);
         for id in running.map(|(id, _)| *id).collect::<Vec<_>>() {
             cx.report(Report::Abandoned(id));
@@ -78,82 +123,119 @@ impl Serving {
         }
     }
 
-    /// FUN-03: takes a call, or says why not.
-    pub(super) fn call(
-        &mut self,
-        (channel, peer): (ChannelId, PeerId),
-        (call, streamed): (Call, Option<Streamed>),
-        argument: Bytes,
-        cx: &mut Cx<'_>,
-    ) {
-        let of = (Way::Served, call.function, peer);
-        if let Err(code) = self.begin((channel, peer), (call, streamed), argument, cx) {
-            cx.refused(of, code);
-            // TKT-10: who is not in the zone does not learn that the function exists.
-            let ours = cx.env.catalog.local();
-            let hides = ours.is_some_and(|ours| ours.entry().hides_function(&call.function));
-            let code = if hides { CloseCode::FUNCTION_NOT_FOUND } else { code };
-            refuse(channel, call.number, code, cx);
-        } else {
-            cx.shared.refusals.forget(&of);
+    /// FUN-13: refuses all calls that have not started.
+    pub(super) fn drain(&mut self, cx: &mut Cx<'_>) {
+        self.draining = true;
+        for function in self.served.keys().copied().collect::<Vec<_>>() {
+            self.refuse_queued(function, CloseCode::FUNCTION_DRAINING, cx);
         }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.running.is_empty()
     }
 
     pub(super) fn serves(&self, function: &FunctionId) -> bool {
         self.served.contains_key(function)
     }
 
-    fn begin(
-        &mut self,
-        (channel, peer): (ChannelId, PeerId),
-        (call, streamed): (Call, Option<Streamed>),
-        argument: Bytes,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), CloseCode> {
-        let entry = cx.env.catalog.get(&peer).ok_or(CloseCode::UNKNOWN_PEER)?;
-        // An answer that was a stream cannot be given again.
-        let key = call.key.filter(|_| streamed.is_none()).map(|key| (peer, call.function, key));
-        match key.and_then(|key| self.kept.get(&key)) {
-            Some(Known::Ran(outcome)) => {
-                reply(channel, call.number, outcome, cx);
-                return Ok(());
-            }
-            Some(Known::Runs(id)) => {
-                if let Some(running) = self.running.get_mut(&id) {
-                    running.waiting.push((channel, call.number));
-                    self.wait((channel, call.number), id);
-                    return Ok(());
+    /// FUN-03: starts a call, queues it, or says why not.
+    pub(super) fn call(&mut self, incoming: Incoming, cx: &mut Cx<'_>) {
+        let Call { function, number, left, options, .. } = incoming.call;
+        let (channel, of) = (incoming.channel, (Way::Served, function, incoming.peer));
+        let code = match self.admit(&incoming, cx) {
+            Ok(start) => {
+                cx.shared.refusals.forget(&of);
+                if let Some((entry, key)) = start {
+                    self.start(incoming, entry, key, cx);
                 }
+                return;
             }
-            None => {}
+            Err(code) => code,
+        };
+        if code == CloseCode::FUNCTION_NO_CAPACITY && options.queue && self.may_queue(&incoming) {
+            // The refusal must reach the caller before its deadline.
+            let wait = limits::CALL_QUEUE_WAIT.min(Duration::from_millis(left.into()) / 2);
+            cx.shared.timers.set(Timer::Queued(channel, number), Some(cx.env.now.mono + wait));
+            return self.queue.push(incoming, cx.now());
         }
-        let served = self.served.get_mut(&call.function).ok_or(CloseCode::FUNCTION_NOT_FOUND)?;
+        cx.refused(of, code);
+        // TKT-10: who is not in the zone does not learn that the function exists. Only members get these codes.
+        let member = matches!(
+            code,
+            CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY | CloseCode::FUNCTION_DRAINING
+        );
+        let ours = cx.env.catalog.local().filter(|_| !member);
+        let hides = ours.is_some_and(|ours| ours.entry().hides_function(&function));
+        refuse(channel, number, if hides { CloseCode::FUNCTION_NOT_FOUND } else { code }, cx);
+    }
+
+    /// Checks a call. Returns its caller and key if it may start, and `None` for a retry, which needs no slot.
+    fn admit<'a>(
+        &mut self,
+        incoming: &Incoming,
+        cx: &mut Cx<'a>,
+    ) -> Result<Option<(&'a PeerEntry, Option<Key>)>, CloseCode> {
+        let Incoming { channel, peer, call, streamed, .. } = incoming;
+        let entry = cx.entry(peer).ok_or(CloseCode::UNKNOWN_PEER)?;
+        let key = incoming.key();
+        if let Some(known) = key.and_then(|key| self.kept.find(key)) {
+            self.retried(incoming, known, cx);
+            return Ok(None);
+        }
+        let served = self.served.get(&call.function).ok_or(CloseCode::FUNCTION_NOT_FOUND)?;
         cx.judge(&served.demands, entry)?;
         if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
             return Err(CloseCode::FUNCTION_OTHER_FORM);
         }
+        if self.draining {
+            return Err(CloseCode::FUNCTION_DRAINING);
+        }
         if served.running >= served.max_concurrent {
             return Err(CloseCode::FUNCTION_NO_CAPACITY);
         }
-        if self.counts.get(&channel).is_some_and(|count| *count >= limits::CALLS_PER_PEER) {
+        let no_room = || cx.shared.lines.get(channel).is_some_and(|line| !line.has_room_for_flow());
+        if self.counts.get(channel).is_some_and(|count| *count >= limits::CALLS_PER_PEER)
+            || served.form.fed && no_room()
+        {
             return Err(CloseCode::BUSY);
         }
-        if let (Some(streamed), Some(line)) = (streamed, cx.shared.lines.get_mut(&channel)) {
-            if streamed.form.fed && !line.has_room_for_flow() {
-                return Err(CloseCode::BUSY);
+        Ok(Some((entry, key)))
+    }
+
+    /// FUN-09: answers a retry from the key table, or lets it wait for the call that runs.
+    fn retried(&mut self, incoming: &Incoming, known: Known, cx: &mut Cx<'_>) {
+        let (channel, number) = incoming.number();
+        match known {
+            Known::Ran(outcome) => reply(channel, number, *outcome, cx),
+            Known::Executed => {
+                reply(channel, number, Err(CloseCode::FUNCTION_ALREADY_EXECUTED), cx);
             }
-            line.take_stream(&streamed);
-            cx.flush(channel);
+            Known::Runs(id) => {
+                if let Some(running) = self.running.get_mut(&id) {
+                    running.waiting.push((channel, number));
+                    self.wait((channel, number), id);
+                    self.limit_keyed(id, &incoming.call, cx);
+                }
+            }
         }
-        served.running += 1;
+    }
+
+    fn start(&mut self, incoming: Incoming, entry: &PeerEntry, key: Option<Key>, cx: &mut Cx<'_>) {
+        let Incoming { channel, call, streamed, argument, .. } = incoming;
+        if let Some(streamed) = &streamed {
+            cx.with_line(Some((channel, call.number)), |line, _| line.take_stream(streamed));
+        }
+        self.served.get_mut(&call.function).into_iter().for_each(|served| served.running += 1);
         self.last += 1;
         let id = InvocationId(self.last);
+        let (started, waiting) = (cx.now(), alloc::vec![(channel, call.number)]);
+        self.running.insert(id, Running { function: call.function, key, started, waiting });
+        self.wait((channel, call.number), id);
         if let Some(key) = key {
             self.kept.runs(key, id);
+            self.limit_keyed(id, &call, cx);
         }
-        let waiting = alloc::vec![(channel, call.number)];
-        self.running.insert(id, Running { function: call.function, key, waiting });
-        self.wait((channel, call.number), id);
         cx.report(Report::Invoke {
             invocation: id,
             function: call.function,
@@ -165,7 +247,64 @@ impl Serving {
         if let Some(streamed) = streamed {
             cx.report(Report::Room(Flow::Invocation(id), streamed.window));
         }
-        Ok(())
+    }
+
+    /// FUN-10: sets when a keyed call is stopped. It counts from the start, so retries cannot keep a hung call alive.
+    fn limit_keyed(&self, id: InvocationId, call: &Call, cx: &mut Cx<'_>) {
+        let Some(running) = self.running.get(&id) else { return };
+        let timeout = Duration::from_millis(call.options.timeout.max(call.left).into());
+        let default = (timeout * limits::KEYED_TIMEOUTS).max(limits::KEYED_TIMEOUT_MIN);
+        let limit = self.served.get(&call.function).and_then(|served| served.keyed_timeout);
+        let (timer, at) = (Timer::Keyed(id), running.started + limit.unwrap_or(default));
+        cx.shared.timers.set(timer, cx.shared.timers.at(&timer).max(Some(at)));
+    }
+
+    /// Stops a keyed call that has run for too long. Its key stays, so it does not run again.
+    pub(super) fn keyed_timeout(&mut self, id: InvocationId, cx: &mut Cx<'_>) {
+        let Some(Running { function, started, .. }) = self.running.get(&id) else { return };
+        let ran_for = cx.now().since(*started);
+        tracing::warn!(%function, ?ran_for, "stopped a keyed call; `with_keyed_timeout` allows more time");
+        cx.report(Report::Abandoned(id));
+        self.answer(id, Err(CloseCode::FUNCTION_TIMED_OUT), cx);
+    }
+
+    fn may_queue(&self, incoming: &Incoming) -> bool {
+        let slots = self.served.get(&incoming.call.function).map_or(0, |it| it.max_concurrent);
+        slots > 0 && self.queue.has_room(incoming, slots.max(limits::CALLS_QUEUED))
+    }
+
+    /// FUN-11: gives the free slots of a function to queued calls.
+    fn start_queued(&mut self, function: FunctionId, cx: &mut Cx<'_>) {
+        while !self.queue.is_empty()
+            && let Some(served) = self.served.get_mut(&function)
+            && served.running < served.max_concurrent
+            && let Some(next) = self.queue.next(function, served.turn)
+        {
+            served.turn = next.0;
+            let Some((mut incoming, since)) = self.dequeue(next, cx) else { return };
+            let waited = u32::try_from(cx.now().since(since).as_millis()).unwrap_or(u32::MAX);
+            incoming.call.left = incoming.call.left.saturating_sub(waited);
+            self.call(incoming, cx);
+        }
+    }
+
+    fn dequeue(&mut self, call: (ChannelId, u64), cx: &mut Cx<'_>) -> Option<(Incoming, Instant)> {
+        let queued = self.queue.remove(call)?;
+        cx.shared.timers.cancel(&Timer::Queued(call.0, call.1));
+        Some(queued)
+    }
+
+    /// Returns a queued call to its caller.
+    pub(super) fn give_back(&mut self, call: (ChannelId, u64), code: CloseCode, cx: &mut Cx<'_>) {
+        if self.dequeue(call, cx).is_some() {
+            refuse(call.0, call.1, code, cx);
+        }
+    }
+
+    fn refuse_queued(&mut self, function: FunctionId, code: CloseCode, cx: &mut Cx<'_>) {
+        for call in self.queue.of_function(function) {
+            self.give_back(call, code, cx);
+        }
     }
 
     /// The line and the number of a call with streams.
@@ -189,10 +328,19 @@ impl Serving {
         let Some(running) = self.stop(id) else { return };
         if let Some(key) = running.key {
             self.kept.ran(key, outcome.clone());
+            cx.shared.timers.cancel(&Timer::Keyed(id));
         }
+        let broken_upload = matches!(outcome, Err(CloseCode::FUNCTION_BAD_ARGUMENT))
+            && self.served.get(&running.function).is_some_and(|served| served.form.fed);
         for (channel, number) in running.waiting {
-            reply(channel, number, outcome.clone(), cx);
+            if broken_upload && is_older(channel, cx) {
+                // An older caller would conclude that the function did not run.
+                refuse(channel, number, CloseCode::FUNCTION_FAILED, cx);
+            } else {
+                reply(channel, number, outcome.clone(), cx);
+            }
         }
+        self.start_queued(running.function, cx);
     }
 
     fn stop(&mut self, id: InvocationId) -> Option<Running> {
@@ -226,19 +374,27 @@ impl Serving {
 
     /// Notes that nobody waits for a call any more.
     pub(super) fn cancel(&mut self, call: (ChannelId, u64), cx: &mut Cx<'_>) {
+        self.dequeue(call, cx);
         let Some(id) = self.leave(call) else { return };
         let Some(running) = self.running.get_mut(&id) else { return };
         running.waiting.retain(|other| *other != call);
-        // A call with a key runs to its end: it may come again, and must find its answer.
-        if running.waiting.is_empty() && running.key.is_none() && self.stop(id).is_some() {
+        // A keyed call continues, so that a retry finds its response.
+        if running.waiting.is_empty()
+            && running.key.is_none()
+            && let Some(stopped) = self.stop(id)
+        {
             cx.report(Report::Abandoned(id));
+            self.start_queued(stopped.function, cx);
         }
     }
 
     /// Notes that nobody waits on a line any more.
     pub(super) fn cancel_all(&mut self, channel: ChannelId, cx: &mut Cx<'_>) {
         let all = self.waiting.range((channel, 0)..=(channel, u64::MAX));
-        for call in all.map(|(call, _)| *call).collect::<Vec<_>>() {
+        // Queued calls go first, or they would start in the slots of the others.
+        let mut calls = self.queue.of_line(channel);
+        calls.extend(all.map(|(call, _)| *call));
+        for call in calls {
             self.cancel(call, cx);
         }
     }
@@ -255,6 +411,12 @@ fn reply(channel: ChannelId, number: u64, outcome: Result<Returned, CloseCode>, 
     let (value, failed) = match outcome {
         Ok(Returned::Ok(value)) => (value, false),
         Ok(Returned::Err(value)) => (value, true),
+        // An older caller would take these codes for a refusal, and run the call elsewhere.
+        Err(CloseCode::FUNCTION_ALREADY_EXECUTED | CloseCode::FUNCTION_TIMED_OUT)
+            if is_older(channel, cx) =>
+        {
+            return refuse(channel, number, CloseCode::FUNCTION_STOPPED, cx);
+        }
         Err(code) => return refuse(channel, number, code, cx),
     };
     if let Some(line) = cx.shared.lines.get_mut(&channel) {
@@ -268,4 +430,10 @@ fn refuse(channel: ChannelId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
         line.refuse(number, code);
     }
     cx.flush(channel);
+}
+
+/// True if the caller on a line lacks the ability `CALL_OPTIONS`.
+fn is_older(channel: ChannelId, cx: &Cx<'_>) -> bool {
+    let line = cx.shared.lines.get(&channel);
+    line.is_some_and(|line| !cx.is_able(&line.peer, Abilities::CALL_OPTIONS))
 }

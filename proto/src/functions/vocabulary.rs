@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     channels::{Forwarded, News, Opened},
     discovery::{PeerEntry, PeerInfo},
-    ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
+    ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     streams::Predicate,
     tickets::TicketValidator,
     trace::SpanContext,
@@ -112,7 +112,7 @@ pub struct Terms {
     pub timeout: Duration,
     /// Which handlers it may go to.
     pub target: Target,
-    /// A key under which a handler remembers the answer: a call with a key never runs twice.
+    /// A 16-byte idempotency key. [`Request::CallOnce`] takes one of 32 bytes.
     pub key: Option<[u8; 16]>,
     /// Time after which a second handler is asked as well; the first answer counts.
     pub hedge: Option<Duration>,
@@ -175,6 +175,25 @@ pub enum Request {
     Send(Flow, Bytes),
     /// The application took so many bytes of a stream: the other end may send more.
     Took(Flow, u64),
+    /// As [`Call`](Self::Call), with a 32-byte idempotency key in place of [`Terms::key`].
+    CallOnce {
+        /// The call's id, allocated by the host and never reused.
+        call: CallId,
+        /// The caller.
+        caller: CallerId,
+        /// The encoded argument.
+        argument: Bytes,
+        /// The terms.
+        terms: Terms,
+        /// The key.
+        key: Digest,
+    },
+    /// Let an open caller use the handler on this node too.
+    IncludeOwn(CallerId),
+    /// Set how long the keyed calls of a served function may run.
+    KeyedTimeout(FunctionId, Duration),
+    /// Refuse new calls from now on and finish those in flight; answered by [`Report::Drained`].
+    Drain,
 }
 
 /// What a function returned, encoded.
@@ -228,6 +247,8 @@ pub enum Report {
         /// The handlers, in the order of their ids.
         peers: Vec<PeerEntry>,
     },
+    /// All calls that were in flight at [`Request::Drain`] have ended, and their responses were written.
+    Drained,
 }
 
 /// Why a call has no answer.
@@ -244,6 +265,8 @@ pub enum Failure {
     Lost,
     /// Too many calls wait on this node already. It did not run.
     Busy,
+    /// The call ended for this reason after a handler had begun it, or an earlier call with its key. It may have run.
+    Aborted(CloseCode),
 }
 
 /// An event for functions.

@@ -75,6 +75,17 @@ impl Functions {
             };
             findings.push(peer, reason);
         }
-        findings.of(What::Calls(function))
+        let (me, served_here) = (env.catalog.local_id(), self.serving.serves(&function));
+        let own = self.calling.callers_of(function).any(|caller| caller.own);
+        if served_here && own {
+            let refusal = self.shared.refusals.get(&(Way::Called, function, me));
+            let reason = refusal.map_or(Reason::Connected, Reason::Refused);
+            findings.push(me, if handlers.contains(&me) { reason } else { Reason::NotAllowed });
+        }
+        let problem = (served_here && !own && handlers.is_empty()).then(|| {
+            "only this node serves it; build the caller with `with_own(true)` to use that handler"
+                .into()
+        });
+        Topic { problem, ..findings.of(What::Calls(function)) }
     }
 }

@@ -85,6 +85,7 @@ pub(super) fn enter(
             let me = entry.id();
             work.push_back(Links(links::Event::Local(entry.clone())));
             work.push_back(Discovery(discovery::Event::Local(entry)));
+            work.push_back(Functions(functions::Event::PeerChanged(me)));
             Streams(streams::Event::PeerChanged(me))
         }
         Event::Admission(policy) => Links(links::Event::Policy(policy)),

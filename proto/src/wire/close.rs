@@ -75,12 +75,18 @@ codes! {
     FUNCTION_NOT_FOUND = 11404;
     /// The function is called in another form there: one end has a stream where the other has one value.
     FUNCTION_OTHER_FORM = 11406;
+    /// A keyed call exceeded its run time limit and was stopped.
+    FUNCTION_TIMED_OUT = 11408;
+    /// A call with this key was already executed, and its response is no longer cached.
+    FUNCTION_ALREADY_EXECUTED = 11409;
     /// The function was stopped while it ran: it is not served any more.
     FUNCTION_STOPPED = 11410;
     /// The function panicked, or its result cannot be encoded.
     FUNCTION_FAILED = 11500;
     /// The argument is none of this function's.
     FUNCTION_BAD_ARGUMENT = 11400;
+    /// The handler's node is shutting down and accepts no new calls.
+    FUNCTION_DRAINING = 11503;
     /// As many calls run as the handler allows.
     FUNCTION_NO_CAPACITY = 11509;
     /// The predicate or the tickets of a group refused the peer, or a ticket expired.

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Core as _, Outbox, PeerId,
+    Core as _, Digest, Outbox, PeerId,
     discovery::{self, Command, EndpointAddr, LocalEntry},
     functions::{Demands, Failure, Form, Ranking, Report, Request, Returned, Target, Terms},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, RequestId, Side},
+    limits,
     links::DownReason,
     node::{Action, Config, Event, Node, Output},
     streams,
@@ -30,6 +31,11 @@ pub(crate) enum Conduct {
     Echo(Duration),
     /// Returns its own error.
     Fails,
+    /// After this time, returns its own error if the argument is `bad`, and else the argument.
+    Picky(Duration),
+    /// Returns the largest possible response.
+    Large,
+    Panics,
     /// Never answers.
     Silent,
 }
@@ -57,6 +63,7 @@ pub(crate) struct World {
     /// Calls that ran: at which node, with which argument.
     pub(crate) ran: Vec<(usize, Bytes)>,
     pub(crate) abandoned: Vec<usize>,
+    pub(crate) drained: Vec<usize>,
     /// The node at which each span of a call or an item arrived.
     pub(crate) spans: Vec<usize>,
     /// The node at which each batch of items arrived.
@@ -102,6 +109,7 @@ impl World {
             cut: None,
             ran: Vec::new(),
             abandoned: Vec::new(),
+            drained: Vec::new(),
             spans: Vec::new(),
             delivered: Vec::new(),
             answers: BTreeMap::new(),
@@ -111,18 +119,43 @@ impl World {
             world.announce(node, node > 0);
             if node > 0 {
                 world.serve(node, Demands::default(), usize::MAX);
-                let peers = vec![EndpointAddr::from(world.id(node))];
-                let (request, command) = (RequestId(node as u64), Command::Dial(peers));
-                world.step(0, Event::Discovery { request, command });
+                world.dial(node);
             }
         }
-        let (caller, demands) = (CallerId(1), Demands::default());
-        let function = function();
-        let ranking = Ranking::default();
-        world.request(0, Request::OpenCaller { caller, function, demands, ranking });
-        world.run(Duration::from_secs(1));
+        world.open_caller(0);
         assert_eq!(world.known, conduct.len());
         world
+    }
+
+    fn dial(&mut self, node: usize) {
+        let peers = vec![EndpointAddr::from(self.id(node))];
+        let (request, command) = (RequestId(node as u64), Command::Dial(peers));
+        self.step(0, Event::Discovery { request, command });
+    }
+
+    fn open_caller(&mut self, node: usize) {
+        let (caller, function) = (CallerId(1), function());
+        let (demands, ranking) = (Demands::default(), Ranking::default());
+        self.request(node, Request::OpenCaller { caller, function, demands, ranking });
+        self.run(Duration::from_secs(1));
+    }
+
+    /// Turns a handler into one more caller.
+    pub(crate) fn make_caller(&mut self, node: usize) {
+        self.announce(node, false);
+        self.open_caller(node);
+    }
+
+    /// The caller's process starts again with the same identity.
+    pub(crate) fn restart_caller(&mut self) {
+        self.lose(0);
+        self.run(2 * WAY);
+        let (config, now) = (Config { discovery: discovery::Config::default() }, clock(self.now));
+        self.nodes[0] = Node::new(config, network(), self.id(0), [8; 32], now);
+        self.locals[0] = local(NAMES[0], network(), WALL + self.now.as_millis());
+        self.announce(0, false);
+        (1..self.nodes.len()).for_each(|node| self.dial(node));
+        self.open_caller(0);
     }
 
     pub(crate) fn id(&self, node: usize) -> PeerId {
@@ -158,8 +191,29 @@ impl World {
     }
 
     pub(crate) fn call(&mut self, call: u64, argument: impl Into<Bytes>, terms: Terms) {
+        self.call_from(0, call, argument, terms);
+    }
+
+    pub(crate) fn call_from(
+        &mut self,
+        node: usize,
+        call: u64,
+        argument: impl Into<Bytes>,
+        terms: Terms,
+    ) {
         let (call, caller, argument) = (CallId(call), CallerId(1), argument.into());
-        self.request(0, Request::Call { call, caller, argument, terms });
+        self.request(node, Request::Call { call, caller, argument, terms });
+    }
+
+    pub(crate) fn call_once(
+        &mut self,
+        call: u64,
+        argument: impl Into<Bytes>,
+        key: Digest,
+        timeout: u64,
+    ) {
+        let (call, caller, argument) = (CallId(call), CallerId(1), argument.into());
+        self.request(0, Request::CallOnce { call, caller, argument, terms: terms(timeout), key });
     }
 
     pub(crate) fn step(&mut self, node: usize, event: Event) {
@@ -185,12 +239,20 @@ impl World {
                 self.spans.extend(span.map(|_| node));
                 self.ran.push((node, argument.clone()));
                 let (after, outcome) = match self.conduct[node] {
-                    Conduct::Echo(after) => (after, Returned::Ok(argument)),
-                    Conduct::Fails => (Duration::ZERO, Returned::Err(argument)),
+                    Conduct::Picky(after) if argument == "bad" => {
+                        (after, Ok(Returned::Err(argument)))
+                    }
+                    Conduct::Echo(after) | Conduct::Picky(after) => {
+                        (after, Ok(Returned::Ok(argument)))
+                    }
+                    Conduct::Fails => (Duration::ZERO, Ok(Returned::Err(argument))),
+                    Conduct::Large => (WAY, Ok(Returned::Ok(vec![0; limits::CALL_BYTES].into()))),
+                    Conduct::Panics => (Duration::ZERO, Err(CloseCode::FUNCTION_FAILED)),
                     Conduct::Silent => return,
                 };
-                self.push(after, Due::Answer(node, invocation, Ok(outcome)));
+                self.push(after, Due::Answer(node, invocation, outcome));
             }
+            Report::Drained => self.drained.push(node),
             Report::Abandoned(_) => self.abandoned.push(node),
             Report::Answered { call, result, .. } => {
                 let at = self.now.since(Instant::ZERO);

@@ -1,6 +1,6 @@
 //! Collections and functions shared by members of different versions.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use mosaik::{
     collections::{Condition, Map, MapReader, Step, Store},
@@ -19,13 +19,23 @@ pub struct Services {
     own: Map<u64, u8>,
     others: Vec<(u8, MapReader<u64, u8>)>,
     _handler: Handler<u64, u64, String>,
+    /// Returns a job's name, and how often this caller has made it run.
+    _runs: Handler<String, (String, u32), ()>,
 }
 
 impl Services {
     pub fn open(network: &Network, number: u8) -> Result<Self, Failure> {
         let handler = network.functions().handler().with_function_id(id(number));
         let others = (0..MEMBERS).filter(|other| *other != number);
+        let runs = network.functions().handler().with_function_id(id(number).derive("runs"));
+        let counts = Mutex::new(BTreeMap::new());
         Ok(Self {
+            _runs: runs.serve(move |job: String, context| {
+                let mut counts = counts.lock().expect("not poisoned");
+                let count = counts.entry((context.caller().id(), job.clone())).or_insert(0);
+                *count += 1;
+                std::future::ready(Ok((job, *count)))
+            })?,
             number,
             store: <Store>::new(network, "store"),
             own: Map::new(network, id(number)),
@@ -49,6 +59,7 @@ impl Services {
             assert_eq!(double.call(21).await?, 42);
             let error = format!("{:?}", double.call(u64::MAX).await);
             assert!(error.contains("overflow"), "{error}");
+            keyed_calls_run_once(network, *other).await?;
         }
         store.when().online().await;
         let key = (round, *number);
@@ -59,6 +70,25 @@ impl Services {
         assert_eq!(count.get() as u64, writes);
         Ok(())
     }
+}
+
+/// Repeats the keys in every round, so also after this member was upgraded and the other one was not.
+async fn keyed_calls_run_once(network: &Network, other: u8) -> Result<(), Failure> {
+    let caller = network.functions().caller::<String, (String, u32), ()>();
+    let runs = caller.with_function_id(id(other).derive("runs")).build();
+    runs.when().online().await;
+    // A restarted handler has lost its keys.
+    let started = runs.handlers().iter().map(|it| it.started_at().timestamp_millis()).max();
+    let started = started.ok_or("no handler")?;
+    let mut keys = vec![Digest::from(format!("order {started}"))];
+    // Released callers cannot tell numeric keys apart.
+    if format!("{:?}", network.discovery().me().abilities()).contains("CALL_OPTIONS") {
+        keys.extend([1, 2].map(|n| Digest::from_i128(i128::from(started) << 8 | n)));
+    }
+    for key in keys.iter().chain(&keys) {
+        assert_eq!(runs.call_once(*key, key.to_string()).await?, (key.to_string(), 1));
+    }
+    Ok(())
 }
 
 fn id(number: u8) -> UniqueId {

@@ -7,7 +7,7 @@ use mosaik_driver::{
     discovery::ConfigBuilder,
     functions::{Caller, Handler},
 };
-use mosaik_proto::{ids::FunctionId, rng::Rng};
+use mosaik_proto::{Digest, ids::FunctionId, rng::Rng};
 
 use super::ledger::{Ask, Ledger, Manner, Phase, Told};
 use crate::{
@@ -80,20 +80,22 @@ pub(super) async fn serve(host: Host, ledger: Arc<Ledger>) {
         let handler = offer(&host, &network, &ledger, at_once);
         let long = host.sleep(millis(&mut rng, 500, 9_000));
         if let Either::Left(_) = select(pin!(host.stopping()), pin!(long)).await {
-            break;
+            // The handler outlives the shutdown, which drains its calls.
+            return network.shutdown().await;
         }
         drop(handler);
         host.sleep(millis(&mut rng, 0, 300)).await;
     }
-    network.shutdown().await;
 }
 
-/// The program of a caller.
+/// The program of a caller. Some also serve one call at a time, and use that handler themselves.
 pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
     let network = join(&host).await;
     let mut rng = host.rng(&format!("caller {}", ledger.number()));
     let time = millis(&mut rng, 300, 6_000);
-    let caller = || network.functions().caller().with_function_id(function());
+    let own = host.rng("own handler").chance(250_000).then(|| offer(&host, &network, &ledger, 1));
+    let caller =
+        || network.functions().caller().with_function_id(function()).with_own(own.is_some());
     let plain: Arc<Work> = Arc::new(caller().with_call_timeout(time).build());
     let hedged = caller().with_hedging(millis(&mut rng, 5, 400)).with_call_timeout(time).build();
     let callers = [plain, Arc::new(hedged)];
@@ -158,7 +160,7 @@ async fn demand(
         let impatient = rng.chance(150_000).then(|| millis(rng, 0, 500));
         let told = {
             let call = if ask.keyed {
-                Either::Left(caller.call_once(ask.job.to_string(), ask.clone()))
+                Either::Left(caller.call_once(key(ask.job), ask.clone()))
             } else {
                 Either::Right(caller.call(ask.clone()))
             };
@@ -185,6 +187,13 @@ async fn demand(
             None => {}
         }
     }
+}
+
+/// The key of a job: a hashed name, a number, or a number after a common prefix.
+fn key(job: u64) -> Digest {
+    let mut bytes = *Digest::from_u64(job).as_bytes();
+    bytes[0] = u8::from(job % 3 == 1);
+    if job % 3 == 2 { job.to_string().into() } else { Digest::from_bytes(bytes) }
 }
 
 fn judge(host: &Host, ledger: &Ledger, ask: &Ask, told: &Told) -> bool {

@@ -1,0 +1,73 @@
+//! Outlier detection: a caller avoids a handler that fails much more often than the others (FUN-12).
+
+use crate::{limits, time::Instant};
+
+/// A failure rate of 100 %.
+const ALWAYS: u32 = 1 << 16;
+/// Each outcome replaces this fraction of a rate.
+const SMOOTH: u32 = 16;
+/// How far a rate must exceed another handler's. Errors of the workload raise all rates alike.
+const MARGIN: u32 = ALWAYS / 4;
+/// A panic counts this many times, because it is rarely part of the workload.
+const PANIC_WEIGHT: u32 = 3;
+
+/// How an attempt ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Success,
+    /// An application error, or a refusal that is not about capacity.
+    Error,
+    Panic,
+    /// The handler had no capacity.
+    Full,
+    /// A response or a lost line that says nothing about the handler's health.
+    Neutral,
+    /// The caller stopped waiting.
+    Cancelled,
+}
+
+/// The recent failure rates of one handler.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Health {
+    /// The rate of all failures, including panics.
+    errors: u32,
+    panics: u32,
+    last_failed: bool,
+    /// The caller's attempt count and the time when this handler last got a call.
+    last_call: (u64, Instant),
+}
+
+impl Health {
+    pub(super) const fn called(&mut self, attempts: u64, now: Instant) {
+        self.last_call = (attempts, now);
+    }
+
+    pub(super) fn record(&mut self, outcome: Outcome) {
+        let (error, panic) = match outcome {
+            Outcome::Success => (0, 0),
+            Outcome::Error => (1, 0),
+            Outcome::Panic => (1, PANIC_WEIGHT),
+            Outcome::Full | Outcome::Neutral | Outcome::Cancelled => return,
+        };
+        for (rate, weight) in [(&mut self.errors, error), (&mut self.panics, panic)] {
+            *rate = (*rate - rate.div_ceil(SMOOTH) + weight * (ALWAYS / SMOOTH)).min(ALWAYS);
+        }
+        self.last_failed = error > 0;
+    }
+
+    /// True if the handler may be an outlier, and no trial call is due.
+    pub(super) fn is_suspect(&self, attempts: u64, now: Instant) -> bool {
+        let trial_due = || {
+            attempts - self.last_call.0 >= limits::CALL_TRIAL_CALLS
+                && now.since(self.last_call.1) >= limits::CALL_TRIAL_INTERVAL
+        };
+        self.last_failed && self.errors.max(self.panics) > MARGIN && !trial_due()
+    }
+
+    /// True if `other` is clearly healthier. Only panics override the caller's ranking. The relation has no cycles, so
+    /// some handler always remains.
+    pub(super) const fn is_worse_than(&self, other: &Self, preferred: bool) -> bool {
+        self.panics > other.panics + MARGIN
+            || !preferred && other.panics <= MARGIN && self.errors > other.errors + MARGIN
+    }
+}
