@@ -202,6 +202,9 @@ async fn a_burst_queues_in_a_zone() -> anyhow::Result<()> {
     let work = work.in_zone(&zone).with_call_timeout(LIMIT).build();
     let all = soon(join_all((0..60).map(|n| work.stream(n).try_collect::<Vec<_>>()))).await;
     assert!(all.into_iter().collect::<Result<Vec<_>, _>>()?.concat().into_iter().eq(0..60));
+    let own = a.functions().caller::<u64, u64, ()>().with_function_id("api.faults.work");
+    let own = own.in_zone(&zone).with_own(true).build();
+    assert_eq!(soon(own.stream(7).try_collect::<Vec<_>>()).await?, [7]);
     Ok(())
 }
 

@@ -395,7 +395,11 @@ impl Calling {
     /// FUN-08: a handler gave a sign that it has begun with a call with streams, which may take any time then.
     pub(super) fn began(&mut self, peer: &PeerId, number: u64, cx: &mut Cx<'_>) -> Option<Flow> {
         let id = self.attempts.get(&number).filter(|attempt| attempt.peer == *peer)?.call;
-        if !core::mem::replace(&mut self.calls.get_mut(&id)?.began, true) {
+        let call = self.calls.get_mut(&id)?;
+        if !core::mem::replace(&mut call.began, true) {
+            let handler =
+                self.callers.get_mut(&call.caller).and_then(|it| it.handlers.get_mut(peer));
+            handler.into_iter().for_each(|handler| handler.streams = true);
             cx.shared.timers.cancel(&Timer::Deadline(id));
         }
         Some(Flow::Call(id))

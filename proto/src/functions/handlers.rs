@@ -67,6 +67,8 @@ pub(super) struct Handler {
     heard: Instant,
     /// The smoothed time of its answers, and when the last one came.
     answers: Option<(Duration, Instant)>,
+    /// True once it has begun a stream. Those may stay open for any time, so its silence means nothing.
+    pub(super) streams: bool,
     health: Health,
     /// Set by a call that got no response, until the next response: when the handler counts as responsive again.
     missed: Option<Instant>,
@@ -84,6 +86,7 @@ impl Handler {
             pending: 0,
             heard: Instant::ZERO,
             answers: None,
+            streams: false,
             health: Health::default(),
             missed: None,
             window: u32::MAX,
@@ -113,9 +116,9 @@ impl Handler {
 
     /// False if calls hang there. Such a handler returns no errors, but is no better than one that does.
     fn is_responsive(&self, now: Instant) -> bool {
-        let usual = self.latency(now).unwrap_or_default().saturating_mul(SILENCE);
+        let usual = self.answers.unwrap_or_default().0.saturating_mul(SILENCE);
         let silent = self.pending > 0 && now.since(self.heard) > usual.max(SILENCE_MIN);
-        !silent && self.missed.is_none_or(|until| until <= now)
+        self.streams || !silent && self.missed.is_none_or(|until| until <= now)
     }
 
     pub(super) const fn has_room(&self) -> bool {

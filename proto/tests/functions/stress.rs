@@ -5,7 +5,7 @@ use core::{ops::Range, time::Duration};
 use mosaik_proto::{
     Digest,
     discovery::Abilities,
-    functions::{Demands, Failure, Request, Returned, Target, Terms},
+    functions::{Demands, Failure, Form, Request, Returned, Target, Terms},
     ids::CallerId,
     limits,
     wire::CloseCode,
@@ -121,6 +121,21 @@ fn fun_12_a_backlog_does_not_drain_into_a_failing_handler() {
     }
     world.run(10 * SECOND);
     assert!(failures(&world, 0..400) <= 25, "{}", failures(&world, 0..400));
+}
+
+#[test]
+fn fun_12_open_streams_do_not_make_a_failing_handler_look_better() {
+    let mut world = World::new(&[Conduct::Panics, Conduct::Silent]);
+    let form = Form { streamed: true, ..Form::PLAIN };
+    for node in 1..=2 {
+        let (function, demands) = (function(), Demands::default());
+        world.request(node, Request::Serve { function, form, demands, max_concurrent: 100 });
+    }
+    for call in 0..100 {
+        world.call(call, "x", Terms { form, ..terms(1_000) });
+        world.run(ms(100));
+    }
+    assert!(runs_at(&world, 1) <= 10, "{}", runs_at(&world, 1));
 }
 
 #[test]
