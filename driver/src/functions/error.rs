@@ -1,8 +1,9 @@
-//! Errors of calls, and whether the function may have run.
+//! Errors of handlers and of calls, and whether the function may have run.
 
 use std::{error::Error, fmt};
 
 use mosaik_proto::{
+    discovery::EntryError,
     functions::Failure,
     refusals::{By, Refusal},
     wire::CloseCode,
@@ -130,4 +131,20 @@ impl<E: fmt::Debug> Error for CallError<E> {
             _ => None,
         }
     }
+}
+
+/// Why a function is not served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BuilderError {
+    /// This node serves the function already. That handler stays as it is.
+    #[error(
+        "this node serves the function already; drop that handler first, or name the function (`with_function_id`)"
+    )]
+    AlreadyExists,
+    /// This node's entry has no room to advertise another function, so no caller would find it.
+    #[error(
+        "the function cannot be advertised, so it is not served: {0}; serve fewer functions on this node"
+    )]
+    NotAdvertised(EntryError),
 }

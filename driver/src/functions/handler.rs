@@ -5,7 +5,7 @@ use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
-    discovery::{EntryError, PeerInfo},
+    discovery::PeerInfo,
     functions::{Demands, Returned},
     ids::FunctionId,
     limits,
@@ -25,7 +25,7 @@ use crate::{
     guard::{Guarded, guarded, guarded_zone},
 };
 
-pub use super::stats::Stats;
+pub use super::{error::BuilderError, stats::Stats};
 
 /// A function that this node serves. Dropping it ends that: calls that run are given to other handlers.
 #[must_use = "the function is served as long as its handler lives"]
@@ -61,22 +61,6 @@ impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
         let (function, stats) = (&self.function, &self.stats);
         f.debug_struct("Handler").field("function", function).field("stats", stats).finish()
     }
-}
-
-/// Why a function is not served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum BuilderError {
-    /// This node serves the function already. That handler stays as it is.
-    #[error(
-        "this node serves the function already; drop that handler first, or name the function (`with_function_id`)"
-    )]
-    AlreadyExists,
-    /// This node's entry has no room to advertise another function, so no caller would find it.
-    #[error(
-        "the function cannot be advertised, so it is not served: {0}; serve fewer functions on this node"
-    )]
-    NotAdvertised(EntryError),
 }
 
 /// Configures a handler; [`serve`](Self::serve) begins it.

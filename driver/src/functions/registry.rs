@@ -26,8 +26,8 @@ use mosaik_proto::{
 use super::{
     cell::CallerCell,
     definition::CallContext,
+    error::BuilderError,
     flow::{End, Pipe, Pipes},
-    handler::BuilderError,
     metrics::CallerMetrics,
     outbox::Outbox,
     stats::Stats,
