@@ -157,7 +157,7 @@ pub mod streams {
     };
     pub use consumer::Consumer;
     pub use producer::Producer;
-    pub use worker::{Job, Worker};
+    pub use worker::{Job, JobExpired, Worker};
 }
 
 /// Functions: typed calls to whoever serves them, without an address.

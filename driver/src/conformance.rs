@@ -97,6 +97,7 @@ macro_rules! conformance {
             str_27_what_was_accepted_arrives
             str_29_each_item_goes_to_one_worker
             str_31_a_lost_link_costs_no_work
+            str_35_a_hung_worker_loses_its_jobs
             node_02_shutdown_with_work_in_flight
             link_12_dropped_networks
             grp_30_commands_of_all_members

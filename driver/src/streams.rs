@@ -26,6 +26,7 @@
 
 pub mod consumer;
 mod corridor;
+mod dead_letter;
 mod error;
 mod event;
 mod handle;
@@ -42,13 +43,14 @@ pub mod worker;
 pub use mosaik_proto::{
     ids::StreamId,
     streams::{
-        Backoff, ConsumerConfig, Criteria, EndReason, Predicate, ProducerConfig, Replay, State,
-        StreamKind,
+        Backoff, ConsumerConfig, Criteria, DeadLetterReason, EndReason, Predicate, ProducerConfig,
+        Replay, State, StreamKind,
     },
 };
 
 pub use self::{
     corridor::CorridorError,
+    dead_letter::DeadLetter,
     handle::{StreamDef, Streams},
     subscriptions::{ChannelInfo, Lag, Stats, StreamEvent},
     when::{ChannelConditions, When},

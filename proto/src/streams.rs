@@ -72,6 +72,7 @@ mod frames;
 mod held;
 mod incoming;
 pub mod item;
+mod jobs;
 mod log;
 mod namesakes;
 mod outgoing;
@@ -116,6 +117,7 @@ use crate::{
 pub use self::{
     condition::Condition,
     difference::Difference,
+    jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
     namesakes::StreamType,
     reports::{Jobs, Report, Work},
     requests::Request,
@@ -158,17 +160,6 @@ impl Streams {
             last_incarnation: 0,
             follows_own: false,
         }
-    }
-
-    /// The next report to the host, beside actions; to be asked for after each step.
-    #[inline]
-    pub fn report(&mut self) -> Option<Report> {
-        // Most steps have none.
-        if self.shared.reports.is_empty() && self.shared.jobs.is_empty() {
-            return None;
-        }
-        let jobs = &mut self.shared.jobs;
-        self.shared.reports.pop().or_else(|| jobs.pop_front().map(Report::Jobs))
     }
 
     /// Wants a link to a peer on behalf of functions, or does not any more. Links know both as streams, so the reasons are
@@ -525,6 +516,9 @@ impl Streams {
                 }
                 Timer::Attempt(id, peer) => {
                     self.with_consumer(env, id, out, |c, cx| c.on_attempt_timer(&peer, cx));
+                }
+                Timer::Ack(id, peer) => {
+                    self.with_consumer(env, id, out, |c, cx| c.expire_jobs(&peer, cx));
                 }
                 Timer::Leave(id, peer) => {
                     self.with_consumer(env, id, out, |c, cx| {

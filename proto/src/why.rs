@@ -89,6 +89,11 @@ pub enum Reason {
     /// The peer is connected, and is one of several workers. It has so many items that it has not confirmed, and gets no more
     /// until it does.
     Working(u64),
+    /// The peer is a connected worker that stopped taking jobs. Its prefetched jobs went to other workers; it still has
+    /// this many.
+    Stalled(u64),
+    /// The peer is a connected worker that cannot decode this many jobs, which wait for another worker.
+    CannotDecode(u64),
     /// The peer has the topic and is being connected.
     Connecting,
     /// The peer has the topic; this node does not take part in it.
@@ -114,6 +119,16 @@ impl fmt::Display for Reason {
             Self::Working(items) => write!(
                 f,
                 "is connected and has {items} items that it has not confirmed; it gets no more until it does"
+            ),
+            Self::Stalled(items) => write!(
+                f,
+                "is connected but takes no jobs, and has {items} that it has not confirmed; its prefetched jobs were \
+                 recalled, and it gets new ones when it asks for the next"
+            ),
+            Self::CannotDecode(items) => write!(
+                f,
+                "is connected but cannot decode {items} jobs, which wait for another worker; upgrade it, or give the \
+                 producer a dead-letter sink"
             ),
             Self::Connecting => f.write_str("has it and is being connected"),
             Self::HasIt => f.write_str("has it; this node does not take part in it"),
@@ -143,7 +158,8 @@ impl Why {
     /// True if some peer is connected for this name.
     #[must_use]
     pub fn is_connected(&self) -> bool {
-        self.reasons().any(|reason| matches!(reason, Reason::Connected | Reason::Working(_)))
+        use Reason::{CannotDecode, Connected, Stalled, Working};
+        self.reasons().any(|it| matches!(it, Connected | Working(_) | Stalled(_) | CannotDecode(_)))
     }
 
     /// All reasons that were found, those of topics first.

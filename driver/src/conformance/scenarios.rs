@@ -34,7 +34,10 @@ pub use self::{
         str_13_accepted_items_outlive_the_producer,
     },
     why::{str_23_why_a_group_has_nobody, str_23_why_a_stream_has_nobody},
-    workers::{str_29_each_item_goes_to_one_worker, str_31_a_lost_link_costs_no_work},
+    workers::{
+        str_29_each_item_goes_to_one_worker, str_31_a_lost_link_costs_no_work,
+        str_35_a_hung_worker_loses_its_jobs,
+    },
 };
 use super::{Bench, Harness};
 use crate::{

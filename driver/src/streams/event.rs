@@ -1,6 +1,9 @@
 //! Events of producers and consumers, which come beside the items.
 
-use mosaik_proto::{PeerId, streams::EndReason};
+use mosaik_proto::{
+    PeerId,
+    streams::{DeadLetterReason, EndReason},
+};
 
 /// An event of the subscriptions of a producer or consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,21 @@ pub enum StreamEvent {
     Undone {
         /// The number of items that nobody confirmed.
         items: u64,
+    },
+    /// Our worker did not confirm a job within its [ack timeout](super::worker::Builder::with_ack_timeout). The job was
+    /// returned to the producer.
+    AckTimeout {
+        /// The producer.
+        peer: PeerId,
+        /// The number of the job within the producer's incarnation.
+        number: u64,
+    },
+    /// Our producer gave up a job at its [delivery limit](super::producer::Builder::with_max_deliveries).
+    DeadLetter {
+        /// The number of the job within the producer's incarnation.
+        number: u64,
+        /// How its last delivery ended.
+        reason: DeadLetterReason,
     },
     /// This producer started anew: its numbering began again, and items that the old one had not
     /// sent are lost.

@@ -3,6 +3,7 @@
 pub(crate) mod builder;
 pub(crate) mod cell;
 mod sending;
+mod turns;
 
 use std::{
     fmt,
@@ -19,6 +20,7 @@ use mosaik_proto::ids::StreamId;
 use self::{
     cell::{ProducerCell, Refusal, error},
     sending::Sending,
+    turns::Line,
 };
 use super::{
     registry::Registry,
@@ -50,6 +52,7 @@ pub struct Producer<D: Datum> {
     /// True if a place in the lane is held for the next `start_send`.
     reserved: bool,
     closed: bool,
+    line: Line,
     datum: PhantomData<fn(D) -> D>,
 }
 
@@ -66,6 +69,7 @@ impl<D: Datum> Producer<D> {
             parked_online: None,
             reserved: false,
             closed: false,
+            line: Line::default(),
             datum: PhantomData,
         }
     }
@@ -116,6 +120,10 @@ impl<D: Datum> Producer<D> {
     /// accepted, and will be delivered to every consumer that is connected and keeps up.
     /// Cancel safe: an item is accepted or still in the future.
     ///
+    /// Concurrent sends through one handle are accepted in the order in which they were first polled. A waiting send that
+    /// is no longer polled holds later ones for a few seconds, and is then passed. Tasks that need no common order are
+    /// faster with a clone each.
+    ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Encoding`], [`Error::TooLarge`]; each gives the item back.
     #[inline]
@@ -130,11 +138,18 @@ impl<D: Datum> Producer<D> {
             Error::Offline(back) => self.cell.check(back)?,
             error => return Err(error),
         };
+        if self.closed {
+            return Err(Error::Closed(Some(item)));
+        }
+        let turn = self.cell.turns.join(&self.line);
         let _waits = self.cell.waits.begin(|| self.cell.announce());
         let (mut room, mut online) = (None, None);
         loop {
-            let ready =
-                std::future::poll_fn(|cx| self.poll_room(&mut room, &mut online, false, cx)).await;
+            let ready = std::future::poll_fn(|cx| {
+                std::task::ready!(turn.poll(cx));
+                self.poll_room(&mut room, &mut online, false, cx)
+            })
+            .await;
             if !ready {
                 return Err(Error::Closed(Some(item)));
             }
@@ -161,7 +176,7 @@ impl<D: Datum> Producer<D> {
     /// at once.
     ///
     /// # Errors
-    /// [`Error::Closed`] if the node ended before.
+    /// [`Error::Closed`] if the node ended before, also if it ended with jobs that no worker had confirmed.
     pub async fn flush(&self) -> Result<(), Error<D>> {
         let upto = self.cell.accepted();
         if self.cell.receipts.expect(upto) {

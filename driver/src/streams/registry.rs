@@ -20,7 +20,7 @@ use mosaik_proto::{
 
 use super::{
     consumer::cell::ConsumerCell, producer::cell::ProducerCell, subscriptions::Channels,
-    undelivered::UndeliveredSink,
+    tray::WorkerConfig, undelivered::Sinks,
 };
 use crate::{
     datum::{Datum, type_of},
@@ -75,7 +75,7 @@ impl Registry {
         &self,
         config: ProducerConfig,
         buffer: usize,
-        undelivered: Option<UndeliveredSink>,
+        sinks: Sinks,
         zone: Option<&Zone>,
     ) -> (Arc<ProducerCell>, bool) {
         let shared = &self.shared;
@@ -98,7 +98,7 @@ impl Registry {
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
-        let cell = ProducerCell::new(id, datum, config, buffer, channels, undelivered, inbox);
+        let cell = ProducerCell::new(id, datum, config, buffer, channels, sinks, inbox);
         let cell = Arc::new(cell);
         let this: Weak<ProducerCell> = Arc::downgrade(&cell);
         cell.channels.begin(this, &cell.config.online_when);
@@ -158,7 +158,7 @@ impl Registry {
         config: ConsumerConfig,
         of: Option<StreamType>,
         own: bool,
-        crew: Option<String>,
+        worker: Option<WorkerConfig>,
         zone: Option<&Zone>,
     ) -> Arc<ConsumerCell> {
         let shared = &self.shared;
@@ -169,7 +169,8 @@ impl Registry {
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
-        let cell = Arc::new(ConsumerCell::new(id, config, of, own, channels, inbox).sharing(crew));
+        let cell =
+            Arc::new(ConsumerCell::new(id, config, of, own, channels, inbox).sharing(worker));
         let this: Weak<ConsumerCell> = Arc::downgrade(&cell);
         cell.channels.begin(this, &cell.config.online_when);
         {

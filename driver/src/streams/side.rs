@@ -54,6 +54,8 @@ pub(crate) struct ProducerTurn {
     looks: Option<usize>,
     /// True once it was asked for waiting senders and for a `flush`.
     asked: bool,
+    /// A request that has to follow the opening.
+    setup: Option<Request>,
 }
 
 /// A consumer at its turn.
@@ -83,7 +85,7 @@ impl Side {
     pub(crate) fn producer(&self, id: ProducerId) -> Option<ProducerTurn> {
         let known = self.producers.get(&id).map(Arc::clone);
         let cell = known.or_else(|| self.registry.meet_producer(id))?;
-        Some(ProducerTurn { cell, looks: Some(BATCHES + 1), asked: false })
+        Some(ProducerTurn { cell, looks: Some(BATCHES + 1), asked: false, setup: None })
     }
 
     /// The next event or request of a producer.
@@ -96,6 +98,9 @@ impl Side {
             && let Some(offer) = self.events.pop_front()
         {
             return Some(offer);
+        }
+        if turn.setup.is_some() {
+            return turn.setup.take().map(Event::Streams);
         }
         if let Some(event) = self.next_of_lane(turn) {
             if matches!(event, Event::Offer { .. })
@@ -133,6 +138,7 @@ impl Side {
             Taken::Open => {
                 self.producers.insert(cell.id, Arc::clone(cell));
                 self.sending.insert(cell.channels.stream, Arc::clone(cell));
+                turn.setup = cell.delivery_limit();
                 true
             }
             // The end of a producer comes after its last batch.
@@ -308,6 +314,21 @@ impl Side {
             Report::Jobs(jobs) => {
                 if let Some(cell) = self.consumers.get(&jobs.consumer) {
                     cell.deliver_jobs(&jobs);
+                }
+            }
+            Report::Recall { consumer, subscription } => {
+                if let Some(cell) = self.consumers.get(&consumer) {
+                    cell.recall(subscription);
+                }
+            }
+            Report::Job { consumer, claim, status } => {
+                if let Some(cell) = self.consumers.get(&consumer) {
+                    cell.set_job_status(claim, status);
+                }
+            }
+            Report::DeadLetter(job) => {
+                if let Some(cell) = self.producers.get(&job.producer) {
+                    cell.dead_letter(job);
                 }
             }
             Report::Spans { consumer, subscription, spans } => {

@@ -1,4 +1,4 @@
-//! The sink for items that reached no consumer.
+//! The sinks for items that reached no consumer, and for dead letters.
 
 use std::{
     fmt,
@@ -7,41 +7,78 @@ use std::{
 
 use bytes::Bytes;
 use metrics::Counter;
-use mosaik_proto::streams::item;
+use mosaik_proto::{
+    limits,
+    streams::{DeadJob, item},
+};
 
+use super::dead_letter::DeadLetter;
 use crate::datum::Datum;
 
 type TakeItem = dyn Fn(&[u8]) + Send + Sync;
+type TakeJob = dyn Fn(DeadJob) + Send + Sync;
 
-/// Decodes items and hands them to the application's function.
-pub(crate) struct UndeliveredSink {
-    take: Box<TakeItem>,
+/// The application's functions for items that a producer gives up. A panic costs that item; the loop survives it.
+pub(crate) struct Sinks {
+    undelivered: Option<Box<TakeItem>>,
+    dead_letters: Option<Box<TakeJob>>,
+    pub(super) max_deliveries: Option<u32>,
     panics: Counter,
 }
 
-impl UndeliveredSink {
-    /// Hands items to `sink`, and counts its panics.
-    pub(crate) fn new<D: Datum>(sink: impl Fn(D) + Send + Sync + 'static, panics: Counter) -> Self {
-        let take = move |bytes: &[u8]| match D::decode(bytes) {
-            Ok(datum) => sink(datum),
-            Err(error) => tracing::warn!(%error, "an undelivered datum cannot be decoded"),
-        };
-        Self { take: Box::new(take), panics }
+impl Sinks {
+    /// No sinks, with a counter for their panics.
+    pub(super) const fn new(panics: Counter) -> Self {
+        Self { undelivered: None, dead_letters: None, max_deliveries: None, panics }
     }
 
-    /// Hands over a batch, item by item. A panic costs that item; the loop survives it.
-    pub(crate) fn take(&self, batch: &Bytes) {
-        for bytes in item::Items::new(batch.clone()).flatten() {
-            if catch_unwind(AssertUnwindSafe(|| (self.take)(&bytes))).is_err() {
-                tracing::error!("the sink of undelivered items panicked");
-                self.panics.increment(1);
-            }
+    pub(super) fn set_undelivered<D: Datum>(&mut self, sink: impl Fn(D) + Send + Sync + 'static) {
+        self.undelivered = Some(Box::new(move |bytes| match D::decode(bytes) {
+            Ok(datum) => sink(datum),
+            Err(error) => tracing::error!(
+                %error, bytes = bytes.len(),
+                "an undelivered item is lost: its type cannot decode its own encoding, so the sink does not get it"
+            ),
+        }));
+    }
+
+    pub(super) fn set_dead_letters<D: Datum>(
+        &mut self,
+        sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
+    ) {
+        self.dead_letters = Some(Box::new(move |job| sink(DeadLetter::new(job))));
+        self.max_deliveries.get_or_insert(limits::JOB_DELIVERIES);
+    }
+
+    /// Hands over a batch that reached no consumer, item by item.
+    pub(super) fn undelivered(&self, batch: &Bytes) {
+        let Some(sink) = &self.undelivered else { return };
+        for bytes in item::Items::new(batch.clone()) {
+            let bytes = bytes.expect("a producer's batches are whole items");
+            self.guard(|| sink(&bytes));
+        }
+    }
+
+    /// Hands a job to the dead-letter sink, or else to the sink of undelivered items.
+    pub(super) fn dead_letter(&self, job: DeadJob) {
+        match &self.dead_letters {
+            Some(sink) => self.guard(|| sink(job)),
+            None => self.undelivered(&job.data),
+        }
+    }
+
+    fn guard(&self, call: impl FnOnce()) {
+        if catch_unwind(AssertUnwindSafe(call)).is_err() {
+            tracing::error!("the sink of undelivered items or dead letters panicked");
+            self.panics.increment(1);
         }
     }
 }
 
-impl fmt::Debug for UndeliveredSink {
+impl fmt::Debug for Sinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("UndeliveredSink")
+        f.debug_struct("Sinks")
+            .field("max_deliveries", &self.max_deliveries)
+            .finish_non_exhaustive()
     }
 }

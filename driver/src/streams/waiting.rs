@@ -58,6 +58,7 @@ impl Waiting {
                 (watch.accepted, watch.since) = (accepted, now);
             } else if now.since(watch.since) >= LONG {
                 watch.tell(&has_own);
+                watch.cell.skip_idle_send();
             }
             true
         });

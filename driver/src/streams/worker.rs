@@ -8,14 +8,13 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures_util::{Stream, stream::FusedStream};
+use mosaik_proto::streams::Claim;
 
-use super::{
-    consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell},
-    tray::Claim,
-};
+use super::consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell};
 use crate::{
     datum::Datum,
     trace::{Operation, Span},
@@ -50,7 +49,7 @@ impl<D: Datum> Worker<D> {
         std::future::poll_fn(|cx| self.poll_job(Some(cx))).await
     }
 
-    /// The next job, if one has arrived.
+    /// The next job, if one is ready. A redelivered job becomes ready one round trip after the first call that finds it.
     ///
     /// # Errors
     /// [`TryRecvError`] if there is none.
@@ -65,7 +64,7 @@ impl<D: Datum> Worker<D> {
     fn poll_job(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<Job<D>>> {
         loop {
             let cell = self.consumer.cell();
-            let Poll::Ready(next) = cell.tray().next(cx.as_deref_mut()) else {
+            let Poll::Ready(next) = cell.tray().next(cx.as_deref_mut(), || cell.announce()) else {
                 if cx.is_some() {
                     self.consumer.start_search();
                 }
@@ -128,7 +127,7 @@ impl<D: Datum> fmt::Debug for Worker<D> {
 /// An item that this worker alone has. It derefs to the item.
 ///
 /// [`confirm`](Self::confirm) says that it is done. A job that is dropped before goes to another worker, if there is one: so does
-/// one whose worker panics, dies, or loses its link. An item is thus done at least once, and more than once only if
+/// one whose worker panics, dies, loses its link or misses the [deadline](Builder::with_ack_timeout). An item is thus done at least once, and more than once only if
 /// [`repeated`](Self::repeated) is true.
 #[must_use = "a job that is dropped without `confirm()` goes to another worker"]
 pub struct Job<D> {
@@ -144,6 +143,20 @@ impl<D> Job<D> {
         self.datum
     }
 
+    /// Extends the acknowledgement deadline to at least `time` from now. Call it regularly during a long job. Does nothing
+    /// if the worker has no [`ack timeout`](Builder::with_ack_timeout).
+    ///
+    /// # Errors
+    /// [`JobExpired`] if the deadline has passed or the link to the producer was lost.
+    pub fn extend_deadline(&self, time: Duration) -> Result<(), JobExpired> {
+        let Task { cell, claim, .. } = &self.task;
+        if !cell.tray().extend(*claim, time) {
+            return Err(JobExpired);
+        }
+        cell.announce();
+        Ok(())
+    }
+
     /// The trace of the job, as the parent for spans of the work on it. Empty if the item was sent outside of a sampled
     /// span.
     #[cfg(feature = "otel")]
@@ -152,7 +165,8 @@ impl<D> Job<D> {
         self.task.span.context()
     }
 
-    /// The number of times that this item was handed out, this time included.
+    /// The number of times that a worker may have started this item, this time included. A delivery that is known not to
+    /// have reached an application does not count.
     #[must_use]
     pub const fn deliveries(&self) -> u32 {
         self.task.claim.deliveries
@@ -194,6 +208,17 @@ impl<D: fmt::Debug> fmt::Debug for Job<D> {
             .finish_non_exhaustive()
     }
 }
+
+/// The error of [`Job::extend_deadline`]: the job was returned to its producer.
+///
+/// [`Job::confirm`] still prevents further deliveries, but another worker may be running the job already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the job missed its deadline or lost its producer, and another worker may be running it; drop it, or finish and \
+     confirm it"
+)]
+#[non_exhaustive]
+pub struct JobExpired;
 
 /// The claim to an item, which ends when it is dropped.
 #[derive(Debug)]

@@ -61,6 +61,14 @@ impl<T, S> Arrivals<T, S> {
         }
     }
 
+    /// Wakes the reader, because the owner changed the items.
+    pub(crate) fn wake(&self) {
+        let waker = self.lock().waker.take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+
     /// Ends the queue: nothing more will arrive.
     pub(crate) fn end(&self) {
         let waker = {
@@ -80,8 +88,22 @@ impl<T, S> Arrivals<T, S> {
         cx: Option<&mut Context<'_>>,
         note: impl FnOnce(&mut S, &T),
     ) -> Poll<Option<T>> {
+        self.poll_next_if(cx, |_, _| true, note)
+    }
+
+    /// Like [`poll_next`](Self::poll_next), but leaves the first item in the queue unless `ready` returns true. `ready` runs
+    /// on every call.
+    pub(crate) fn poll_next_if(
+        &self,
+        cx: Option<&mut Context<'_>>,
+        ready: impl FnOnce(&mut S, Option<&mut T>) -> bool,
+        note: impl FnOnce(&mut S, &T),
+    ) -> Poll<Option<T>> {
         let mut state = self.lock();
-        if let Some(item) = state.items.pop_front() {
+        let State { items, side, .. } = &mut *state;
+        if ready(side, items.front_mut())
+            && let Some(item) = items.pop_front()
+        {
             note(&mut state.side, &item);
             return Poll::Ready(Some(item));
         }

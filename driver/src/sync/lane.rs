@@ -158,7 +158,12 @@ impl Lane {
 
     /// True if items wait.
     pub(crate) fn has_waiting(&self) -> bool {
-        lock(&self.state).load.items > 0
+        self.waiting() > 0
+    }
+
+    /// The number of items that wait.
+    pub(crate) fn waiting(&self) -> usize {
+        lock(&self.state).load.items
     }
 
     /// Accepts no more items; [`Taken::Close`] comes after the accepted ones.

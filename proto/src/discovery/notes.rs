@@ -73,6 +73,8 @@ abilities! {
     CALL_STREAMS = 7,
     /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
     LIFECYCLE = 9,
+    /// Accepts workers that report when they start and release jobs (STR-34).
+    JOB_TRACKING = 14,
 }
 
 /// Abilities of a peer's program beyond the first release of its wire version.

@@ -91,6 +91,10 @@ impl Obstacle {
             Reason::Connected | Reason::Working(_) | Reason::Connecting | Reason::HasIt => {
                 return None;
             }
+            Reason::Stalled(_) => return None,
+            Reason::CannotDecode(jobs) => {
+                (Cause::Undecodable, alloc::format!("the worker cannot decode {jobs} jobs"))
+            }
             Reason::Refused(refusal) => {
                 let refused = Self::new(peer, Cause::of_code(refusal.code)?, refusal.reason()?);
                 return Some(Self { by_peer: refusal.by == By::Them, ..refused });

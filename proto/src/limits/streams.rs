@@ -41,6 +41,22 @@ pub const JOBS_BYTES: u64 = 16 * 1024 * 1024;
 pub const JOB_AGAIN_MIN: Duration = Duration::from_millis(50);
 /// Longest wait before an item that came back is handed out again.
 pub const JOB_AGAIN_MAX: Duration = Duration::from_secs(10);
+/// Time without an acknowledgement after which a worker is asked to release the jobs that it has not started.
+pub const JOB_RECALL: Duration = Duration::from_secs(5);
+/// Shortest time between two checks for stalled workers. A check visits every worker of a name.
+pub const JOB_CHECK: Duration = Duration::from_secs(1);
+/// Workers that may be lost with a job before the job is delivered in isolation.
+pub const JOB_LOSSES: u32 = 2;
+/// Workers that may be lost with a job before a loss counts against it even if other jobs were running beside it.
+pub const JOB_LOSSES_MAX: u32 = 5;
+/// Longest time for which a node gets no other job while it has an isolated one. A worker that collects a batch
+/// before it confirms anything would otherwise wait for ever.
+pub const JOB_ISOLATION: Duration = Duration::from_secs(30);
+/// Time after which a worker that takes no jobs no longer keeps a job that all others cannot decode from becoming a dead
+/// letter.
+pub const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
+/// Delivery limit of a producer that has a dead-letter sink and sets no limit.
+pub const JOB_DELIVERIES: u32 = 5;
 /// Names of workers that one producer keeps apart.
 pub const CREWS: usize = 64;
 /// Bytes of such a name.

@@ -46,6 +46,8 @@ pub(super) struct Consumer {
     own: bool,
     /// The name under which it shares the items with others (STR-29).
     crew: Option<String>,
+    /// True if the host handles recalls and gated jobs (STR-34).
+    tracked: bool,
 }
 
 impl Consumer {
@@ -64,6 +66,7 @@ impl Consumer {
             online: false,
             own: false,
             crew,
+            tracked: cx.shared.tracked.remove(&id),
         };
         consumer.update_online(cx);
         let stream = consumer.config.stream;
@@ -206,7 +209,7 @@ impl Consumer {
             return cx.set_timer(timer, None);
         };
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        let (head, body) = first_frame(incoming, &self.config, self.crew.as_ref());
+        let (head, body) = first_frame(incoming, &self.config, self.crew.as_ref(), self.tracked);
         cx.write(channel, head, body);
         cx.set_timer(timer, Some(cx.now() + limits::SUBSCRIBE_TIMEOUT));
     }
@@ -251,6 +254,7 @@ impl Consumer {
             frames::ACCEPT => self.on_accept(peer, &payload, cx),
             frames::ITEMS => self.on_items(peer, payload, cx),
             frames::JOBS => self.on_jobs(peer, payload, cx),
+            frames::ORDER => self.on_order(peer, &payload, cx),
             frames::SPANS => self.on_spans(peer, &payload, cx),
             frames::ASK => self.on_ask(peer, cx),
             _ => Err(Violation),
@@ -458,6 +462,7 @@ impl Consumer {
             cx.set_timer(Timer::Leave(self.id, *peer), None);
             cx.set_timer(Timer::Attempt(self.id, *peer), None);
             cx.set_timer(Timer::ProducerTickets(self.id, *peer), None);
+            cx.set_timer(Timer::Ack(self.id, *peer), None);
             cx.unfollow(*peer, self.id);
             self.update_online(cx);
         }

@@ -1,14 +1,14 @@
 //! The context that producers and consumers share within a step: timers, channels, wants.
 
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     string::String,
 };
 
 use bytes::Bytes;
 
 use super::{
-    Action, Change, Env, Jobs,
+    Action, Change, DeadJob, Env, Report,
     namesakes::Types,
     own::{OwnChannels, is_own},
     reports::Reports,
@@ -44,6 +44,8 @@ pub(super) enum Timer {
     ConsumerTickets(ProducerId, SubscriptionId),
     /// A subscription of ours waits to be tried again, or for its answer.
     Attempt(ConsumerId, PeerId),
+    /// The acknowledgement deadline of a job from this producer passes.
+    Ack(ConsumerId, PeerId),
     /// A producer left the catalog; what it had sent has had its time to arrive.
     Leave(ConsumerId, PeerId),
     /// Tickets of a producer that we consume from are to be looked at.
@@ -84,8 +86,12 @@ pub(super) struct Shared {
     pub(super) subscribers: ByPeer<(ProducerId, SubscriptionId)>,
     /// Names under which consumers that are about to be opened share the items.
     pub(super) crews: BTreeMap<ConsumerId, String>,
-    /// Items for workers that the host has not taken; the workers' windows bound them.
-    pub(super) jobs: VecDeque<Jobs>,
+    /// Workers about to be opened whose host tracks jobs.
+    pub(super) tracked: BTreeSet<ConsumerId>,
+    /// Reports for workers that the host has not taken, in order; the workers' windows bound them.
+    pub(super) jobs: VecDeque<Report>,
+    /// Dead letters that the host has not taken; [`limits::JOBS`] bounds those of a step.
+    pub(super) dead: VecDeque<DeadJob>,
     leases: Leases,
     next_subscription: u64,
     /// Events of channels on which peers call functions, for the core of these.
@@ -105,7 +111,9 @@ impl Shared {
             followers: ByPeer::new(),
             subscribers: ByPeer::new(),
             crews: BTreeMap::new(),
+            tracked: BTreeSet::new(),
             jobs: VecDeque::new(),
+            dead: VecDeque::new(),
             leases: Leases::new(),
             next_subscription: 0,
             calls: VecDeque::new(),

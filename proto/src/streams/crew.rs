@@ -7,22 +7,32 @@
 //! ```
 //!
 //! An item that was handed out and not confirmed is a *job*. Jobs are kept here, apart from the log, so that a long one
-//! does not hold the log behind it.
+//! does not hold the log behind it. [`retry`] decides what becomes of a job that comes back, and [`recall`] when a worker has to
+//! return jobs that it has not started.
+
+mod recall;
+mod retry;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::time::Duration;
 
 use bytes::Bytes;
 
+use self::{recall::Activity, retry::History};
 use super::{
+    DeadLetterReason,
     frames::{Credit, Settle},
     item,
     log::{Cursor, Log, Slice},
 };
-use crate::{ids::SubscriptionId, limits, time::Instant};
+use crate::{
+    ids::{PeerId, SubscriptionId},
+    limits,
+    time::{Instant, earliest},
+    why::Reason,
+};
 
 /// Items from this size on are kept as a part of their batch; smaller ones are copied, so that one of them does not keep
 /// a whole batch in memory.
@@ -36,8 +46,20 @@ pub(super) struct Crew {
     jobs: BTreeMap<u64, Job>,
     /// Payload bytes of all jobs.
     bytes: u64,
-    /// Jobs that nobody has, by the time from which on they are handed out again.
+    /// Jobs that nobody has, by the time from which on they are handed out again. A late acknowledgement leaves its
+    /// entry behind, here and in `undecoded`.
     back: BTreeSet<(Instant, u64)>,
+    /// Jobs that wait for a worker that can decode them, by a ticket that rises with each.
+    undecoded: BTreeMap<u64, u64>,
+    tickets: u64,
+    /// Nodes that have an isolated job: its number, and until when they get no other.
+    isolating: BTreeMap<PeerId, (u64, Instant)>,
+    /// When to look for stalled workers, expired isolations and undecodable jobs.
+    pub(super) check_at: Option<Instant>,
+    /// The delivery limit. Without one no job is given up.
+    max_deliveries: Option<u32>,
+    /// Jobs that were given up in the present step.
+    pub(super) dead: Vec<Dead>,
     workers: BTreeMap<SubscriptionId, Worker>,
     /// Workers with room, the one with the fewest jobs first, and of these the one that has waited longest.
     ready: BTreeSet<Place>,
@@ -62,23 +84,46 @@ struct Job {
     deliveries: u32,
     /// The worker that has it, or had it last.
     worker: SubscriptionId,
+    /// True while the worker has to ask before it starts the job, and has not.
+    gated: bool,
+    history: History,
+}
+
+/// A job that was given up.
+#[derive(Debug)]
+pub(super) struct Dead {
+    pub(super) number: u64,
+    pub(super) deliveries: u32,
+    pub(super) reason: DeadLetterReason,
+    pub(super) item: Bytes,
 }
 
 #[derive(Debug)]
 struct Worker {
+    peer: PeerId,
     window: Credit,
     jobs: BTreeSet<u64>,
     bytes: u64,
     turn: u64,
+    /// When the worker joined or last got a job.
+    served_at: Instant,
     /// True while the worker's channel takes no more.
     blocked: bool,
     place: Option<Place>,
+    /// The first ticket in `undecoded` that was not considered for this worker.
+    ticket: u64,
+    /// `None` for a worker that is not tracked.
+    activity: Option<Activity>,
 }
 
 impl Worker {
     fn has_room(&self) -> bool {
         let room = (self.jobs.len() as u64) < self.window.items && self.bytes < self.window.bytes;
-        room && !self.blocked
+        room && !self.blocked && !self.is_paused()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.activity.as_ref().is_some_and(|activity| activity.paused)
     }
 }
 
@@ -95,12 +140,18 @@ pub(super) struct Handout {
 
 impl Crew {
     /// A crew without workers, whose first item is at `cursor`.
-    pub(super) const fn new(cursor: Cursor) -> Self {
+    pub(super) const fn new(cursor: Cursor, max_deliveries: Option<u32>) -> Self {
         Self {
             cursor,
             jobs: BTreeMap::new(),
             bytes: 0,
             back: BTreeSet::new(),
+            undecoded: BTreeMap::new(),
+            tickets: 0,
+            isolating: BTreeMap::new(),
+            check_at: None,
+            max_deliveries,
+            dead: Vec::new(),
             workers: BTreeMap::new(),
             ready: BTreeSet::new(),
             turns: 0,
@@ -110,9 +161,26 @@ impl Crew {
     }
 
     /// Adds a worker that takes so many unconfirmed items and bytes.
-    pub(super) fn join(&mut self, id: SubscriptionId, window: Credit) {
-        let (jobs, turn) = (BTreeSet::new(), self.turns);
-        let worker = Worker { window, jobs, bytes: 0, turn, blocked: false, place: None };
+    pub(super) fn join(
+        &mut self,
+        id: SubscriptionId,
+        peer: PeerId,
+        window: Credit,
+        tracked: bool,
+        now: Instant,
+    ) {
+        let worker = Worker {
+            peer,
+            window,
+            jobs: BTreeSet::new(),
+            bytes: 0,
+            turn: self.turns,
+            served_at: now,
+            blocked: false,
+            place: None,
+            ticket: 0,
+            activity: tracked.then(Activity::new),
+        };
         self.workers.insert(id, worker);
         (self.empty_since, self.holds) = (None, true);
         self.seat(id);
@@ -125,11 +193,13 @@ impl Crew {
             self.ready.remove(&place);
         }
         for number in worker.jobs {
-            self.put_back(number, now);
+            self.end_isolation(worker.peer, number);
+            self.on_lost(number, now);
         }
         if self.workers.is_empty() {
             self.empty_since = Some(now);
         }
+        self.give_up_undecodable(now);
     }
 
     /// Notes whether the channel of a worker takes no more.
@@ -147,34 +217,62 @@ impl Crew {
         let Settle { done, deliveries, first, last } = word;
         let Some(worker) = self.workers.get(&id) else { return };
         for number in worker.jobs.range(first..=last).copied().collect::<Vec<_>>() {
-            let Some(job) = self.jobs.get(&number).filter(|job| job.deliveries == deliveries)
-            else {
+            if self.jobs.get(&number).is_none_or(|job| job.deliveries != deliveries) {
                 continue;
-            };
-            let payload = u64::from(job.payload);
-            if let Some(worker) = self.workers.get_mut(&id) {
-                worker.jobs.remove(&number);
-                worker.bytes -= payload;
             }
+            self.take_from(id, number, now);
             if done {
-                self.jobs.remove(&number);
-                self.bytes -= payload;
+                self.remove(number);
             } else {
-                self.put_back(number, now);
+                self.on_failed(number, now);
             }
         }
         self.seat(id);
     }
 
+    /// Takes a job from a worker, which the caller seats again. False if the worker does not have it.
+    fn take_from(&mut self, id: SubscriptionId, number: u64, now: Instant) -> bool {
+        let (Some(worker), Some(job)) = (self.workers.get_mut(&id), self.jobs.get(&number)) else {
+            return false;
+        };
+        if !worker.jobs.remove(&number) {
+            return false;
+        }
+        worker.bytes -= u64::from(job.payload);
+        if let Some(activity) = &mut worker.activity {
+            activity.on_progress(now, worker.jobs.is_empty());
+        }
+        let peer = worker.peer;
+        self.end_isolation(peer, number);
+        self.check_alone(peer);
+        true
+    }
+
+    /// Forgets a job that no worker has.
+    fn remove(&mut self, number: u64) -> Option<Job> {
+        let job = self.jobs.remove(&number)?;
+        self.bytes -= u64::from(job.payload);
+        Some(job)
+    }
+
     /// The next items to hand out, if there are any and a worker has room.
     pub(super) fn deal(&mut self, log: &Log, now: Instant) -> Option<Handout> {
         let (has, _, first) = *self.ready.first()?;
-        if let Some(&(due, number)) = self.back.first().filter(|(due, _)| *due <= now) {
+        while let Some(&(due, number)) = self.back.first().filter(|(due, _)| *due <= now) {
             self.back.remove(&(due, number));
-            return Some(self.deal_again(number, first));
+            if let Some(job) = self.jobs.get(&number) {
+                // Another worker than the last one is preferred.
+                let other = self.ready.iter().map(|(_, _, id)| *id).find(|id| *id != job.worker);
+                return Some(self.deal_again(number, other.unwrap_or(first), now));
+            }
         }
-        // Whoever has nothing to do gets something in any case, or large items would leave workers idle.
-        if has > 0 && (self.jobs.len() >= limits::JOBS || self.bytes >= limits::JOBS_BYTES) {
+        if let Some((number, to)) = self.next_undecoded() {
+            return Some(self.deal_again(number, to, now));
+        }
+        // Whoever has nothing to do gets something in any case, or large items would leave workers idle. But workers that
+        // decode nothing are always idle.
+        let full = self.jobs.len() >= limits::JOBS || self.bytes >= limits::JOBS_BYTES;
+        if full && (has > 0 || !self.undecoded.is_empty()) {
             return None;
         }
         let asked = self.cursor.seq;
@@ -190,26 +288,26 @@ impl Crew {
             bytes: worker.window.bytes - worker.bytes,
         };
         let items = log.take(&mut self.cursor, each.clamp(1, room.items), room.bytes, true)?;
-        self.keep(first, &items);
+        self.keep(first, &items, now);
         Some(Handout { to: first, deliveries: 1, items, gap })
     }
 
-    /// Hands out a job again, if possible to another worker than the last one.
-    fn deal_again(&mut self, number: u64, first: SubscriptionId) -> Handout {
+    /// Hands out a job again.
+    fn deal_again(&mut self, number: u64, to: SubscriptionId, now: Instant) -> Handout {
         let job = self.jobs.get_mut(&number).expect("what is due again is a job");
-        let mut ready = self.ready.iter().map(|(_, _, id)| *id);
-        let to = ready.find(|id| *id != job.worker).unwrap_or(first);
         job.deliveries = job.deliveries.saturating_add(1);
         job.worker = to;
+        job.gated = job.deliveries > 1 && self.workers[&to].activity.is_some();
         let (deliveries, payload, data) =
             (job.deliveries, u64::from(job.payload), job.item.clone());
         let items = Slice { first: number, items: 1, payload, data };
-        self.give(to, &items);
+        self.give(to, &items, now);
+        self.begin_isolation(to, number, now);
         Handout { to, deliveries, items, gap: None }
     }
 
     /// Remembers items that are handed out for the first time.
-    fn keep(&mut self, to: SubscriptionId, items: &Slice) {
+    fn keep(&mut self, to: SubscriptionId, items: &Slice, now: Instant) {
         let (mut at, data) = (0, &items.data);
         for number in items.first..items.first + u64::from(items.items) {
             let (start, length) =
@@ -221,38 +319,33 @@ impl Crew {
             } else {
                 Bytes::copy_from_slice(&data[whole])
             };
-            let job = Job { item, payload: length as u32, deliveries: 1, worker: to };
+            let (payload, history) = (length as u32, History::default());
+            let job = Job { item, payload, deliveries: 1, worker: to, gated: false, history };
             self.jobs.insert(number, job);
         }
         self.bytes += items.payload;
-        self.give(to, items);
+        self.give(to, items, now);
     }
 
     /// Counts jobs for a worker, which goes to the end of the queue.
-    fn give(&mut self, to: SubscriptionId, items: &Slice) {
+    fn give(&mut self, to: SubscriptionId, items: &Slice, now: Instant) {
         self.turns += 1;
         if let Some(worker) = self.workers.get_mut(&to) {
             worker.jobs.extend(items.first..items.first + u64::from(items.items));
             worker.bytes += items.payload;
-            worker.turn = self.turns;
+            (worker.turn, worker.served_at) = (self.turns, now);
+            if let Some(activity) = &mut worker.activity {
+                self.check_at = earliest([self.check_at, Some(activity.on_delivery(now))]);
+            }
         }
         self.seat(to);
-    }
-
-    /// Makes a job due again: at once the first time, later the more often it came back.
-    fn put_back(&mut self, number: u64, now: Instant) {
-        let Some(job) = self.jobs.get(&number) else { return };
-        let wait = match job.deliveries {
-            0 | 1 => Duration::ZERO,
-            again => limits::JOB_AGAIN_MIN.saturating_mul(1 << (again - 2).min(16)),
-        };
-        self.back.insert((now + wait.min(limits::JOB_AGAIN_MAX), number));
     }
 
     /// Gives a worker its present place in the queue, or none.
     fn seat(&mut self, id: SubscriptionId) {
         let Some(worker) = self.workers.get_mut(&id) else { return };
-        let place = worker.has_room().then_some((worker.jobs.len(), worker.turn, id));
+        let ready = worker.has_room() && !self.isolating.contains_key(&worker.peer);
+        let place = ready.then_some((worker.jobs.len(), worker.turn, id));
         if let Some(old) = core::mem::replace(&mut worker.place, place) {
             self.ready.remove(&old);
         }
@@ -266,7 +359,12 @@ impl Crew {
 
     /// True if all items before `upto` are confirmed.
     pub(super) fn has_done(&self, upto: u64) -> bool {
-        self.cursor.seq >= upto && self.jobs.first_key_value().is_none_or(|(job, _)| *job >= upto)
+        self.first_unconfirmed() >= upto
+    }
+
+    /// The number of the first item that is not confirmed.
+    pub(super) fn first_unconfirmed(&self) -> u64 {
+        self.jobs.first_key_value().map_or(self.cursor.seq, |(number, _)| *number)
     }
 
     /// The number of items that are handed out and not confirmed.
@@ -274,10 +372,16 @@ impl Crew {
         self.jobs.len()
     }
 
-    /// The number of jobs that a worker has, if it has no room for more.
-    pub(super) fn full(&self, id: SubscriptionId) -> Option<u64> {
-        let worker = self.workers.get(&id).filter(|worker| !worker.has_room())?;
-        Some(worker.jobs.len() as u64)
+    /// The state of a worker, for `why`.
+    pub(super) fn reason(&self, id: SubscriptionId) -> Reason {
+        let Some(worker) = self.workers.get(&id) else { return Reason::Connected };
+        let jobs = worker.jobs.len() as u64;
+        match self.undecodable_for(id) {
+            _ if worker.is_paused() => Reason::Stalled(jobs),
+            0 if worker.has_room() => Reason::Connected,
+            0 => Reason::Working(jobs),
+            undecodable => Reason::CannotDecode(undecodable),
+        }
     }
 
     /// The workers.
@@ -293,6 +397,7 @@ impl Crew {
     /// Takes the jobs that nobody did, with their numbers.
     pub(super) fn take_jobs(&mut self) -> impl Iterator<Item = (u64, Bytes)> + use<> {
         self.back.clear();
+        self.undecoded.clear();
         core::mem::take(&mut self.jobs).into_iter().map(|(number, job)| (number, job.item))
     }
 }

@@ -13,6 +13,9 @@
 //! | 9 `JOBS` | producer | first sequence number (u64), count (u32), deliveries (u32), then the batch |
 //! | 10 `SETTLE` | consumer | whether items were done, their deliveries, the first and the last of them |
 //! | 11 `SPANS` | producer | numbers of items that follow, each with its span (TRC-02) |
+//! | 12 `SHARE_TRACKED` | consumer, in place of `SHARE` | as `SHARE`; both ends may then send the next two |
+//! | 13 `NOTICE` | consumer | a [`Notice`] |
+//! | 14 `ORDER` | producer | an [`Order`] |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -41,6 +44,9 @@ pub(super) const SHARE: u8 = 8;
 pub(super) const JOBS: u8 = 9;
 pub(super) const SETTLE: u8 = 10;
 pub(super) const SPANS: u8 = 11;
+pub(super) const SHARE_TRACKED: u8 = 12;
+pub(super) const NOTICE: u8 = 13;
+pub(super) const ORDER: u8 = 14;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -50,7 +56,8 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 /// The longest payload of each frame that a producer may receive (WIRE-03).
 pub(super) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
-        SUBSCRIBE | SHARE => Some(128),
+        SUBSCRIBE | SHARE | SHARE_TRACKED => Some(128),
+        NOTICE => Some(11),
         SETTLE => Some(26),
         CREDIT | UNDECODABLE => Some(20),
         HAVE | CALLS => Some(0),
@@ -65,6 +72,7 @@ pub(super) const fn to_consumer(kind: u8) -> Option<u32> {
         ITEMS => Some((PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         JOBS => Some((JOBS_PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         ASK => Some(0),
+        ORDER => Some(11),
         SPANS => Some(trace::LIST_BYTES as u32),
         _ => None,
     }
@@ -110,6 +118,9 @@ pub(super) struct Share {
     pub(super) known: Option<u64>,
     /// The name of the crew.
     pub(super) crew: String,
+    /// True if the frame is `SHARE_TRACKED`.
+    #[serde(skip)]
+    pub(super) tracked: bool,
 }
 
 /// The first frame of a consumer: it wants all items, or its part of them.
@@ -125,6 +136,9 @@ impl Wish {
         match kind {
             SUBSCRIBE => read(payload).map(Self::All),
             SHARE => read(payload).map(Self::Part),
+            SHARE_TRACKED => {
+                read(payload).map(|share| Self::Part(Share { tracked: true, ..share }))
+            }
             _ => Err(DecodeError),
         }
     }
@@ -157,6 +171,28 @@ impl Settle {
     }
 }
 
+/// A message of a tracked worker. Jobs are named by their sequence numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Notice {
+    /// The application is ready for this redelivered job, and waits for [`Order::Proceed`].
+    Start(u64),
+    /// The job is returned unstarted. The worker is paused until it sends `Resume`.
+    Release(u64),
+    /// The application asks for jobs again.
+    Resume,
+    /// The job was confirmed after its delivery had ended.
+    LateAck(u64),
+}
+
+/// A message to a tracked worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// The start of this job is recorded; the application may have it.
+    Proceed(u64),
+    /// Release all jobs that the application has not started.
+    Recall,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Accept {
     /// The first item to come.
@@ -172,6 +208,11 @@ pub(super) fn reads_words(entry: &PeerEntry) -> bool {
 /// True if a peer hands items out to the workers of a crew.
 pub(super) fn shares(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::SHARED_STREAMS)
+}
+
+/// True if a peer reads `SHARE_TRACKED`.
+pub(super) fn tracks(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::JOB_TRACKING)
 }
 
 /// Items that an application could not decode since the last time.

@@ -119,12 +119,12 @@ impl Incoming {
         if core::mem::take(&mut self.asked) {
             return Some((channel, frames::bare(frames::HAVE)));
         }
-        if let Some(word) = self.held.as_mut().and_then(Held::next_word) {
-            return Some((channel, frames::message(frames::SETTLE, &word)));
-        }
+        // STR-40: the producer learns that a job is undecodable before the job comes back.
         let undecodable = core::mem::take(&mut self.undecodable);
-        let tells = undecodable.items > 0 && reads_words(&self.entry);
-        tells.then(|| (channel, frames::message(frames::UNDECODABLE, &undecodable)))
+        if undecodable.items > 0 && reads_words(&self.entry) {
+            return Some((channel, frames::message(frames::UNDECODABLE, &undecodable)));
+        }
+        self.held.as_mut().and_then(Held::next_word).map(|frame| (channel, frame))
     }
 
     /// Adds a frame to the bytes that the transport has not taken.

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     discovery::PeerEntry,
-    ids::{ChannelId, PeerId, ProducerId, SubscriptionId},
+    ids::{ChannelId, ProducerId, SubscriptionId},
     refusals::By,
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
@@ -47,6 +47,10 @@ pub(super) struct Producer {
     work: Work,
     /// How often an item was handed out again.
     repeats: u64,
+    /// The delivery limit of jobs (STR-39).
+    pub(super) max_deliveries: Option<u32>,
+    /// The first item that a crew left undone. Neither it nor a later one is reported as arrived.
+    undone_from: u64,
     /// Items that went to nobody; kept only if the host wants to know (STR-20).
     unsent: Option<Unsent>,
     /// Items and bytes that the host may offer in all, as last told.
@@ -81,6 +85,8 @@ impl Producer {
             crews: BTreeMap::new(),
             work: Work::default(),
             repeats: 0,
+            max_deliveries: None,
+            undone_from: u64::MAX,
             window: Credit::default(),
             offered: Credit::default(),
             online: false,
@@ -222,8 +228,8 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) {
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
-        if consumer.crew.is_some() && kind != frames::UNDECODABLE {
-            return self.on_settled(subscription, kind, payload, cx);
+        if consumer.crew.is_some() {
+            return self.on_worker_frame(subscription, kind, payload, cx);
         }
         if kind == frames::HAVE || kind == frames::UNDECODABLE {
             return self.on_word(subscription, kind, payload, cx);
@@ -278,6 +284,7 @@ impl Producer {
     pub(super) fn ask(&mut self, cx: &mut Cx<'_>) {
         let Some(upto) = self.awaited.filter(|upto| *upto <= self.log.next()) else { return };
         let mut arrived = self.absent.have(upto)
+            && upto <= self.undone_from
             && self.crews.values().all(|crew| !crew.holds || crew.has_done(upto));
         let consumers = self.consumers.values_mut().filter(|consumer| consumer.crew.is_none());
         for consumer in consumers.filter(|consumer| !consumer.has_all(upto)) {
@@ -337,13 +344,6 @@ impl Producer {
         }
         self.update_online(cx);
         self.open_window(cx);
-    }
-
-    /// The peers that consume; with the number of unconfirmed items, if these keep one from getting more.
-    pub(super) fn peers(&self) -> impl Iterator<Item = (PeerId, Option<u64>)> + '_ {
-        self.consumers
-            .iter()
-            .map(|(id, consumer)| (consumer.peer, self.unconfirmed_by(*id, consumer)))
     }
 
     /// Looks again at the subscriptions that a peer has or lost here: its entry changed or went.

@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::{Claim, DeadJob, JobStatus, Streams};
 use crate::{
     ids::{ConsumerId, PeerId, ProducerId, SubscriptionId},
     limits,
@@ -16,6 +17,25 @@ use crate::{
 pub enum Report {
     /// Items for a worker, to be [settled](super::Request::Settle).
     Jobs(Jobs),
+    /// The producer wants the jobs back that a tracked worker has not started. The host
+    /// [releases](super::JobUpdate::Release) each of them (STR-35).
+    Recall {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The subscription through which the jobs came.
+        subscription: SubscriptionId,
+    },
+    /// The status of a worker's job changed.
+    Job {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The delivery.
+        claim: Claim,
+        /// The new status.
+        status: JobStatus,
+    },
+    /// A producer with a [delivery limit](super::Request::LimitDeliveries) gave up a job.
+    DeadLetter(DeadJob),
     /// Every consumer's node has all items before this number.
     Arrived {
         /// The producer.
@@ -100,8 +120,26 @@ pub struct Jobs {
     pub items: u32,
     /// The number of times that they were handed out, this time included. From the second on, others had them before.
     pub deliveries: u32,
+    /// True if the host must ask with [`JobUpdate::Start`](super::JobUpdate::Start) before it hands an item to the
+    /// application. Only for [tracked](super::Request::Track) workers.
+    pub gated: bool,
     /// The items, each with its length in front.
     pub data: Bytes,
+}
+
+impl Streams {
+    /// The next report to the host, beside actions; to be asked for after each step.
+    #[inline]
+    pub fn report(&mut self) -> Option<Report> {
+        let shared = &mut self.shared;
+        // Most steps have none.
+        if shared.reports.is_empty() && shared.jobs.is_empty() && shared.dead.is_empty() {
+            return None;
+        }
+        // A dead letter reaches its sink before the `flush` that waited for it returns.
+        let dead = shared.dead.pop_front().map(Report::DeadLetter);
+        dead.or_else(|| shared.reports.pop()).or_else(|| shared.jobs.pop_front())
+    }
 }
 
 /// Reports that the host has not taken yet.

@@ -5,7 +5,7 @@
 use alloc::string::String;
 
 use super::{
-    Action, Env, StreamType, Streams,
+    Action, Claim, Env, JobUpdate, StreamType, Streams,
     consumer::Consumer,
     frames::{Settle, Undecodable},
 };
@@ -66,6 +66,32 @@ pub enum Request {
         /// True if they are done; false if somebody else is to do them.
         done: bool,
     },
+    /// Track the jobs of a worker (STR-34). Comes before the consumer is opened. The host then has to handle
+    /// [`Report::Recall`](super::Report::Recall) and [`Jobs::gated`](super::Jobs::gated).
+    Track(ConsumerId),
+    /// Start or release a job, or set its acknowledgement deadline.
+    Job {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The delivery.
+        claim: Claim,
+        /// The change.
+        update: JobUpdate,
+    },
+    /// The application of a worker that released jobs asks for jobs again (STR-35).
+    Resume {
+        /// The consumer.
+        consumer: ConsumerId,
+        /// The subscription whose jobs were released.
+        subscription: SubscriptionId,
+    },
+    /// Give up jobs after this many failed deliveries (STR-39). Comes after the producer is opened.
+    LimitDeliveries {
+        /// The producer.
+        producer: ProducerId,
+        /// The limit; 0 counts as 1.
+        deliveries: u32,
+    },
     /// Know a stream that is about to be consumed by its datum type, which others may have under another
     /// path (STR-22). Comes before the consumer is opened, if at all; forgotten with the last consumer.
     NameType {
@@ -113,6 +139,16 @@ impl Streams {
                 self.with_consumer(env, consumer, out, |consumer, cx| {
                     consumer.on_settled(subscription, incarnation, word, cx);
                 });
+            }
+            Request::Track(consumer) => drop(self.shared.tracked.insert(consumer)),
+            Request::Job { consumer, claim, update } => {
+                self.with_consumer(env, consumer, out, |c, cx| c.update_job(claim, update, cx));
+            }
+            Request::Resume { consumer, subscription } => {
+                self.with_consumer(env, consumer, out, |c, cx| c.resume(subscription, cx));
+            }
+            Request::LimitDeliveries { producer, deliveries } => {
+                self.with_producer(env, producer, out, |p, _| p.max_deliveries = Some(deliveries));
             }
             Request::Spans { producer, spans } => {
                 self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));

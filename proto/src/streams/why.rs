@@ -78,8 +78,8 @@ impl Streams {
     fn why_produced(&self, stream: &StreamId) -> Topic {
         let mut findings = Findings::default();
         let producer = self.serving.get(stream).and_then(|id| self.producers.get(id));
-        for (peer, full) in producer.into_iter().flat_map(|producer| producer.peers()) {
-            findings.push(peer, full.map_or(Reason::Connected, Reason::Working));
+        for (peer, reason) in producer.into_iter().flat_map(|producer| producer.peers()) {
+            findings.push(peer, reason);
         }
         for ((way, of, peer), refusal) in self.shared.refusals.iter() {
             if (*way, of) == (Way::Out, stream) {

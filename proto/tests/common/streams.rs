@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     Core, Outbox, PeerId,
-    discovery::{Abilities, Catalog, LocalEntry, PeerEntry},
+    discovery::{Catalog, LocalEntry, PeerEntry},
     ids::{
         ChannelId, ConsumerId, LinkId, ProducerId, Side, StreamId, SubscriptionId, TicketClass,
         UniqueId,
@@ -152,7 +152,7 @@ impl Bench {
             }
             "state" => return self.state(),
             "await" | "undecodable" | "own" => return self.ask(request(verb, &args)),
-            "crew" | "settle" => return self.ask(jobs::request(verb, &args)),
+            "crew" | "settle" | "track" | "limit" => return self.ask(jobs::request(verb, &args)),
             _ => {}
         }
         let events = self.events(verb, &args);
@@ -271,7 +271,7 @@ impl Bench {
         let entry = edited(held, |draft| {
             *draft.streams() = streams.into_iter().collect();
             *draft.tags() = args.key("tag").map(Into::into).into_iter().collect();
-            draft.set_abilities(if args.has("old") { Abilities::NONE } else { Abilities::OURS });
+            draft.set_abilities(jobs::abilities(args));
             draft.remove_tickets_of(class());
             if let Some(expiry) = args.read_key::<u64>("ticket") {
                 let expiry = if expiry == 0 { 0 } else { WALL + expiry * 1_000 };

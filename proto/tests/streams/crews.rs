@@ -250,3 +250,54 @@ fn str_17_any_words_of_workers_are_survived() {
         }
     }
 }
+
+/// STR-17, STR-34: notices about any job in any order fail nothing, and no job is given up twice.
+#[test]
+fn str_34_any_notices_are_survived() {
+    const SHARE_TRACKED: u8 = 12;
+    const NOTICE: u8 = 13;
+    const UNDECODABLE: u8 = 7;
+    for seed in 0..200 {
+        let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
+        let mut bench = Bench::new();
+        for command in ["producer 1 s", "limit 1 2", "peer b"] {
+            bench.run(command);
+        }
+        let share = wire::encode(&(StreamId::from("s"), (4_u64, 300_u64), None::<u64>, "w"));
+        let join = |bench: &mut Bench, channel: u64| {
+            bench.run(&format!("accept b {channel}"));
+            bench.step(data(channel, frame(SHARE_TRACKED, &share)));
+        };
+        join(&mut bench, 1);
+        join(&mut bench, 3);
+        bench.step_offer(1, 10, 10);
+        for _ in 0..300 {
+            let (channel, job) = (1 + 2 * rng.below(2), rng.below(10));
+            let chunk = match rng.below(20) as u8 {
+                0 => {
+                    bench.end(ChannelId(channel), mosaik_proto::links::DownReason::Lost);
+                    join(&mut bench, channel);
+                    continue;
+                }
+                1 => frame(NOTICE, &wire::encode(&(3_u8, job))),
+                2..6 => frame(NOTICE, &wire::encode(&(0_u8, job))),
+                6..9 => frame(NOTICE, &wire::encode(&(1_u8, job))),
+                9..12 => frame(NOTICE, &wire::encode(&2_u8)),
+                12 => frame(UNDECODABLE, &wire::encode(&(1_u64, job))),
+                _ => frame(SETTLE, &wire::encode(&(false, 1 + rng.below(3) as u32, job, job))),
+            };
+            assert_eq!(closed(&bench.step(data(channel, chunk))), None, "seed {seed}");
+            bench.now =
+                crate::common::clock(bench.now.mono + core::time::Duration::from_millis(300));
+            bench.step(Event::Timeout);
+        }
+        let mut dead = std::collections::BTreeSet::new();
+        while let Some(report) = bench.core.report() {
+            if let mosaik_proto::streams::Report::DeadLetter(job) = report {
+                assert!(dead.insert(job.number), "seed {seed}: {job:?}");
+            }
+        }
+        let garbage = bench.step(data(1, frame(NOTICE, &[9])));
+        assert_eq!(closed(&garbage), Some(CloseCode::PROTOCOL_VIOLATION));
+    }
+}

@@ -1,4 +1,5 @@
-//! Workers of a shared stream under faults: each job is done, and none twice without a word.
+//! Workers of a shared stream under faults: each good job is done, none twice without a word, and each bad job becomes a
+//! dead letter.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +13,10 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_driver::{
+    discovery::ConfigBuilder,
+    streams::{DeadLetter, DeadLetterReason},
+};
 use mosaik_proto::{Digest, time::Instant};
 
 use super::{Fault, Host, Options, World, host::Network};
@@ -24,6 +28,15 @@ const PRODUCER: HostId = HostId(0);
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The time for all jobs to be confirmed after the faults.
 const RECOVERY: Duration = Duration::from_secs(60);
+
+/// The worker that hangs in a run with bad jobs, and the number of jobs that it does before.
+const HANGS: (HostId, u32) = (HostId(1), 50);
+/// The delivery limit in a run with bad jobs.
+const MAX_DELIVERIES: u32 = 4;
+/// The acknowledgement deadline in a run with bad jobs.
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time from the crash that a job causes to the restart.
+const RESTART: Duration = Duration::from_millis(200);
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -40,6 +53,8 @@ pub struct Workers {
     pub work: Duration,
     /// Kinds of faults, drawn from the seed if not given; or else one worker is killed every so often, and starts again.
     pub kills: Option<Duration>,
+    /// Some jobs always fail, kill their worker or do not decode, one worker hangs, and the producer has a delivery limit.
+    pub bad_jobs: bool,
     /// Print the trace to stderr.
     pub trace: bool,
 }
@@ -47,8 +62,10 @@ pub struct Workers {
 /// How a run went.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkersReport {
-    /// The number of jobs, all of which were confirmed.
+    /// The number of jobs, all of which were confirmed or became dead letters.
     pub jobs: u64,
+    /// The number of dead letters.
+    pub dead: u64,
     /// Jobs that were handed out more than once.
     pub repeated: u64,
     /// Jobs that more than one worker did to the end.
@@ -65,13 +82,58 @@ struct Ledger {
     jobs: Mutex<BTreeMap<u64, Outcome>>,
     calm: AtomicBool,
     finished: Mutex<Option<u64>>,
+    bad_jobs: bool,
+    /// Workers that took a poison job and are to be killed.
+    poisoned: Mutex<Vec<HostId>>,
 }
 
-#[derive(Clone, Copy, Default)]
+/// What a job does to its worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Good,
+    /// Takes longer than the deadline, which its worker extends.
+    Long,
+    Fails,
+    Poison,
+    Undecodable,
+}
+
+impl Ledger {
+    const fn kind(&self, job: u64) -> Kind {
+        match job % 1_000 {
+            _ if !self.bad_jobs => Kind::Good,
+            40 | 540 => Kind::Fails,
+            60 | 560 => Kind::Undecodable,
+            80 => Kind::Poison,
+            90 => Kind::Long,
+            _ => Kind::Good,
+        }
+    }
+
+    /// Checks what became of a job that the producer no longer waits for.
+    fn check(&self, job: u64, outcome: Outcome) -> Result<(), Failure> {
+        let kind = self.kind(job);
+        let right = match (kind, outcome.dead) {
+            (Kind::Good | Kind::Long, dead) => outcome.done > 0 && dead.is_none(),
+            (_, None) => false,
+            (Kind::Undecodable, Some((reason, _))) => reason == DeadLetterReason::Undecodable,
+            // Workers that were lost by chance add deliveries that do not count.
+            (Kind::Fails | Kind::Poison, Some((_, deliveries))) => {
+                (MAX_DELIVERIES..=2 * MAX_DELIVERIES).contains(&deliveries)
+            }
+        };
+        let wrong = || Failure::Safety(format!("job {job} ({kind:?}) ended as {outcome:?}"));
+        right.then_some(()).ok_or_else(wrong)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
 struct Outcome {
     begun: u32,
     done: u32,
     deliveries: u32,
+    /// The reason and the deliveries of its dead letter.
+    dead: Option<(DeadLetterReason, u32)>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -89,6 +151,7 @@ impl Workers {
             every: Duration::from_millis(5),
             work: Duration::from_millis(20),
             kills: None,
+            bad_jobs: false,
             trace: false,
         }
     }
@@ -100,7 +163,7 @@ impl Workers {
     pub fn run(&self) -> Result<WorkersReport, Failure> {
         let options = Options { trace: self.trace, ..Options::default() };
         let mut world = World::with_options(self.seed, options);
-        let ledger = Arc::new(Ledger::default());
+        let ledger = Arc::new(Ledger { bad_jobs: self.bad_jobs, ..Ledger::default() });
         let (every, work) = (self.every, self.work);
         let of = Arc::clone(&ledger);
         world.spawn_node("producer", move |host| produce(host, every, Arc::clone(&of)));
@@ -115,21 +178,29 @@ impl Workers {
             killed += u64::from(matches!(fault, Fault::Crash(_)));
             world.schedule(at, fault);
         }
-        world.run_until(calm)?;
-        ledger.calm.store(true, Ordering::SeqCst);
-        let confirmed = |_: &World| match *lock(&ledger.finished) {
-            Some(_) => Ok(()),
-            None => Err(format!("{} jobs were done, and not all", lock(&ledger.jobs).len())),
+        let jobs = loop {
+            world.run_for(Duration::from_millis(10))?;
+            for host in std::mem::take(&mut *lock(&ledger.poisoned)) {
+                world.inject(Fault::Crash(host));
+                world.schedule(world.now() + RESTART, Fault::Start(host));
+            }
+            ledger.calm.store(world.now() >= calm, Ordering::SeqCst);
+            if let Some(jobs) = *lock(&ledger.finished) {
+                break jobs;
+            }
+            if world.now() >= calm + RECOVERY {
+                let done = lock(&ledger.jobs).len();
+                return Err(Failure::Liveness(format!("{done} jobs were done, and not all")));
+            }
         };
-        world.run_until_holds(calm + RECOVERY, confirmed)?;
-        let jobs = lock(&ledger.finished).unwrap_or_default();
         let all = lock(&ledger.jobs);
-        if let Some(lost) = (0..jobs).find(|job| all.get(job).is_none_or(|job| job.done == 0)) {
-            return Err(Failure::Safety(format!("job {lost} is confirmed, and nobody did it")));
+        for job in 0..jobs {
+            ledger.check(job, all.get(&job).copied().unwrap_or_default())?;
         }
         let count = |is: fn(&Outcome) -> bool| all.values().filter(|job| is(job)).count() as u64;
         Ok(WorkersReport {
             jobs,
+            dead: count(|job| job.dead.is_some()),
             repeated: count(|job| job.deliveries > 1),
             twice: count(|job| job.done > 1),
             killed,
@@ -165,10 +236,24 @@ async fn node(host: &Host) -> Network {
 /// Makes jobs until the faults are over, and waits until all are confirmed.
 async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
     let network = node(&host).await;
-    let producer = network.streams().producer::<u64>().build().expect("the only one");
+    let mut producer = network.streams().producer::<(u64, u8)>().with_stream_id("jobs");
+    if ledger.bad_jobs {
+        let (host, ledger) = (host.clone(), Arc::clone(&ledger));
+        let sink = move |letter: DeadLetter<(u64, u8)>| {
+            let dead = (letter.reason(), letter.deliveries());
+            let (job, _) = letter.item().expect("the producer's own type");
+            if lock(&ledger.jobs).entry(job).or_default().dead.replace(dead).is_some() {
+                host.fail(format_args!("job {job} became a dead letter twice"));
+            }
+        };
+        producer = producer.with_max_deliveries(MAX_DELIVERIES).with_dead_letter_sink(sink);
+    }
+    let producer = producer.build().expect("the only one");
     let mut jobs = 0;
     while !ledger.calm.load(Ordering::SeqCst) {
-        producer.send(jobs).await.expect("the node goes on");
+        // Workers read the second field as a `bool`.
+        let flag = if ledger.kind(jobs) == Kind::Undecodable { 2 } else { 0 };
+        producer.send((jobs, flag)).await.expect("the node goes on");
         jobs += 1;
         host.sleep(every).await;
     }
@@ -180,38 +265,54 @@ async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
 /// Does jobs until it is asked to end. Of some it gives up the first attempt.
 async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
     let network = node(&host).await;
-    let mut worker = network.streams().consumer::<u64>().shared("workers").build();
+    let worker = network.streams().consumer::<(u64, bool)>().with_stream_id("jobs");
+    let worker = worker.shared("workers");
+    let mut worker =
+        if ledger.bad_jobs { worker.with_ack_timeout(ACK_TIMEOUT) } else { worker }.build();
     let mut rng = host.rng("jobs");
-    loop {
-        let job = match select(pin!(worker.next()), pin!(host.stopping())).await {
-            Either::Left((Some(job), _)) => job,
-            _ => return network.shutdown().await,
+    for taken in 0.. {
+        let Either::Left((Some(job), _)) = select(pin!(worker.next()), pin!(host.stopping())).await
+        else {
+            break;
         };
+        let number = job.0;
         {
             let mut jobs = lock(&ledger.jobs);
-            let outcome = jobs.entry(*job).or_default();
-            if outcome.begun > 0 && !job.repeated() {
-                host.fail(format_args!("job {} came again and does not say so", *job));
-            }
+            let outcome = jobs.entry(number).or_default();
             outcome.begun += 1;
             outcome.deliveries = outcome.deliveries.max(job.deliveries());
+            if outcome.begun > outcome.deliveries {
+                host.fail(format_args!("job {number} came again and does not say so"));
+            }
+        }
+        let kind = ledger.kind(number);
+        if kind == Kind::Poison {
+            lock(&ledger.poisoned).push(host.id());
+        }
+        if kind == Kind::Poison || ledger.bad_jobs && (host.id(), taken) == HANGS {
+            host.stopping().await;
+            break;
+        }
+        for _ in 0..if kind == Kind::Long { 3 } else { 0 } {
+            // A job that has lost its link is finished all the same.
+            job.extend_deadline(ACK_TIMEOUT).ok();
+            host.sleep(ACK_TIMEOUT / 2).await;
         }
         host.sleep(work).await;
-        if job.repeated() || !rng.chance(20_000) {
-            if let Some(outcome) = lock(&ledger.jobs).get_mut(&*job) {
-                outcome.done += 1;
-            }
+        if kind != Kind::Fails && (job.repeated() || !rng.chance(20_000)) {
+            lock(&ledger.jobs).entry(number).or_default().done += 1;
             job.confirm();
         }
     }
+    network.shutdown().await;
 }
 
 impl fmt::Display for WorkersReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { jobs, repeated, twice, killed, .. } = self;
+        let Self { jobs, dead, repeated, twice, killed, .. } = self;
         write!(
             f,
-            "{jobs} jobs, {repeated} handed out again, {twice} done twice, {killed} workers killed"
+            "{jobs} jobs, {repeated} handed out again, {twice} done twice, {dead} dead letters, {killed} workers killed"
         )
     }
 }

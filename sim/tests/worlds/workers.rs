@@ -37,3 +37,15 @@ fn str_31_jobs_survive_faults() -> Result<(), Failure> {
     }
     Ok(())
 }
+
+/// STR-35 to STR-40: under the same faults a worker hangs, and jobs fail, kill their worker or do not decode. Exactly the bad
+/// jobs become dead letters.
+#[test]
+fn str_39_only_bad_jobs_become_dead_letters() -> Result<(), Failure> {
+    for seed in 0..if cfg!(debug_assertions) { 10 } else { 200 } {
+        let run = Workers { bad_jobs: true, ..Workers::new(seed) };
+        let report = run.run().inspect_err(|_| eprintln!("seed {seed}"))?;
+        assert!(report.jobs > 100 && report.dead >= 3, "seed {seed}: {report}");
+    }
+    Ok(())
+}

@@ -1,9 +1,12 @@
 //! Shared streams: each item goes to one of several workers.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::mpsc, time::Duration};
 
 use super::{Bench, Harness, meet, numbers};
-use crate::streams::worker::{Job, Worker};
+use crate::streams::{
+    DeadLetter,
+    worker::{Job, JobExpired, Worker},
+};
 
 /// The next job, within the bench's limit.
 async fn next<H: Harness>(bench: &Bench<H>, worker: &mut Worker<u64>) -> Job<u64> {
@@ -93,4 +96,30 @@ pub async fn str_31_a_lost_link_costs_no_work<H: Harness>(bench: Bench<H>) {
         bench.soon(producer.flush()).await.expect("all is confirmed");
         assert!(worker.try_next().is_err(), "nothing came twice");
     }
+}
+
+/// STR-35, STR-38, STR-39: the job that a hung worker started misses its deadline and becomes a dead letter; another worker
+/// does those that it had prefetched.
+pub async fn str_35_a_hung_worker_loses_its_jobs<H: Harness>(bench: Bench<H>) {
+    let (a, b) = (bench.node("a"), bench.node("b"));
+    meet(&bench, &a, &b).await;
+    let (sink, dead) = mpsc::channel();
+    let sink = move |letter: DeadLetter<u64>| drop(sink.send(letter));
+    let producer = a.streams().producer_of(numbers()).with_max_deliveries(1);
+    let producer = producer.with_dead_letter_sink(sink).build().expect("the only one");
+    let worker = || b.streams().consumer_of(numbers()).shared("workers");
+    let mut hung = worker().with_ack_timeout(Duration::from_millis(1)).build();
+    for item in 0..8 {
+        bench.soon(producer.send(item)).await.expect("online");
+    }
+    let stuck = next(&bench, &mut hung).await;
+    let mut healthy = worker().build();
+    for _ in 1..8 {
+        let job = next(&bench, &mut healthy).await;
+        assert!(!job.repeated(), "a recall is no delivery");
+        job.confirm();
+    }
+    bench.soon(producer.flush()).await.expect("all is confirmed or given up");
+    assert!(dead.try_iter().map(|letter| letter.item().ok()).eq([Some(0)]));
+    assert_eq!(stuck.extend_deadline(Duration::from_secs(1)), Err(JobExpired));
 }

@@ -14,7 +14,7 @@ use super::Consumer;
 use crate::{
     datum::{Datum, type_of},
     guard::{Guarded, guarded, guarded_zone},
-    streams::{registry::Registry, when::ChannelConditions},
+    streams::{registry::Registry, tray::WorkerConfig, when::ChannelConditions},
 };
 
 /// Configures a consumer; [`build`](Self::build) opens it.
@@ -133,8 +133,8 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self.open(None)
     }
 
-    /// Opens the consumer; with a name it is one of several workers.
-    pub(in crate::streams) fn open(mut self, crew: Option<String>) -> Consumer<D> {
+    /// Opens the consumer; with `worker` it is one of several workers.
+    pub(in crate::streams) fn open(mut self, worker: Option<WorkerConfig>) -> Consumer<D> {
         let mut of = type_of::<D>(&self.config.stream);
         if let Some(zone) = &self.zone {
             self.config.stream = zone.id_of(&self.config.stream);
@@ -142,7 +142,8 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             // Streams outside that are named by the same type are none of ours.
             of = None;
         }
-        let cell = self.registry.consumer::<D>(self.config, of, self.own, crew, self.zone.as_ref());
+        let cell =
+            self.registry.consumer::<D>(self.config, of, self.own, worker, self.zone.as_ref());
         Consumer::of(cell, Arc::clone(self.registry))
     }
 }

@@ -10,13 +10,13 @@ use mosaik_proto::{
     PeerId,
     ids::{ConsumerId, SubscriptionId},
     node,
-    streams::{Change, ConsumerConfig, Delivery, Jobs, Request, StreamType},
+    streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
 };
 
 use crate::{
     streams::{
-        subscriptions::{Channels, Lag, Lagging, Stats},
-        tray::Tray,
+        subscriptions::{Channels, Lag, Lagging, Stats, StreamEvent},
+        tray::{Tray, WorkerConfig},
     },
     sync::{
         arrivals::Arrivals,
@@ -53,7 +53,7 @@ struct Taking {
     announced: bool,
     dropped: bool,
     closed_told: bool,
-    /// Requests to the core beside events; at most one for each subscription, and one more.
+    /// Requests to the core beside events; at most one for each subscription or job, and one more.
     requests: Vec<Request>,
 }
 
@@ -106,9 +106,9 @@ impl ConsumerCell {
         Self { id, config, of, channels, taken, lane, tray: None, queued, inbox }
     }
 
-    /// With a name the consumer is a worker that shares the items with others.
-    pub(crate) fn sharing(mut self, crew: Option<String>) -> Self {
-        self.tray = crew.map(Tray::new);
+    /// With these settings the consumer is a worker that shares the items with others.
+    pub(crate) fn sharing(mut self, worker: Option<WorkerConfig>) -> Self {
+        self.tray = worker.map(Tray::new);
         self
     }
 
@@ -133,15 +133,16 @@ impl ConsumerCell {
             let stream = config.stream;
             let named = self.of.map(|of| Request::NameType { stream, of });
             events.extend(named.map(node::Event::Streams));
-            let crew = self.tray.as_ref().map(|tray| tray.crew().to_owned());
-            let share = crew.map(|crew| Request::Share { consumer, crew });
-            events.extend(share.map(node::Event::Streams));
+            if let Some(tray) = &self.tray {
+                let share = Request::Share { consumer, crew: tray.crew().to_owned() };
+                events.extend([share, Request::Track(consumer)].map(node::Event::Streams));
+            }
             events.push_back(node::Event::OpenConsumer { consumer, config });
         }
         self.progress(lane, events);
         events.extend(lane.requests.drain(..).map(node::Event::Streams));
         if let Some(tray) = &self.tray {
-            tray.outcomes(consumer, events);
+            tray.requests(consumer, events);
         }
         if lane.dropped && !lane.closed_told {
             lane.closed_told = true;
@@ -200,6 +201,33 @@ impl ConsumerCell {
     pub(crate) fn deliver_jobs(&self, jobs: &Jobs) {
         if let Some(tray) = &self.tray {
             tray.put(jobs);
+        }
+    }
+
+    /// Releases the jobs of a subscription that the application has not taken.
+    pub(crate) fn recall(&self, subscription: SubscriptionId) {
+        let jobs = self.tray.as_ref().map_or(0, |tray| tray.recall(subscription));
+        if jobs > 0 {
+            let stream = &self.channels.stream;
+            tracing::debug!(%stream, jobs, "prefetched jobs were recalled for other workers");
+            self.channels.metrics.items_recalled.increment(jobs as u64);
+            self.announce();
+        }
+    }
+
+    /// Applies a new status of a job, and reports a missed deadline.
+    pub(crate) fn set_job_status(&self, claim: Claim, status: JobStatus) {
+        let applied = self.tray.as_ref().is_some_and(|tray| tray.set_status(claim, status));
+        if applied && status == JobStatus::TimedOut {
+            let (stream, number) = (&self.channels.stream, claim.number);
+            let peer = self.sender(claim.subscription);
+            tracing::warn!(
+                %stream, %peer, job = number,
+                "a job was not confirmed in time and was returned to its producer; raise `with_ack_timeout` or call \
+                 `Job::extend_deadline` if it needs longer"
+            );
+            self.channels.metrics.items_timed_out.increment(1);
+            self.channels.events.send(StreamEvent::AckTimeout { peer, number });
         }
     }
 
@@ -262,13 +290,14 @@ impl ConsumerCell {
 
     /// Ends the consumer when its handle is dropped; items that were not taken are lost.
     pub(super) fn leave(&self) {
+        // The releases have to reach the core before the consumer is closed.
+        if let Some(tray) = &self.tray {
+            tray.clear();
+        }
         {
             let mut lane = self.lane.lock();
             lane.side.dropped = true;
             lane.items.clear();
-        }
-        if let Some(tray) = &self.tray {
-            tray.clear();
         }
         self.announce();
     }
@@ -317,7 +346,8 @@ impl ConsumerCell {
             }
             _ => None,
         });
-        match told {
+        // STR-40: a worker names every job, so that the producer can send each to another worker.
+        match told.filter(|_| self.tray.is_none()) {
             Some((items, at)) => (*items, *at) = (*items + more, last),
             None => {
                 requests.push(Request::Undecodable { consumer, subscription, items: more, last })

@@ -14,7 +14,9 @@ use super::Producer;
 use crate::{
     datum::Datum,
     guard::{Guarded, guarded, guarded_zone},
-    streams::{registry::Registry, undelivered::UndeliveredSink, when::ChannelConditions},
+    streams::{
+        dead_letter::DeadLetter, registry::Registry, undelivered::Sinks, when::ChannelConditions,
+    },
 };
 
 /// The reason why no new producer was made.
@@ -53,7 +55,7 @@ pub struct ProducerBuilder<'a, D: Datum> {
     config: ProducerConfig,
     online_when: Option<Condition>,
     buffer: usize,
-    undelivered: Option<UndeliveredSink>,
+    sinks: Sinks,
     zone: Option<Zone>,
     datum: PhantomData<fn() -> D>,
 }
@@ -65,7 +67,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
             config: ProducerConfig::new(stream),
             online_when: None,
             buffer: limits::BUFFER_ITEMS,
-            undelivered: None,
+            sinks: Sinks::new(registry.shared.metrics.panics.clone()),
             zone: None,
             datum: PhantomData,
         }
@@ -140,8 +142,34 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// quick and must not block. A panic costs that datum and is counted.
     pub fn with_undelivered_sink(mut self, sink: impl Fn(D) + Send + Sync + 'static) -> Self {
         self.config.undelivered = true;
-        self.undelivered =
-            Some(UndeliveredSink::new(sink, self.registry.shared.metrics.panics.clone()));
+        self.sinks.set_undelivered(sink);
+        self
+    }
+
+    /// Gives up a job of a [shared](crate::streams::consumer::Builder::shared) stream after this many failed deliveries,
+    /// from 1 up. Default: no limit, or [`limits::JOB_DELIVERIES`] with a
+    /// [dead-letter sink](Self::with_dead_letter_sink).
+    ///
+    /// A delivery fails if the worker drops the job or misses its deadline. A lost worker counts only against a job that
+    /// it ran in isolation, so a job that kills its workers is delivered at least three times, and uses up no attempt of
+    /// the jobs beside it. With a limit, a job that no connected worker can decode is given up too.
+    ///
+    /// A job that is given up goes to the dead-letter sink, or else to the [undelivered
+    /// sink](Self::with_undelivered_sink). It is also logged and reported as a
+    /// [`StreamEvent::DeadLetter`](crate::streams::StreamEvent), and [`flush`](Producer::flush) stops waiting for it.
+    pub const fn with_max_deliveries(mut self, deliveries: u32) -> Self {
+        self.sinks.max_deliveries = Some(deliveries);
+        self
+    }
+
+    /// Gets every job that is given up at the [delivery limit](Self::with_max_deliveries).
+    ///
+    /// The function runs in the event loop: it must be quick and must not block. A panic costs that job and is counted.
+    pub fn with_dead_letter_sink(
+        mut self,
+        sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
+    ) -> Self {
+        self.sinks.set_dead_letters(sink);
         self
     }
 
@@ -181,20 +209,20 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     ///
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with a handle of the producer that this node has already.
-    /// Settings made here do not count then, the sink of undelivered items included.
+    /// Settings made here do not count then, the sinks included.
     ///
     /// # Panics
     /// If this node produces the same stream id with another datum type, or has
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
-        let Self { registry, mut config, online_when, buffer, undelivered, zone, .. } = self;
+        let Self { registry, mut config, online_when, buffer, sinks, zone, .. } = self;
         if let Some(zone) = &zone {
             config.stream = zone.id_of(&config.stream);
             config.validators.extend_from_slice(zone.validators());
         }
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
-        let (cell, fresh) = registry.producer::<D>(config, buffer, undelivered, zone.as_ref());
+        let (cell, fresh) = registry.producer::<D>(config, buffer, sinks, zone.as_ref());
         let producer = Producer::of(cell, Arc::clone(registry));
         if fresh { Ok(producer) } else { Err(BuilderError::AlreadyExists(producer)) }
     }

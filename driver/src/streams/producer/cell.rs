@@ -12,15 +12,16 @@ use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     ids::{ProducerId, SubscriptionId},
     limits, node,
-    streams::{Change, ProducerConfig, Work},
+    streams::{Change, DeadJob, ProducerConfig, Request, Work},
 };
 
+use super::turns::Turns;
 use crate::{
     datum::Datum,
     streams::{
         error::Error,
         subscriptions::{Channels, Lag, Lagging, Stats},
-        undelivered::UndeliveredSink,
+        undelivered::Sinks,
     },
     sync::{
         cell::lock,
@@ -39,8 +40,9 @@ pub(crate) struct ProducerCell {
     pub(crate) datum: TypeId,
     pub(crate) config: ProducerConfig,
     pub(crate) channels: Channels,
-    undelivered: Option<UndeliveredSink>,
+    sinks: Sinks,
     pub(super) lane: Lane,
+    pub(super) turns: Turns,
     pub(crate) receipts: Receipts,
     pub(crate) waits: Waits,
     /// The items that workers have.
@@ -64,7 +66,7 @@ impl ProducerCell {
         config: ProducerConfig,
         buffer: usize,
         channels: Channels,
-        undelivered: Option<UndeliveredSink>,
+        sinks: Sinks,
         inbox: Arc<Inbox>,
     ) -> Self {
         let lane = Lane::new(buffer, config.tail_bytes);
@@ -76,8 +78,9 @@ impl ProducerCell {
             datum,
             config,
             channels,
-            undelivered,
+            sinks,
             lane,
+            turns: Turns::default(),
             receipts,
             waits,
             work,
@@ -149,6 +152,7 @@ impl ProducerCell {
         let left = self.lane.end();
         self.channels.close();
         self.receipts.end();
+        self.turns.end();
         left.into_iter().for_each(|data| self.undelivered(data.freeze()));
     }
 
@@ -156,6 +160,7 @@ impl ProducerCell {
     pub(crate) fn accept_no_more(&self) {
         self.lane.close();
         self.channels.status.change(|status| status.closing = true);
+        self.turns.end();
     }
 
     /// Reports which consumer misses what, because the node ends now.
@@ -165,16 +170,36 @@ impl ProducerCell {
         for consumer in &consumers {
             self.channels.cut_short(consumer, accepted);
         }
-        if consumers.is_empty() && self.lane.has_waiting() {
-            let stream = &self.channels.stream;
+        let (stream, waiting) = (&self.channels.stream, self.lane.waiting() as u64);
+        if waiting > 0 && self.work().unconfirmed > 0 {
+            // The core counts only the items that it was offered.
+            self.channels.undone(waiting);
+        } else if waiting > 0 && consumers.is_empty() {
             tracing::warn!(%stream, "the node ends with items that were accepted and that nobody came for");
         }
     }
 
     /// Hands over a batch that reached no consumer.
     pub(crate) fn undelivered(&self, data: Bytes) {
-        if let Some(sink) = &self.undelivered {
-            sink.take(&data);
+        self.sinks.undelivered(&data);
+    }
+
+    /// The request that sets the delivery limit, if there is one.
+    pub(crate) fn delivery_limit(&self) -> Option<Request> {
+        let deliveries = self.sinks.max_deliveries?;
+        Some(Request::LimitDeliveries { producer: self.id, deliveries })
+    }
+
+    /// Reports a job that was given up, and hands it over.
+    pub(crate) fn dead_letter(&self, job: DeadJob) {
+        self.channels.dead_letter(&job);
+        self.sinks.dead_letter(job);
+    }
+
+    /// Lets waiting sends pass one that could proceed but is not polled.
+    pub(crate) fn skip_idle_send(&self) {
+        if self.channels.is_online() && !self.lane.has_waiting() {
+            self.turns.skip();
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{Error, Producer, cell::Refusal};
-use crate::datum::Datum;
+use crate::{datum::Datum, sync::lane::Refused};
 
 /// An item on its way into the lane. Only if it is refused, `wait` makes the future `F` that waits for room.
 pub(super) struct Sending<'a, D: Datum, W, F> {
@@ -57,7 +57,12 @@ where
     #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         if let Some(item) = &self.item {
-            let Err(refusal) = self.producer.offer(item, false) else {
+            let offered = if self.producer.line.is_empty() {
+                self.producer.offer(item, false)
+            } else {
+                Err(Refused::Full)
+            };
+            let Err(refusal) = offered else {
                 self.item = None;
                 return Poll::Ready(Ok(()));
             };

@@ -1,8 +1,8 @@
-//! Items that consumers of a producer miss because it ends.
+//! Items that consumers of a producer miss because it ends or gives them up.
 
 use std::sync::atomic::Ordering;
 
-use mosaik_proto::PeerId;
+use mosaik_proto::{PeerId, streams::DeadJob};
 
 use super::{ChannelInfo, Channels, StreamEvent};
 
@@ -36,12 +36,24 @@ impl Channels {
         self.events.send(StreamEvent::Gap { peer, first, last });
     }
 
+    /// Reports a job that was given up.
+    pub(crate) fn dead_letter(&self, job: &DeadJob) {
+        let (stream, &DeadJob { number, deliveries, reason, .. }) = (&self.stream, job);
+        tracing::warn!(
+            %stream, workers = %job.workers, job = number, deliveries,
+            "a job is given up as a dead letter: {reason}"
+        );
+        self.metrics.items_dead_lettered.increment(1);
+        self.losses.missed.fetch_add(1, Ordering::Relaxed);
+        self.events.send(StreamEvent::DeadLetter { number, reason });
+    }
+
     /// Reports items that no worker confirmed before the producer ended.
     pub(crate) fn undone(&self, items: u64) {
         let stream = &self.stream;
         tracing::warn!(
             %stream, items,
-            "the producer ends, and all its workers went before they had confirmed these items"
+            "the producer ends before its workers have confirmed these items"
         );
         self.losses.missed.fetch_add(items, Ordering::Relaxed);
         self.events.send(StreamEvent::Undone { items });

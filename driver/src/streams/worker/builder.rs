@@ -1,18 +1,21 @@
 //! The last step to a worker: the name that it has in common with others.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use mosaik_proto::{Digest, limits};
 
 use super::Worker;
-use crate::{datum::Datum, streams::consumer::builder::ConsumerBuilder};
+use crate::{
+    datum::Datum,
+    streams::{consumer::builder::ConsumerBuilder, tray::WorkerConfig},
+};
 
 /// A consumer that will share the items with others; [`build`](Self::build) opens it. From
 /// [`shared`](ConsumerBuilder::shared).
 #[must_use = "a worker is opened by build()"]
 pub struct WorkerBuilder<'a, D: Datum> {
     consumer: ConsumerBuilder<'a, D>,
-    crew: String,
+    config: WorkerConfig,
 }
 
 impl<'a, D: Datum> ConsumerBuilder<'a, D> {
@@ -36,18 +39,29 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         let name = name.as_ref();
         let fits = name.len() <= limits::CREW_NAME;
         let crew = if fits { name.to_owned() } else { Digest::hash(name.as_bytes()).to_string() };
-        WorkerBuilder { consumer: self.with_worker_window(), crew }
+        let config = WorkerConfig { crew, ack_timeout: None };
+        WorkerBuilder { consumer: self.with_worker_window(), config }
     }
 }
 
 impl<D: Datum> WorkerBuilder<'_, D> {
+    /// Sets the acknowledgement deadline: the time from taking a job until it must be confirmed. Default: none.
+    ///
+    /// A job that misses the deadline is returned to its producer as a failed delivery, and another worker may run it
+    /// while this one still does. [`Job::extend_deadline`](super::Job::extend_deadline) gives a job more time. The time
+    /// that a prefetched job waits does not count.
+    pub const fn with_ack_timeout(mut self, timeout: Duration) -> Self {
+        self.config.ack_timeout = Some(timeout);
+        self
+    }
+
     /// Opens the worker.
     ///
     /// # Panics
     /// If this node has [`limits::STREAMS`] consumers.
     #[must_use]
     pub fn build(self) -> Worker<D> {
-        Worker::of(self.consumer.open(Some(self.crew)))
+        Worker::of(self.consumer.open(Some(self.config)))
     }
 }
 
@@ -55,7 +69,7 @@ impl<D: Datum> fmt::Debug for WorkerBuilder<'_, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WorkerBuilder")
             .field("consumer", &self.consumer)
-            .field("crew", &self.crew)
+            .field("config", &self.config)
             .finish()
     }
 }

@@ -9,9 +9,9 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     refusals::By,
     streams::{
-        Change, ConsumerConfig, EndReason, Jobs,
-        context::{Cx, Way},
-        frames::{self, Credit, Settle, Share, Violation},
+        Change, Claim, ConsumerConfig, EndReason, JobStatus, JobUpdate, Jobs, Report,
+        context::{Cx, Timer, Way},
+        frames::{self, Credit, Notice, Order, Settle, Share, Violation},
         incoming::{Incoming, Phase},
         item,
     },
@@ -23,6 +23,7 @@ pub(super) fn first_frame(
     incoming: &mut Incoming,
     config: &ConsumerConfig,
     crew: Option<&String>,
+    tracked: bool,
 ) -> (Head, Bytes) {
     let subscribe = incoming.subscribe(config);
     let Some(crew) = crew.cloned() else {
@@ -30,7 +31,12 @@ pub(super) fn first_frame(
     };
     let (stream, window) = (subscribe.stream, subscribe.window);
     let known = subscribe.resume.map(|at| at.incarnation);
-    frames::message(frames::SHARE, &Share { stream, window, known, crew })
+    let tracked = tracked && frames::tracks(&incoming.entry);
+    if let Some(held) = &mut incoming.held {
+        held.tracked = tracked;
+    }
+    let kind = if tracked { frames::SHARE_TRACKED } else { frames::SHARE };
+    frames::message(kind, &Share { stream, window, known, crew, tracked })
 }
 
 impl Consumer {
@@ -40,8 +46,7 @@ impl Consumer {
         let (Some(channel), Some(held)) = (incoming.channel(), &mut incoming.held) else {
             return self.leave(peer, EndReason::Cancelled, cx);
         };
-        while let Some(word) = held.next_word() {
-            let (head, body) = frames::message(frames::SETTLE, &word);
+        while let Some((head, body)) = held.next_word() {
             cx.write(channel, head, body);
         }
         self.leave_with(peer, EndReason::Cancelled, CloseCode::GRACEFUL_SHUTDOWN, cx);
@@ -80,12 +85,14 @@ impl Consumer {
             self.say(peer, cx);
             return Ok(());
         }
+        let gated = held.tracked && deliveries > 1;
         incoming.count(u64::from(items), bytes);
         let (subscription, incarnation) = (incoming.subscription, at.incarnation);
         let Credit { items: all, bytes } = incoming.delivered;
         let (owner, consumer) = (self.owner(), self.id);
-        let jobs = Jobs { consumer, subscription, incarnation, first, items, deliveries, data };
-        cx.shared.jobs.push_back(jobs);
+        let jobs =
+            Jobs { consumer, subscription, incarnation, first, items, deliveries, gated, data };
+        cx.shared.jobs.push_back(Report::Jobs(jobs));
         let next = first + u64::from(items);
         cx.publish(Change::Progress { owner, subscription, items: all, bytes, next, before: 0 });
         Ok(())
@@ -107,5 +114,84 @@ impl Consumer {
             held.settle(word);
             self.say(&peer, cx);
         }
+    }
+
+    /// STR-35, STR-36: passes an order of the producer to the host.
+    pub(super) fn on_order(
+        &self,
+        peer: &PeerId,
+        payload: &[u8],
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Violation> {
+        let incoming = self.producers.get(peer).filter(|it| it.is_active()).ok_or(Violation)?;
+        let held = incoming.held.as_ref().filter(|held| held.tracked).ok_or(Violation)?;
+        let incarnation = incoming.position().ok_or(Violation)?.incarnation;
+        let (consumer, subscription) = (self.id, incoming.subscription);
+        let report = match frames::read(payload).map_err(|_| Violation)? {
+            Order::Recall => Some(Report::Recall { consumer, subscription }),
+            // The job may have been released or confirmed meanwhile.
+            Order::Proceed(number) => held.deliveries(number).map(|deliveries| {
+                let claim = Claim { subscription, incarnation, number, deliveries };
+                Report::Job { consumer, claim, status: JobStatus::Granted }
+            }),
+        };
+        cx.shared.jobs.extend(report);
+        Ok(())
+    }
+
+    /// Starts or releases a job, or sets its deadline. A delivery that is over stays over.
+    pub(in crate::streams) fn update_job(
+        &mut self,
+        claim: Claim,
+        update: JobUpdate,
+        cx: &mut Cx<'_>,
+    ) {
+        let (consumer, number) = (self.id, claim.number);
+        let peer = self.subscriptions.get(&claim.subscription).copied();
+        let incoming = peer.and_then(|peer| self.producers.get_mut(&peer));
+        let held = incoming
+            .filter(|it| it.position().is_some_and(|at| at.incarnation == claim.incarnation))
+            .and_then(|incoming| incoming.held.as_mut())
+            .filter(|held| held.deliveries(number) == Some(claim.deliveries));
+        match (update, held.zip(peer)) {
+            (JobUpdate::Start, held) => {
+                if !held.is_some_and(|(held, _)| held.start(number)) {
+                    let status = JobStatus::Revoked;
+                    cx.shared.jobs.push_back(Report::Job { consumer, claim, status });
+                }
+            }
+            (JobUpdate::Release, Some((held, _))) => held.release(number),
+            (JobUpdate::Deadline(after), Some((held, peer))) => {
+                held.extend(number, cx.now() + after);
+                cx.set_timer(Timer::Ack(consumer, peer), held.deadline());
+            }
+            (_, None) => {}
+        }
+        if let Some(peer) = peer {
+            self.say(&peer, cx);
+        }
+    }
+
+    /// STR-35: asks a producer for jobs again.
+    pub(in crate::streams) fn resume(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
+        let Some(peer) = self.subscriptions.get(&subscription).copied() else { return };
+        let incoming = self.producers.get_mut(&peer).filter(|incoming| incoming.is_active());
+        if let Some(held) = incoming.and_then(|incoming| incoming.held.as_mut()) {
+            held.notify(Notice::Resume);
+            self.say(&peer, cx);
+        }
+    }
+
+    /// STR-38: returns the jobs whose acknowledgement deadline has passed.
+    pub(in crate::streams) fn expire_jobs(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        let Some(incoming) = self.producers.get_mut(peer) else { return };
+        let (Some(at), Some(held)) = (incoming.position(), &mut incoming.held) else { return };
+        let (consumer, subscription) = (self.id, incoming.subscription);
+        while let Some((number, deliveries)) = held.expire(cx.now()) {
+            let claim = Claim { subscription, incarnation: at.incarnation, number, deliveries };
+            cx.shared.jobs.push_back(Report::Job { consumer, claim, status: JobStatus::TimedOut });
+        }
+        cx.set_timer(Timer::Ack(consumer, *peer), held.deadline());
+        self.say(peer, cx);
     }
 }

@@ -5,19 +5,20 @@ use alloc::{sync::Arc, vec::Vec};
 use super::{Outgoing, Producer};
 use crate::{
     discovery::PeerEntry,
-    ids::{ChannelId, SubscriptionId},
+    ids::{ChannelId, PeerId, SubscriptionId},
     limits,
     streams::{
-        Action, Change, Counter, Criteria,
+        Action, Change, Counter, Criteria, DeadJob,
         context::{Cx, Timer},
-        crew::{Crew, Handout},
-        frames::{self, Credit, Settle, Share, Subscribe},
+        crew::{Crew, Dead, Handout},
+        frames::{self, Credit, Notice, Order, Settle, Share, Subscribe, Undecodable},
         log::Cursor,
         reports::{Report, Work},
         spans,
         terms::End,
     },
     time::Instant,
+    why::Reason,
     wire::{CloseCode, FrameReader},
 };
 
@@ -31,7 +32,7 @@ impl Producer {
         share: &Share,
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
-        let Share { stream, window, ref crew, .. } = *share;
+        let Share { stream, window, ref crew, tracked, .. } = *share;
         let sensible = (1..=limits::WORKER_JOBS_MAX).contains(&window.items)
             && (1..=limits::GRANT_BYTES).contains(&window.bytes)
             && crew.len() <= limits::CREW_NAME;
@@ -42,14 +43,14 @@ impl Producer {
         let cursor = self.crews[&name].cursor;
         let (criteria, grant) = (Criteria::default(), Credit::default());
         let subscribe = Subscribe { stream, criteria, window, grant, resume: None, replay: 0 };
-        let begin = (cursor, self.config.kind);
-        let mut worker = Outgoing::new(entry.id(), entry, channel, reader, &subscribe, begin)
+        let (peer, begin) = (entry.id(), (cursor, self.config.kind));
+        let mut worker = Outgoing::new(peer, entry, channel, reader, &subscribe, begin)
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         worker.crew = Some(Arc::clone(&name));
         // Items of a worker have no order, so there is no first one.
         let subscription = self.enlist(None, worker, 0, cx);
         if let Some(crew) = self.crews.get_mut(&name) {
-            crew.join(subscription, window);
+            crew.join(subscription, peer, window, tracked, cx.now());
         }
         self.check_tickets(subscription, cx);
         self.deal_all(cx);
@@ -69,13 +70,16 @@ impl Producer {
             self.crews.remove(&longest);
         }
         let name: Arc<str> = name.into();
-        self.crews.insert(Arc::clone(&name), Crew::new(self.log.end()));
+        self.crews.insert(Arc::clone(&name), Crew::new(self.log.end(), self.max_deliveries));
         Some(name)
     }
 
-    /// The unconfirmed items of a worker that has no room for more.
-    pub(super) fn unconfirmed_by(&self, id: SubscriptionId, worker: &Outgoing) -> Option<u64> {
-        self.crews.get(worker.crew.as_ref()?)?.full(id)
+    /// The peers that consume, each with its state for `why`.
+    pub(in crate::streams) fn peers(&self) -> impl Iterator<Item = (PeerId, Reason)> + '_ {
+        self.consumers.iter().map(|(id, consumer)| {
+            let crew = consumer.crew.as_ref().and_then(|name| self.crews.get(name));
+            (consumer.peer, crew.map_or(Reason::Connected, |crew| crew.reason(*id)))
+        })
     }
 
     /// STR-33: true if a closing producer still has something for a worker that lost its link.
@@ -83,11 +87,18 @@ impl Producer {
         share.known == Some(self.incarnation) && self.crews.contains_key(share.crew.as_str())
     }
 
-    /// Hands out what there is to all crews.
+    /// Hands out what there is to all crews, and reports their dead letters.
     #[inline(never)]
     pub(super) fn deal_all(&mut self, cx: &mut Cx<'_>) {
         let mut crews = core::mem::take(&mut self.crews);
-        crews.values_mut().for_each(|crew| self.deal(crew, cx));
+        for (name, crew) in &mut crews {
+            for Dead { number, deliveries, reason, item: data } in crew.dead.drain(..) {
+                let (producer, workers) = (self.id, Arc::clone(name));
+                let job = DeadJob { producer, workers, number, deliveries, reason, data };
+                cx.shared.dead.push_back(job);
+            }
+            self.deal(crew, cx);
+        }
         self.crews = crews;
     }
 
@@ -132,29 +143,48 @@ impl Producer {
         }
     }
 
-    /// STR-31: reads which items a worker has done, and which somebody else is to do.
+    /// Reads a frame of a worker.
     #[inline(never)]
-    pub(super) fn on_settled(
+    pub(super) fn on_worker_frame(
         &mut self,
         subscription: SubscriptionId,
         kind: u8,
         payload: &[u8],
         cx: &mut Cx<'_>,
     ) {
-        let settled = frames::read::<Settle>(payload).ok().filter(|_| kind == frames::SETTLE);
-        let end = self.log.next();
+        let Some(worker) = self.consumers.get_mut(&subscription) else { return };
+        let Some(crew) = worker.crew.as_ref().and_then(|name| self.crews.get_mut(name)) else {
+            return;
+        };
+        let (end, now) = (self.log.next(), cx.now());
         let sensible = |Settle { first, last, .. }: &Settle| {
             first <= last && *last < end && last - first < limits::WORKER_JOBS_MAX
         };
-        let Some(settle) = settled.filter(sensible) else {
-            return self.on_violation(subscription, cx);
-        };
-        let Some(worker) = self.consumers.get(&subscription) else { return };
-        let Some(name) = worker.crew.clone() else { return };
-        if let Some(crew) = self.crews.get_mut(&name) {
-            crew.settle(subscription, settle, cx.env.now.mono);
-            self.go_on(cx);
+        match kind {
+            frames::SETTLE => match frames::read(payload).ok().filter(sensible) {
+                Some(settle) => crew.settle(subscription, settle, now),
+                None => return self.on_violation(subscription, cx),
+            },
+            frames::NOTICE if crew.is_tracked(subscription) => match frames::read(payload) {
+                Ok(Notice::Start(number)) => {
+                    if crew.start(subscription, number) {
+                        order(worker, Order::Proceed(number), cx);
+                    }
+                }
+                Ok(Notice::Release(number)) => crew.release(subscription, number, now),
+                Ok(Notice::Resume) => crew.resume(subscription),
+                Ok(Notice::LateAck(number)) => crew.confirm_late(number),
+                Err(_) => return self.on_violation(subscription, cx),
+            },
+            frames::UNDECODABLE => {
+                if let Ok(Undecodable { last, .. }) = frames::read(payload) {
+                    crew.reject(subscription, last);
+                }
+                return self.on_word(subscription, kind, payload, cx);
+            }
+            _ => return self.on_violation(subscription, cx),
         }
+        self.go_on(cx);
     }
 
     /// STR-31: gives the items of a worker that has gone to others.
@@ -186,9 +216,14 @@ impl Producer {
         holding.chain([slowest]).min_by_key(|cursor| cursor.seq).unwrap_or(slowest)
     }
 
-    /// Serves the timer of crews: items are due again, or workers were away for long.
+    /// Serves the timer of crews: items are due again, or workers have stalled or were away for long.
     pub(in crate::streams) fn look_at_crews(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
+        for stalled in self.crews.values_mut().flat_map(|crew| crew.check(now)) {
+            if let Some(worker) = self.consumers.get_mut(&stalled) {
+                order(worker, Order::Recall, cx);
+            }
+        }
         for name in self.crews.keys().cloned().collect::<Vec<_>>() {
             let over = self.patience_ends(&self.crews[&name]).is_some_and(|at| at <= now);
             if over && self.closing {
@@ -238,7 +273,7 @@ impl Producer {
         }
         let now = cx.now();
         let due = self.crews.values().filter(|crew| !crew.is_empty());
-        let due = due.filter_map(|crew| crew.next_due(now));
+        let due = due.flat_map(|crew| [crew.next_due(now), crew.check_at]).flatten();
         let over = self.crews.values().filter_map(|crew| self.patience_ends(crew));
         let (timer, next) = (Timer::Crews(self.id), due.chain(over).min());
         if cx.shared.timers.at(&timer) != next {
@@ -280,6 +315,7 @@ impl Producer {
         let (producer, next) = (self.id, self.log.next());
         let items = crew.unconfirmed() as u64 + next.saturating_sub(crew.cursor.seq);
         if items > 0 {
+            self.undone_from = self.undone_from.min(crew.first_unconfirmed());
             cx.shared.reports.push(Report::Undone { producer, items });
         }
         if self.config.undelivered {
@@ -288,4 +324,11 @@ impl Producer {
             }
         }
     }
+}
+
+/// Sends an order to a tracked worker. There are at most two for each delivery, so the channel's debt stays bounded.
+fn order(worker: &mut Outgoing, order: Order, cx: &mut Cx<'_>) {
+    let (head, body) = frames::message(frames::ORDER, &order);
+    worker.owe(head.len() + body.len());
+    cx.write(worker.channel, head, body);
 }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use mosaik_proto::{
-    ids::{ConsumerId, StreamId, SubscriptionId},
+    discovery::Abilities,
+    ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
     streams::{Jobs, Request},
     wire,
 };
@@ -12,6 +13,16 @@ use super::{Args, Pair, batch, pair, show_pair};
 pub(crate) const SHARE: u8 = 8;
 pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
+const SHARE_TRACKED: u8 = 12;
+
+/// The abilities of `peer NAME [old] [untracked]`.
+pub(super) fn abilities(args: &Args<'_>) -> Abilities {
+    match (args.has("old"), args.has("untracked")) {
+        (true, _) => Abilities::NONE,
+        (_, true) => Abilities::OURS.without(Abilities::JOB_TRACKING),
+        _ => Abilities::OURS,
+    }
+}
 
 /// `share CHANNEL STREAM CREW [window=I/B] [known=INCARNATION]`
 pub(super) fn share(args: &Args<'_>) -> Bytes {
@@ -34,9 +45,17 @@ pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     [&head.concat()[..], &batch(count, args.read(3))].concat()
 }
 
-/// `crew CONSUMER NAME`, `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`
+/// `crew CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`,
+/// `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     let consumer = ConsumerId(args.read(0));
+    if verb == "track" {
+        return Request::Track(consumer);
+    }
+    if verb == "limit" {
+        let producer = ProducerId(args.read(0));
+        return Request::LimitDeliveries { producer, deliveries: args.read(1) };
+    }
     if verb == "crew" {
         return Request::Share { consumer, crew: args.word(1).to_owned() };
     }
@@ -50,8 +69,9 @@ pub(super) fn show_jobs(jobs: &Jobs) -> String {
     let Jobs { consumer, subscription, incarnation, first, items, deliveries, .. } = jobs;
     let last = first + u64::from(*items) - 1;
     format!(
-        "jobs {consumer:?} {subscription:?}: {first}..={last} of {incarnation}{}",
-        again(*deliveries)
+        "jobs {consumer:?} {subscription:?}: {first}..={last} of {incarnation}{}{}",
+        again(*deliveries),
+        if jobs.gated { ", gated" } else { "" }
     )
 }
 
@@ -64,6 +84,7 @@ pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> 
             let known = known.map(|known| format!(" known {known}")).unwrap_or_default();
             format!("SHARE {} as {crew} window {}{known}", name(&stream), show_pair(window))
         }
+        SHARE_TRACKED => format!("{}, tracked", show_frame(SHARE, payload, name)),
         JOBS => {
             let (first, count, batch) = super::read_items(payload);
             let deliveries = u32::from_be_bytes(batch[..4].try_into().unwrap());

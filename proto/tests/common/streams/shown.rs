@@ -78,6 +78,12 @@ pub(super) fn show_report(report: Report) -> String {
                 work.unconfirmed, work.repeated
             )
         }
+        Report::DeadLetter(job) => {
+            format!(
+                "dead letter {} after {} deliveries: {:?}",
+                job.number, job.deliveries, job.reason
+            )
+        }
         Report::Undone { producer, items } => format!("report {producer:?} undone {items}"),
         other => panic!("{other:?}"),
     }
