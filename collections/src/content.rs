@@ -12,7 +12,7 @@ use mosaik_driver::{
     groups::{Command, Here, Index, Upkeep},
 };
 use mosaik_proto::{
-    collections::{Change, RestoreError, table::Condition},
+    collections::{Change, Expiry, RestoreError, table::v2::Condition},
     ids::UniqueId,
 };
 use serde::{Deserialize, Serialize};
@@ -84,6 +84,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// The work that is due though nobody called.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
+    }
+
+    /// This member's timers for TTL and ephemeral entries, which are not part of a snapshot.
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        None
     }
 }
 

@@ -13,7 +13,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Session,
-        table::{Command, Condition, Step},
+        table::v2::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
 };

@@ -28,6 +28,7 @@ mod shelves;
 mod store;
 mod transaction;
 mod vec;
+mod versioned;
 mod when;
 
 pub use mosaik_driver::groups::{Admin, RetireError, SyncError};
@@ -55,5 +56,6 @@ pub use self::{
     store::{Keyed, Store, StoreReader, StoreTransaction, StoreWriter, Transactional},
     transaction::{Condition, Step, Transaction},
     vec::{Vec, VecReader, VecWriter},
+    versioned::{VersionError, Versioned},
     when::When,
 };

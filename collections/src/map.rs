@@ -6,7 +6,7 @@ use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
         Blob,
-        table::{Command, Condition, Step},
+        table::v2::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
 };
@@ -149,8 +149,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     }
 
     /// Sets the value of a key, which is removed when this time is over, unless it is written again or
-    /// [renewed](Self::touch) before. It never goes early, and later by moments; after a restart of the writer that leads
-    /// the time begins anew.
+    /// [renewed](Self::touch) before. It never expires early. The remaining time is checkpointed, so a restart
+    /// does not start it again; time during which all writers are down does not count.
     ///
     /// # Errors
     /// [`Error`](crate::Error) gives key and value back.
@@ -160,8 +160,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.0.write((at, to), command)
     }
 
-    /// Sets the value of a key, which is removed when this node ends, leaves the collection, or is out of reach of the
-    /// others for some seconds. Then it is gone: a node that is back writes it again if it wants to.
+    /// Sets the value of a key, which is removed when the leader has had no data from this node for 3 s: it ended,
+    /// left the collection, was paused or cut off. Then it is gone: a node that is back writes it again if it wants to.
     ///
     /// # Errors
     /// [`Error`](crate::Error) gives key and value back.

@@ -21,7 +21,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Digest,
-    collections::{Exchanged, RestoreError, table::Condition},
+    collections::{Exchanged, Expiry, RestoreError, table::v2::Condition},
     ids::{StoreId, UniqueId},
     wire,
 };
@@ -93,6 +93,7 @@ trait Shelf: Any + Send + Sync {
     /// The same with nothing in it, for another history.
     fn fresh(&self) -> Box<dyn Shelf>;
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Bytes>;
+    fn expiry(&mut self) -> Option<&mut Expiry>;
 }
 
 impl<C: Content> Shelf for Replica<C> {
@@ -130,6 +131,10 @@ impl<C: Content> Shelf for Replica<C> {
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Bytes> {
         let Upkeep { commands, again } = self.content_mut().upkeep(here);
         Upkeep { commands: commands.iter().filter_map(|it| it.encode().ok()).collect(), again }
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        self.content_mut().expiry()
     }
 }
 
@@ -177,7 +182,14 @@ impl Shelves {
         let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
         let empty = Replica::<C>::new(true, 0, self.session);
         let typed = parts.get(&part).map(|bare| empty.of_snapshot(&bytes_of(&**bare)));
-        parts.insert(part, Box::new(typed.and_then(Result::ok).unwrap_or(empty)));
+        let mut typed = typed.and_then(Result::ok).unwrap_or(empty);
+        // Timers and checkpoints are not in the bytes; without them every TTL would start again.
+        if let Some((new, old)) =
+            typed.expiry().zip(parts.get_mut(&part).and_then(|it| it.expiry()))
+        {
+            std::mem::swap(new, old);
+        }
+        parts.insert(part, Box::new(typed));
     }
 
     fn parts(&mut self) -> &mut Parts {

@@ -9,7 +9,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     PeerId,
-    collections::{Exchanged, register, sequence, table},
+    collections::{Exchanged, register, sequence, table::v2 as table},
     ids::{GroupId, StoreId},
 };
 
@@ -361,12 +361,23 @@ impl Terms {
 
 impl StoreTransaction {
     /// Adds a condition on a map or a set. All conditions must hold.
-    pub fn when<C: Keyed>(
-        mut self,
-        collection: &C,
-        condition: Condition<C::Key, C::Value>,
+    pub fn when<C: Keyed>(self, collection: &C, condition: Condition<C::Key, C::Value>) -> Self {
+        self.when_encoded(collection.condition(&condition))
+    }
+
+    /// Adds a condition on the version of a map entry, as
+    /// [`Transaction::when_version`](crate::Transaction::when_version) does.
+    pub fn when_version<K: Key, V: Value>(
+        self,
+        map: &Map<K, V>,
+        key: K,
+        expected: Option<Version>,
     ) -> Self {
-        match collection.condition(&condition).0 {
+        self.when_encoded(placed(&map.0, map.0.version_is(&key, expected)))
+    }
+
+    fn when_encoded(mut self, Encoded(condition): Encoded<table::Condition>) -> Self {
+        match condition {
             Ok((group, part, condition)) if group == *self.0.group.id() => {
                 self.0.when.push((part, condition));
             }

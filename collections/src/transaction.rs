@@ -2,10 +2,10 @@
 
 use std::{fmt, future::IntoFuture, time::Duration, vec::Vec};
 
-use mosaik_proto::collections::table::{self, Command};
+use mosaik_proto::collections::table::v2::{self as table, Command};
 
 use crate::{
-    Exchange, Key, Value,
+    Exchange, Key, Value, Version,
     content::entries::{Entries, lend_for},
     handle::{Handle, WriteFuture},
     key::{EncodeError, key, value},
@@ -74,6 +74,7 @@ pub struct Transaction<K: Key, V: Value>(Box<Terms<K, V>>);
 struct Terms<K: Key, V: Value> {
     map: Handle<Entries<K, V>>,
     when: Vec<Condition<K, V>>,
+    versions: Vec<(K, Option<Version>)>,
     then: Vec<Step<K, V>>,
     or_else: Vec<Step<K, V>>,
 }
@@ -81,12 +82,19 @@ struct Terms<K: Key, V: Value> {
 impl<K: Key, V: Value> Transaction<K, V> {
     pub(crate) fn new(map: Handle<Entries<K, V>>) -> Self {
         let (when, then, or_else) = (Vec::new(), Vec::new(), Vec::new());
-        Self(Box::new(Terms { map, when, then, or_else }))
+        Self(Box::new(Terms { map, when, versions: Vec::new(), then, or_else }))
     }
 
     /// Adds a condition. All of them must hold.
     pub fn when(mut self, condition: Condition<K, V>) -> Self {
         self.0.when.push(condition);
+        self
+    }
+
+    /// Adds the condition that a key has this [version](crate::Map::get_versioned), or is absent (`None`).
+    /// The transaction fails with an error unless versions are [enabled](crate::Map::enable_versions).
+    pub fn when_version(mut self, key: K, expected: Option<Version>) -> Self {
+        self.0.versions.push((key, expected));
         self
     }
 
@@ -114,8 +122,15 @@ impl<K: Key, V: Value> Transaction<K, V> {
 
     fn command(&self) -> Result<Command, EncodeError> {
         let step = |step: &Step<K, V>| step.encoded(&self.0.map);
+        let versions = self.0.versions.iter().map(|(key, is)| self.0.map.version_is(key, *is));
         Ok(Command::Transact {
-            when: self.0.when.iter().map(Condition::encoded).collect::<Result<_, _>>()?,
+            when: self
+                .0
+                .when
+                .iter()
+                .map(Condition::encoded)
+                .chain(versions)
+                .collect::<Result<_, _>>()?,
             then: self.0.then.iter().map(step).collect::<Result<_, _>>()?,
             or_else: self.0.or_else.iter().map(step).collect::<Result<_, _>>()?,
         })
@@ -134,7 +149,7 @@ impl<K: Key, V: Value> IntoFuture for Transaction<K, V> {
 impl<K: Key, V: Value> fmt::Debug for Transaction<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transaction")
-            .field("conditions", &self.0.when.len())
+            .field("conditions", &(self.0.when.len() + self.0.versions.len()))
             .field("steps", &(self.0.then.len(), self.0.or_else.len()))
             .finish_non_exhaustive()
     }

@@ -69,6 +69,7 @@ mod outgoing;
 mod pace;
 mod panics;
 pub(crate) mod place;
+mod presence;
 mod problem;
 mod reads;
 pub(crate) mod registry;

@@ -8,6 +8,7 @@
 //! shares what did not change since.
 
 mod blob;
+pub mod expiry;
 pub mod journal;
 pub mod lease;
 pub mod ranking;
@@ -19,6 +20,7 @@ mod tree;
 
 pub use self::{
     blob::Blob,
+    expiry::Expiry,
     journal::Journal,
     lease::{Lease, Leased, Session},
     ranking::Ranking,

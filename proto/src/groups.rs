@@ -238,6 +238,15 @@ impl Groups {
             Fact::RemoveVoter { group, request, peer } => {
                 self.with_group(env, group, out, |group, cx| group.remove_voter(request, peer, cx));
             }
+            Fact::Probe { group, peer } => {
+                self.with_group(env, group, out, |group, cx| group.probe_writer(peer, cx));
+            }
+            Fact::CheckUpgraded { group, request } => {
+                self.with_group(env, group, out, |group, cx| group.check_upgraded(request, cx));
+            }
+            Fact::RequireUpgraded { group, required } => {
+                self.with_group(env, group, out, |group, cx| group.require_upgraded(required, cx));
+            }
             Fact::SetAside { group, store } => {
                 self.with_group(env, group, out, |group, _| group.on_set_aside(store));
             }

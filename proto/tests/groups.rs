@@ -33,6 +33,8 @@ mod machine;
 #[cfg(mosaik_mutants)]
 #[path = "groups/mutants.rs"]
 mod mutants;
+#[path = "groups/presence.rs"]
+mod presence;
 #[cfg(mosaik_mutants)]
 #[path = "common/mutants.rs"]
 mod proof;

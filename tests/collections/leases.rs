@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
-    collections::{Change, Map, Set},
+    collections::{Change, Map, Set, Step, Store},
     *,
 };
 
-use crate::common::{nodes, soon};
+use crate::{
+    common::{eventually, nodes, soon},
+    scratch::Scratch,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_is_gone_when_its_time_is_over() -> anyhow::Result<()> {
@@ -54,4 +57,73 @@ async fn an_entry_is_gone_with_its_member() -> anyhow::Result<()> {
     assert!(matches!(change, Change::Expired { key: 2, .. }), "{change:?}");
     assert!(sets[0].iter().eq([0, 1]));
     Ok(())
+}
+
+/// Runs `before` and `after` in two consecutive lives of a durable node, on tokio and on smol.
+pub(crate) async fn across_a_restart(
+    before: impl AsyncFn(&driver::Network) -> anyhow::Result<()>,
+    after: impl AsyncFn(&driver::Network) -> anyhow::Result<()>,
+) {
+    macro_rules! on {
+        ($network:ty) => {
+            async {
+                let (id, dir) = (NetworkId::random(), Scratch::new());
+                let start = || <$network>::builder(id).with_data_dir(dir.path()).build();
+                let node = soon(start()).await.expect("a node");
+                soon(before(&node)).await.expect("before the restart");
+                soon(node.shutdown()).await;
+                drop(node);
+                let node = soon(start()).await.expect("a node");
+                soon(after(&node)).await.expect("after the restart");
+                soon(node.shutdown()).await;
+            }
+        };
+    }
+    futures::join!(on!(Network), on!(mosaik_driver_smol::Network));
+}
+
+/// COL-02, COL-06: the keys exceed the size of one command, and the log is long enough for a snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn col_06_ephemeral_entries_with_large_keys_end_with_their_process() {
+    let open = |node: &driver::Network| {
+        [Set::<String>::new(node, "locks"), <Store>::new(node, "store").set("locks")]
+    };
+    let before = async |node: &driver::Network| {
+        for set in open(node) {
+            set.when().online().await;
+            set.insert("stays".into()).await?;
+            for key in 'a'..='j' {
+                set.insert_ephemeral(key.to_string().repeat(900_000)).await?;
+            }
+        }
+        Ok(())
+    };
+    let after = async |node: &driver::Network| {
+        for set in open(node) {
+            set.when().online().await;
+            eventually(|| set.len() == 1).await;
+            assert!(set.contains("stays"));
+        }
+        Ok(())
+    };
+    across_a_restart(before, after).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn col_02_entries_that_fall_due_together_expire_in_batches() {
+    let before = async |node: &driver::Network| {
+        let map = Map::<u32, ()>::new(node, "sessions");
+        map.when().online().await;
+        let steps = (0..5_000).map(|key| Step::InsertFor(key, (), Duration::from_secs(2)));
+        steps.fold(map.transact(), |all, step| all.then(step)).await?;
+        Ok(())
+    };
+    let after = async |node: &driver::Network| {
+        let map = Map::<u32, ()>::new(node, "sessions");
+        map.when().online().await;
+        eventually(|| map.is_empty()).await;
+        assert!(map.version().0.0 > 5, "one write, and at least five removals");
+        Ok(())
+    };
+    across_a_restart(before, after).await;
 }

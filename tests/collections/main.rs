@@ -16,4 +16,5 @@ mod sharing;
 mod stores;
 mod tickets;
 mod transactions;
+mod versions;
 mod watching;

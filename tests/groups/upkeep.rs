@@ -88,3 +88,53 @@ async fn a_machine_acts_by_itself_whoever_leads() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Asks for a command that is too large, then for one that fits, and never names a time to ask again.
+#[derive(Default)]
+struct Oversized {
+    applied: usize,
+    attempts: usize,
+}
+
+impl StateMachine for Oversized {
+    type Command = String;
+    type Query = ();
+    type QueryResult = ();
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        UniqueId::from("oversized")
+    }
+
+    fn apply(&mut self, _: String, _: &dyn ApplyContext) {
+        self.applied += 1;
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+
+    fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<String> {
+        self.attempts += 1;
+        let commands = match self.attempts {
+            1 => vec!["x".repeat(proto::limits::COMMAND_BYTES)],
+            2 => panic!("deliberate"),
+            3 => vec![String::new()],
+            _ => Vec::new(),
+        };
+        Upkeep { commands, again: None }
+    }
+}
+
+#[tokio::test]
+async fn col_08_a_machine_is_asked_again_after_a_failure() -> anyhow::Result<()> {
+    let [node] = nodes().await;
+    let key = GroupKey::from_secret("oversized");
+    let group = node.groups().with_key(key).with_state_machine(Oversized::default()).join();
+    soon(group.when().online()).await;
+    soon(group.execute(String::new())).await?;
+    eventually(|| group.read(|machine| machine.applied) == 2).await;
+    Ok(())
+}

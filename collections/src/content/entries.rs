@@ -10,8 +10,8 @@ use std::{
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Exchanged, Lease, RestoreError, Table,
-        table::{Command, Condition, Step},
+        Blob, Exchanged, Expiry, Lease, RestoreError, Table,
+        table::v2::{Command, Condition, Step},
     },
     ids::UniqueId,
 };
@@ -76,7 +76,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         let conditional = matches!(command, Command::Transact { .. });
         self.leases.note(&command);
         let by_key = &mut self.by_key;
-        let exchanged = self.table.apply(command, at, |change| {
+        let exchanged = self.table.apply_v2(command, at, |change| {
             if let Some(key) = key_of(&change.at) {
                 match &change.after {
                     Some(value) => by_key.insert(key, value.clone()),
@@ -89,6 +89,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        self.leases.on_snapshot();
         let table = self.table.clone();
         move |into| table.write(into)
     }
@@ -97,7 +98,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         let table = Table::read(bytes)?;
         let mut by_key = ByKey::with_capacity_and_hasher(table.len(), Default::default());
         by_key.extend(table.iter().filter_map(|(key, value)| Some((key_of(key)?, value.clone()))));
-        let leases = self.leases.restored(&table);
+        let leases = self.leases.restored();
         Ok(Self { by_key, table, leases, value: PhantomData })
     }
 
@@ -123,11 +124,15 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn holds(&self, condition: &Condition) -> bool {
-        self.table.holds(condition)
+        self.table.holds_v2(condition)
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         self.leases.upkeep(&self.table, here)
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        Some(&mut self.leases.expiry)
     }
 }
 

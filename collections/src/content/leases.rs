@@ -1,85 +1,54 @@
-//! Expiry of TTL and ephemeral entries on one member.
+//! Runs the expiry of TTL and ephemeral entries as the upkeep of a map or set.
 
-use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use mosaik_driver::groups::{Here, Upkeep};
-use mosaik_proto::{
-    collections::{
-        Blob, Lease, Leased, Table,
-        lease::Watch,
-        table::{Command, Step},
-    },
-    limits,
-    time::Instant,
-};
+use mosaik_proto::collections::{Expiry, Table, expiry::Env, table::v2::Command};
 
 use super::SessionNumber;
 
 /// The leases of the entries, as this member sees them.
-#[derive(Clone, Default)]
 pub(super) struct Leases {
-    watch: Watch,
-    /// Keys that may have another lease since the last look.
-    fresh: BTreeSet<Blob>,
-    /// Keys that may belong to a former process of this node, and when to check them again: the
-    /// command that ends them is lost while the group is offline.
-    former: Option<(Instant, BTreeSet<Blob>)>,
-    /// The number of this member's session.
-    session: SessionNumber,
+    pub(super) expiry: Expiry,
+    /// True if a snapshot was taken since the last upkeep. Snapshots get no exclusive access.
+    snapshot_taken: AtomicBool,
 }
 
 impl Leases {
     pub(super) fn new(session: SessionNumber) -> Self {
-        Self { session, ..Self::default() }
+        Self { expiry: Expiry::new(session), snapshot_taken: AtomicBool::new(false) }
     }
 
-    /// The leases after `table` was restored from a snapshot.
-    pub(super) fn restored(&self, table: &Table) -> Self {
-        let mut leases = self.clone();
-        leases.fresh.extend(table.leases().map(|(key, _)| key.clone()));
-        leases
+    /// The leases after the table was restored from a snapshot.
+    pub(super) fn restored(&self) -> Self {
+        Self { expiry: self.expiry.restored(), snapshot_taken: AtomicBool::new(false) }
     }
 
     pub(super) const fn session(&self) -> SessionNumber {
-        self.session
+        self.expiry.session()
     }
 
-    /// Notes which leases a command may change.
     pub(super) fn note(&mut self, command: &Command) {
-        if let Command::Transact { then, or_else, .. } = command {
-            let lends = |step: &&Step| matches!(step, Step::Lend(..) | Step::Renew(_));
-            let lent = then.iter().chain(or_else).filter(lends);
-            self.fresh.extend(lent.map(|step| step.key().clone()));
-        }
+        self.expiry.on_command(command);
+    }
+
+    pub(super) fn on_snapshot(&self) {
+        self.snapshot_taken.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
-        if self.fresh.is_empty() && self.former.is_none() && self.watch.is_idle() {
+        if table.has_versions() {
+            here.require_upgraded();
+        }
+        if std::mem::take(self.snapshot_taken.get_mut()) {
+            self.expiry.on_snapshot();
+        }
+        if self.expiry.is_idle(table) {
             return Upkeep::default();
         }
-        let (now, me) = (here.now(), here.peer());
-        if let Some((_, keys)) = self.former.take_if(|(at, _)| *at <= now) {
-            self.fresh.extend(keys);
-        }
-        let mut over = Vec::new();
-        for key in std::mem::take(&mut self.fresh) {
-            self.watch.note(&key, table, now);
-            // Entries of a former process of this node end now: their session is over.
-            if let Some(Leased { lease: Lease::While(session), since }) = table.leased(&key)
-                && me.is_none_or(|me| me == session.peer)
-                && session.number != self.session
-            {
-                over.extend(me.map(|_| (key.clone(), *since)));
-                let retry = || (now + limits::LEASE_AGAIN, BTreeSet::new());
-                self.former.get_or_insert_with(retry).1.insert(key);
-            }
-        }
-        let ended = self.watch.over(table, now, |session| here.has_member(&session.peer));
-        if here.leads() {
-            over.extend(ended);
-        }
-        let commands = if over.is_empty() { Vec::new() } else { vec![Command::End(over)] };
-        let retry = self.former.as_ref().map(|(at, _)| *at);
-        Upkeep { commands, again: self.watch.next(now).into_iter().chain(retry).min() }
+        let online_as = here.peer().filter(|_| here.is_online());
+        let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
+        let (commands, again) = self.expiry.poll(table, env, |peer| here.probe(peer));
+        Upkeep { commands, again }
     }
 }

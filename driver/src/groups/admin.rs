@@ -65,6 +65,13 @@ impl Admin {
         self.when().redundant()
     }
 
+    /// Checks that all voters are reachable and that no member runs a released version.
+    #[doc(hidden)]
+    pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
+        let group = *self.id();
+        self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
+    }
+
     /// Waits until this member has applied every write that was committed before the call, and returns
     /// the applied index. A local read after it is linearizable. Cancel safe.
     ///

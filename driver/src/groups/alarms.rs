@@ -1,63 +1,150 @@
-//! The moments at which a machine is asked for its upkeep.
+//! Runs the upkeep of a state machine: its timers, and the outcomes of its background commands.
 
-use std::sync::Arc;
+use std::{
+    collections::VecDeque,
+    fmt,
+    sync::{Arc, atomic::AtomicBool},
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{groups::Fact, limits, time::Instant};
 
 use super::{
-    commands::Until,
-    encoding,
+    commands::{Call, Ending, Refused, Until},
+    encoding::{self, Unsendable},
     jobs::{Job, Work},
     machine::StateMachine,
     panics::guarded,
     site::Site,
     upkeep::{Here, Upkeep},
 };
+use crate::datum::Datum;
 
-/// The moments at which a machine is asked, latest first. A timer that runs cannot be moved, so each of them is
-/// earlier than those that were there.
+/// The shortest time between two log lines about the failures of one machine.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The upkeep of one state machine.
 #[derive(Debug, Default)]
-pub(super) struct Alarms(Vec<Instant>);
+pub(super) struct Alarms {
+    /// The running timers, latest first. A timer cannot be moved, so only an earlier one is added.
+    moments: Vec<Instant>,
+    /// Commands without an outcome, oldest first; at most [`limits::UPKEEP_COMMANDS`].
+    in_flight: VecDeque<Arc<Call>>,
+    /// Failures since the last log line, and when the next line is allowed.
+    failures: u64,
+    next_log: Instant,
+    /// True once the machine has called [`Here::require_upgraded`].
+    upgraded_only: AtomicBool,
+}
 
 impl Alarms {
-    /// Asks a machine, sends what it wants, and sets the alarm. Not for machines that failed.
+    /// Asks a machine, sends its commands, and sets the alarm. Not for machines that failed.
     pub(super) fn ask<M: StateMachine>(&mut self, machine: &mut M, site: &Site) {
-        let wanted = guarded(|| machine.upkeep(&Here(site)));
+        self.collect_outcomes(site);
+        let wanted = guarded(|| machine.upkeep(&Here(site, &self.upgraded_only)));
         let Upkeep { commands, again } = wanted.unwrap_or_else(|why| {
-            tracing::error!(group = %site.out.group, %why, "the upkeep of a state machine failed");
+            self.on_failure(&format_args!("the state machine panicked: {why}"), site);
             Upkeep::default()
         });
-        // Who may not write has no say here either.
-        let may_write =
-            site.shown.view.read(|view| view.status.can_vote || view.writes_without_vote);
-        for command in commands.into_iter().take_while(|_| may_write) {
-            // Without room the machine asks again.
-            if let Ok((_, true)) = site.callers.commands.call(Until::Applied, |batch, long| {
-                encoding::write(&command, batch, long, &site.callers.tracer)
-            }) {
-                site.out.announce();
-            }
-        }
+        commands.iter().for_each(|command| self.send(command, site));
         if let Some(at) = again {
             self.set(at, site);
         }
+        if !self.in_flight.is_empty() {
+            // A rejected command applies nothing, so nothing else would wake the machine.
+            self.set(site.now() + limits::LEASE_AGAIN, site);
+        }
+    }
+
+    /// Forgets what a machine that was replaced by an empty one has declared.
+    pub(super) fn reset(&mut self, site: &Site) {
+        if std::mem::take(self.upgraded_only.get_mut()) {
+            site.out.fact(Fact::RequireUpgraded { group: site.out.group, required: false });
+        }
+    }
+
+    fn collect_outcomes(&mut self, site: &Site) {
+        let cx = &mut Context::from_waker(Waker::noop());
+        while let Some(Poll::Ready(ending)) = self.in_flight.front().map(|call| call.poll(cx)) {
+            self.in_flight.pop_front();
+            match ending {
+                Ending::Rejected(why) => self.on_failure(&why, site),
+                Ending::Unknown => self.on_failure(&"the leader or the quorum was lost", site),
+                // Committed, or the member has left or is fenced, which is reported elsewhere.
+                _ => {}
+            }
+        }
+    }
+
+    fn send<C: Datum>(&mut self, command: &C, site: &Site) {
+        // Readers run the same machine, and leave its commands to the writers.
+        if !site.shown.view.read(|view| view.status.can_vote || view.writes_without_vote) {
+            return;
+        }
+        let sent = if self.in_flight.len() < limits::UPKEEP_COMMANDS {
+            site.callers.commands.call(Until::Applied, |batch, long| {
+                encoding::write(command, batch, long, &site.callers.tracer)
+            })
+        } else {
+            Err(Refused::Full)
+        };
+        let why = match sent {
+            Ok((call, announce)) => {
+                if announce {
+                    site.out.announce();
+                }
+                return self.in_flight.push_back(call);
+            }
+            Err(Refused::Full) => "the write queue is full".to_owned(),
+            Err(Refused::Unwritten(Unsendable::TooLarge(bytes))) => {
+                format!("the command has {bytes} bytes, the limit is {}", limits::COMMAND_BYTES)
+            }
+            Err(Refused::Unwritten(Unsendable::Encoding(why))) => {
+                format!("the command cannot be encoded: {why}")
+            }
+            Err(Refused::Unwritten(Unsendable::Decoding(why))) => {
+                format!("the command cannot be decoded: {why}")
+            }
+            // The group was left.
+            Err(_) => return,
+        };
+        self.on_failure(&why, site);
+    }
+
+    /// Logs a failure, and has the machine asked again.
+    fn on_failure(&mut self, cause: &dyn fmt::Display, site: &Site) {
+        let now = site.now();
+        self.failures += 1;
+        if now >= self.next_log {
+            let failures = std::mem::take(&mut self.failures);
+            self.next_log = now + LOG_INTERVAL;
+            tracing::warn!(
+                group = %site.out.group,
+                %cause,
+                failures,
+                "background work of a state machine failed and will be retried"
+            );
+        }
+        self.set(now + limits::LEASE_AGAIN, site);
     }
 
     /// The alarm of this moment went off.
     pub(super) fn went_off(&mut self, at: Instant) {
-        self.0.retain(|set| *set > at);
+        self.moments.retain(|set| *set > at);
     }
 
     /// Notes a moment. False if the machine is asked before it anyhow.
     fn add(&mut self, at: Instant) -> bool {
-        let earlier = self.0.last().is_none_or(|set| at < *set);
+        let earlier = self.moments.last().is_none_or(|set| at < *set);
         if earlier {
-            self.0.push(at);
+            self.moments.push(at);
         }
         earlier
     }
 
-    fn set(&mut self, at: Instant, site: &Site) {
+    /// Has the machine asked at this moment, or earlier.
+    pub(super) fn set(&mut self, at: Instant, site: &Site) {
         if !self.add(at) {
             return;
         }
@@ -79,7 +166,7 @@ mod tests {
         for near in (1..100).map(Instant::from_millis) {
             assert!(alarms.add(near) && !alarms.add(far));
             alarms.went_off(near);
-            assert_eq!(alarms.0, [far]);
+            assert_eq!(alarms.moments, [far]);
         }
     }
 }

@@ -182,6 +182,7 @@ impl<M: StateMachine> Runner<M> {
         state.applied = Cursor::default();
         site.snapshots.store.set_gap_end(Index::ZERO);
         site.reset();
+        self.alarms.reset(site);
         if self.untouched && state.failed.is_none() {
             return;
         }
@@ -322,7 +323,11 @@ impl<M: StateMachine> Run for Runner<M> {
                 self.hosted.make_way();
                 return carried;
             }
-            Work::Freeze { epoch, snapshot, head } => self.freeze(epoch, *snapshot, &head, site),
+            Work::Freeze { epoch, snapshot, head } => {
+                self.freeze(epoch, *snapshot, &head, site);
+                // The machine may want to repeat what the snapshot drops from the log.
+                self.alarms.set(site.now(), site);
+            }
             Work::Install { epoch, snapshot, bytes, digest } => {
                 self.install(epoch, &snapshot, (bytes, digest), site);
             }

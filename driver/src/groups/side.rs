@@ -181,6 +181,10 @@ impl<R: Runtime> Side<R> {
             && let Some(cell) = self.groups.get(&group)
         {
             cell.store.save_commit(point);
+        } else if let Report::Silence { group, peer, silence } = report
+            && let Some(cell) = self.groups.get(&group)
+        {
+            cell.shown.presence.on_report(&peer, silence);
         } else if let Report::Spans { group, spans } = report
             && let Some(cell) = self.groups.get(&group)
         {

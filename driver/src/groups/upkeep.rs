@@ -1,14 +1,18 @@
 //! What a machine wants done though nobody called: its upkeep.
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
-use mosaik_proto::{PeerId, time::Instant};
+use mosaik_proto::{PeerId, groups::Fact, time::Instant};
 
-use super::site::Site;
+use super::{site::Site, view::View};
 
 /// What a member may look at for its [upkeep](super::StateMachine::upkeep). It differs from member to member.
 #[derive(Clone, Copy)]
-pub struct Here<'a>(pub(super) &'a Site);
+pub struct Here<'a>(pub(super) &'a Site, pub(super) &'a AtomicBool);
 
 impl Here<'_> {
     /// This node's time, which only goes forward and knows nothing of the wall clock.
@@ -21,6 +25,29 @@ impl Here<'_> {
     #[must_use]
     pub fn leads(&self) -> bool {
         self.0.shown.view.read(|view| view.leads())
+    }
+
+    /// True if this member has caught up and can reach a quorum.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.0.shown.view.read(View::is_online)
+    }
+
+    /// Probes a writer, and returns for how long earlier probes have found it silent. Call it every
+    /// [`limits::MEMBER_PROBE`](mosaik_proto::limits::MEMBER_PROBE); a longer pause starts the count anew.
+    #[must_use]
+    pub fn probe(&self, peer: &PeerId) -> Duration {
+        let Site { out, shown, .. } = self.0;
+        let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
+        shown.presence.probe(peer, self.now(), send)
+    }
+
+    /// Declares that released versions cannot read this machine's log or snapshots any more.
+    #[doc(hidden)]
+    pub fn require_upgraded(&self) {
+        if !self.1.swap(true, Ordering::Relaxed) {
+            self.0.out.fact(Fact::RequireUpgraded { group: self.0.out.group, required: true });
+        }
     }
 
     /// This node.
@@ -43,7 +70,7 @@ impl Here<'_> {
 #[derive(Clone, Debug)]
 pub struct Upkeep<C> {
     /// Commands to send. They are in force when they are applied, and may never be: a machine that still wants
-    /// them asks for them again.
+    /// them asks for them again. Failures are logged, and the machine is asked again after each.
     pub commands: Vec<C>,
     /// The moment at which to ask again, if nothing is applied before.
     pub again: Option<Instant>,

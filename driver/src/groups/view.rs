@@ -8,6 +8,7 @@ use mosaik_proto::{
     raft::{Role, Term},
 };
 
+use super::presence::Presence;
 use crate::sync::{broadcast::Broadcast, cell::Watched};
 
 /// Everything that handles see, and can wait for.
@@ -19,6 +20,7 @@ pub(crate) struct Shown {
     /// The end of the log.
     pub(crate) log: Watched<Cursor>,
     pub(crate) notices: Broadcast<Notice>,
+    pub(super) presence: Presence,
 }
 
 impl Shown {
@@ -28,6 +30,7 @@ impl Shown {
             applied: Watched::default(),
             log: Watched::default(),
             notices: Broadcast::new(limits::GROUP_NOTICES),
+            presence: Presence::default(),
         }
     }
 

@@ -1,9 +1,4 @@
-//! Entries that end by themselves: what they are bound to, and who notices that it is over.
-//!
-//! No clock is in the log, and members do not agree on one. The leader's own clock tells it how long an entry
-//! was there since the leader applied it; then it has the log remove it, so that all members do at the same place.
-//! The time begins after the entry was written and a clock of this kind never jumps, so nothing ends early. Whoever leads next
-//! noted the same entries for itself. A member that starts anew counts from its start.
+//! Leases: what a TTL entry or an ephemeral entry is bound to. [`Expiry`](super::Expiry) ends them.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -51,7 +46,7 @@ pub struct Leased {
     pub since: Index,
 }
 
-/// The leases of a table as one member watches them, on its own clock.
+/// A simple expiry tracker, without batches or checkpoints. Superseded by [`Expiry`](super::Expiry).
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
     timed: BTreeMap<Blob, Timed>,

@@ -1,16 +1,24 @@
 //! An ordered table of keys and values: maps, and sets, whose values are empty.
 
+pub mod v2;
+mod versions;
+
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use self::versions::Versions;
 use super::{
-    Blob, Change, Exchanged, Lease, Leased, RestoreError,
+    Blob, Change, Exchanged, Lease, Leased, RestoreError, Session,
     tally::Tally,
     tree::{Rising, Tree},
 };
 use crate::{groups::Index, wire};
+
+/// The start of a snapshot with entry versions. It is not a valid key length, so versions of mosaik
+/// that cannot track them refuse the snapshot.
+const VERSIONED: [u8; 10] = [0xff; 10];
 
 /// A command for a [`Table`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +95,10 @@ pub struct Table {
     entries: Tree<Blob, Blob>,
     /// The keys that end by themselves.
     leases: Tree<Blob, Leased>,
+    /// The ephemeral keys among them, by session and age.
+    ephemeral: Tree<(Session, Index, Blob), ()>,
+    /// Entry versions, once they are enabled.
+    versions: Option<Versions>,
     tally: Tally,
 }
 
@@ -96,22 +108,32 @@ pub type Changed = Change<Blob, Blob>;
 impl Table {
     /// Carries out the command at this place, and tells each change as it is made. `No` if the conditions of a
     /// transaction did not hold; other commands always do what they say.
-    pub fn apply(
+    pub fn apply(&mut self, command: Command, at: Index, told: impl FnMut(Changed)) -> Exchanged {
+        self.apply_v2(command.into(), at, told)
+    }
+
+    /// As [`apply`](Self::apply), for the extended command set.
+    pub fn apply_v2(
         &mut self,
-        command: Command,
+        command: v2::Command,
         at: Index,
         mut told: impl FnMut(Changed),
     ) -> Exchanged {
+        use v2::Command;
+
         let told = &mut told;
         match command {
             Command::Insert(pairs) => {
-                pairs.into_iter().for_each(|(key, value)| self.set(key, Some(value), None, told));
+                pairs
+                    .into_iter()
+                    .for_each(|(key, value)| self.set(key, Some(value), None, at, told));
             }
             Command::Remove(keys) => {
-                keys.into_iter().for_each(|key| self.set(key, None, None, told));
+                keys.into_iter().for_each(|key| self.set(key, None, None, at, told));
             }
             Command::Clear => {
-                let Self { entries, .. } = core::mem::take(self);
+                let Self { entries, versions, .. } = core::mem::take(self);
+                self.versions = versions.map(|_| Versions::new(at));
                 for (key, value) in entries.iter() {
                     told(Change {
                         at: key.clone(),
@@ -122,7 +144,7 @@ impl Table {
                 }
             }
             Command::Transact { when, then, or_else } => {
-                let holds = when.iter().all(|condition| self.holds(condition));
+                let holds = when.iter().all(|condition| self.holds_v2(condition));
                 let steps = if holds { then } else { or_else };
                 steps.into_iter().for_each(|step| self.step(step, at, told));
                 return if holds { Exchanged::Yes } else { Exchanged::No };
@@ -130,11 +152,14 @@ impl Table {
             Command::End(keys) => {
                 for (key, since) in keys {
                     if self.leases.get(&key).is_some_and(|leased| leased.since == since) {
-                        self.set(key, None, None, &mut |change| {
+                        self.set(key, None, None, at, &mut |change| {
                             told(Change { ended: true, ..change })
                         });
                     }
                 }
+            }
+            Command::EnableVersions => {
+                self.versions.get_or_insert_with(|| Versions::new(at));
             }
         }
         Exchanged::Yes
@@ -142,21 +167,21 @@ impl Table {
 
     fn step(&mut self, step: Step, at: Index, told: &mut impl FnMut(Changed)) {
         match step {
-            Step::Set(key, value) => self.set(key, Some(value), None, told),
+            Step::Set(key, value) => self.set(key, Some(value), None, at, told),
             Step::Update(key, value) if self.entries.contains_key(&key) => {
                 let leased = self.leases.get(&key).copied();
-                self.set(key, Some(value), leased, told);
+                self.set(key, Some(value), leased, at, told);
             }
             Step::Update(..) => {}
             Step::Lend(key, value, lease) => {
-                self.set(key, Some(value), Some(Leased { lease, since: at }), told);
+                self.set(key, Some(value), Some(Leased { lease, since: at }), at, told);
             }
             Step::Renew(key) => {
                 if let Some(leased) = self.leases.get(&key).copied() {
                     self.lend(&key, Some(Leased { since: at, ..leased }));
                 }
             }
-            Step::Remove(key) => self.set(key, None, None, told),
+            Step::Remove(key) => self.set(key, None, None, at, told),
         }
     }
 
@@ -165,9 +190,13 @@ impl Table {
         key: Blob,
         after: Option<Blob>,
         lease: Option<Leased>,
+        at: Index,
         told: &mut impl FnMut(Changed),
     ) {
         self.lend(&key, lease);
+        if let Some(versions) = &mut self.versions {
+            versions.set(&key, after.is_some().then_some(at));
+        }
         let before = match &after {
             Some(value) => self.entries.insert(key.clone(), value.clone()),
             None => self.entries.remove(&key),
@@ -192,19 +221,47 @@ impl Table {
         };
         if let Some(leased) = before {
             self.tally.take([key, &wire::encode(&leased), b"leased"]);
+            if let Lease::While(session) = leased.lease {
+                self.ephemeral.remove(&(session, leased.since, key.clone()));
+            }
         }
         if let Some(leased) = lease {
             self.tally.add([key, &wire::encode(&leased), b"leased"]);
+            if let Lease::While(session) = leased.lease {
+                self.ephemeral.insert((session, leased.since, key.clone()), ());
+            }
         }
     }
 
     /// True if a condition holds.
     #[must_use]
     pub fn holds(&self, condition: &Condition) -> bool {
+        self.holds_v2(&condition.clone().into())
+    }
+
+    /// As [`holds`](Self::holds), for the extended conditions.
+    #[must_use]
+    pub fn holds_v2(&self, condition: &v2::Condition) -> bool {
         match condition {
-            Condition::Is(key, value) => self.entries.get(key) == value.as_ref(),
-            Condition::Present(key) => self.entries.contains_key(key),
+            v2::Condition::Is(key, value) => self.entries.get(key) == value.as_ref(),
+            v2::Condition::Present(key) => self.entries.contains_key(key),
+            v2::Condition::Version(key, version) => self.version(key) == Some(*version),
+            v2::Condition::HasVersions => self.has_versions(),
         }
+    }
+
+    /// True once [`v2::Command::EnableVersions`] was applied.
+    #[must_use]
+    pub const fn has_versions(&self) -> bool {
+        self.versions.is_some()
+    }
+
+    /// The index of the last command that wrote a key, or of the one that enabled versions if that
+    /// is later. `None` if the key is absent or versions are not enabled.
+    #[must_use]
+    pub fn version(&self, key: &[u8]) -> Option<Index> {
+        let versions = self.versions.as_ref()?;
+        self.entries.contains_key(key).then(|| versions.get(key))
     }
 
     /// The value of a key.
@@ -230,11 +287,45 @@ impl Table {
         !self.leases.is_empty()
     }
 
+    /// True if some key has a TTL.
+    pub(super) const fn has_ttls(&self) -> bool {
+        self.leases.len() > self.ephemeral.len()
+    }
+
+    /// The leases of the keys from `from` on, in order.
+    pub(super) fn leases_from(&self, from: &Blob) -> impl Iterator<Item = (&Blob, &Leased)> {
+        self.leases.range(Bound::Included(from), Bound::Unbounded)
+    }
+
+    /// The sessions that have ephemeral keys, in order. Each costs O(log n).
+    pub(super) fn sessions(&self) -> impl Iterator<Item = Session> {
+        let first = self.ephemeral.first().map(|(entry, ())| entry.0);
+        core::iter::successors(first, |session| {
+            let end = (*session, Index(u64::MAX), Blob::new());
+            let mut later = self.ephemeral.range(Bound::Excluded(&end), Bound::Unbounded);
+            later.next().map(|(entry, ())| entry.0)
+        })
+    }
+
+    /// The ephemeral keys of a session from `from` on, with their lease indexes, oldest first.
+    pub(super) fn ephemeral_from(
+        &self,
+        session: Session,
+        from: (Index, Blob),
+    ) -> impl DoubleEndedIterator<Item = (Index, &Blob)> {
+        let (from, end) = ((session, from.0, from.1), (session, Index(u64::MAX), Blob::new()));
+        let keys = self.ephemeral.range(Bound::Included(&from), Bound::Excluded(&end));
+        keys.map(|((_, since, key), ())| (*since, key))
+    }
+
     /// A number for the content: members whose content is another have another number, almost surely. It is kept as the
     /// content changes, so asking costs nothing. That of an empty one is 0.
     #[must_use]
     pub const fn digest(&self) -> u64 {
-        self.tally.get()
+        match &self.versions {
+            Some(versions) => self.tally.get().wrapping_add(versions.digest()),
+            None => self.tally.get(),
+        }
     }
 
     /// How many keys there are.
@@ -273,9 +364,16 @@ impl Table {
 
     /// Appends the content.
     pub fn write(&self, into: &mut Vec<u8>) {
+        if let Some(versions) = &self.versions {
+            into.extend_from_slice(&VERSIONED);
+            wire::encode_into(&versions.floor(), into);
+        }
         for (key, value) in self.entries.iter() {
             let leased = if self.leases.is_empty() { None } else { self.leases.get(key) };
             wire::encode_into(&(key, value, leased), into);
+            if let Some(versions) = &self.versions {
+                wire::encode_into(&versions.get(key), into);
+            }
         }
     }
 
@@ -285,10 +383,20 @@ impl Table {
     /// [`RestoreError`] if no table wrote it.
     pub fn read(bytes: &[u8]) -> Result<Self, RestoreError> {
         let (mut table, mut entries, mut rest) = (Self::default(), Rising::default(), bytes);
+        if let Some(versioned) = bytes.strip_prefix(&VERSIONED) {
+            let floor;
+            (floor, rest) = wire::decode_first(versioned)?;
+            table.versions = Some(Versions::new(floor));
+        }
         while !rest.is_empty() {
             let (key, value, leased);
             ((key, value, leased), rest) =
                 wire::decode_first::<(Blob, Blob, Option<Leased>)>(rest)?;
+            if let Some(versions) = &mut table.versions {
+                let version;
+                (version, rest) = wire::decode_first(rest)?;
+                versions.set(&key, Some(version));
+            }
             if leased.is_some() {
                 table.lend(&key, leased);
             }
@@ -302,140 +410,4 @@ impl Table {
 }
 
 #[cfg(test)]
-mod tests {
-    use alloc::collections::BTreeMap;
-
-    use proptest::{collection::vec, option, prelude::*};
-
-    use super::*;
-
-    fn word() -> impl Strategy<Value = Blob> {
-        vec(0_u8..3, 0..3).prop_map(Blob::from)
-    }
-
-    fn condition() -> impl Strategy<Value = Condition> {
-        prop_oneof![
-            (word(), option::of(word())).prop_map(|(key, value)| Condition::Is(key, value)),
-            word().prop_map(Condition::Present),
-        ]
-    }
-
-    fn step() -> impl Strategy<Value = Step> {
-        prop_oneof![
-            (word(), word()).prop_map(|(key, value)| Step::Set(key, value)),
-            (word(), word()).prop_map(|(key, value)| Step::Update(key, value)),
-            (word(), word()).prop_map(|(key, value)| Step::Lend(key, value, Lease::For(1))),
-            word().prop_map(Step::Renew),
-            word().prop_map(Step::Remove),
-        ]
-    }
-
-    /// A map of the standard library that does the same. A lease is the place of its command.
-    #[derive(Clone, Default)]
-    struct Model(BTreeMap<Blob, (Blob, Option<u64>)>);
-
-    impl Model {
-        fn apply(&mut self, command: Command, at: u64) -> Exchanged {
-            let map = &mut self.0;
-            match command {
-                Command::Insert(pairs) => {
-                    map.extend(pairs.into_iter().map(|(key, value)| (key, (value, None))));
-                }
-                Command::Remove(keys) => map.retain(|key, _| !keys.contains(key)),
-                Command::Clear => map.clear(),
-                Command::Transact { when, then, or_else } => {
-                    let holds = when.iter().all(|condition| match condition {
-                        Condition::Is(key, value) => map.get(key).map(|it| &it.0) == value.as_ref(),
-                        Condition::Present(key) => map.contains_key(key),
-                    });
-                    for step in if holds { then } else { or_else } {
-                        match step {
-                            Step::Set(key, value) => drop(map.insert(key, (value, None))),
-                            Step::Update(key, value) => {
-                                map.entry(key).and_modify(|it| it.0 = value);
-                            }
-                            Step::Lend(key, value, _) => drop(map.insert(key, (value, Some(at)))),
-                            Step::Renew(key) => {
-                                if let Some((_, Some(since))) = map.get_mut(&key) {
-                                    *since = at;
-                                }
-                            }
-                            Step::Remove(key) => drop(map.remove(&key)),
-                        }
-                    }
-                    return if holds { Exchanged::Yes } else { Exchanged::No };
-                }
-                Command::End(keys) => {
-                    let over = |key: &Blob, since| keys.contains(&(key.clone(), Index(since)));
-                    map.retain(|key, (_, leased)| !leased.is_some_and(|since| over(key, since)));
-                }
-            }
-            Exchanged::Yes
-        }
-    }
-
-    fn command() -> impl Strategy<Value = Command> {
-        prop_oneof![
-            8 => vec((word(), word()), 0..4).prop_map(Command::Insert),
-            4 => vec(word(), 0..3).prop_map(Command::Remove),
-            1 => Just(Command::Clear),
-            6 => (condition(), vec(step(), 0..3), vec(step(), 0..3)).prop_map(
-                |(when, then, or_else)| Command::Transact { when: Vec::from([when]), then, or_else }
-            ),
-            2 => vec((word(), (0..30_u64).prop_map(Index)), 0..3).prop_map(Command::End),
-        ]
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(200))]
-
-        /// Like a map of the standard library; the changes that are told make the same map.
-        #[test]
-        fn a_table_is_a_sorted_map(commands in vec(command(), 0..30)) {
-            let (mut table, mut told) = (Table::default(), BTreeMap::new());
-            let mut model = Model::default();
-            for (at, command) in (1..).zip(commands) {
-                let (copy, before) = (table.clone(), model.clone());
-                let expected = model.apply(command.clone(), at);
-                let exchanged = table.apply(command, Index(at), |change| {
-                    assert_eq!(told.get(&change.at), change.before.as_ref());
-                    assert_ne!(change.before, change.after);
-                    match change.after {
-                        Some(value) => told.insert(change.at, value),
-                        None => told.remove(&change.at),
-                    };
-                });
-                let same = |table: &Table, model: &Model| {
-                    table.iter().eq(model.0.iter().map(|(key, (value, _))| (key, value)))
-                        && model.0.iter().all(|(key, (_, since))| {
-                            table.leased(key).map(|leased| leased.since.0) == *since
-                        })
-                        && table.len() == model.0.len()
-                };
-                prop_assert_eq!(exchanged, expected);
-                prop_assert!(same(&table, &model));
-                prop_assert!(table.iter().eq(&told));
-                prop_assert!(same(&copy, &before), "a copy stays as it was");
-            }
-            let mut bytes = Vec::new();
-            table.write(&mut bytes);
-            prop_assert_eq!(Table::read(&bytes), Ok(table));
-        }
-    }
-
-    #[test]
-    fn what_no_table_wrote_is_refused() {
-        let pairs = |keys: &[u8]| {
-            let mut bytes = Vec::new();
-            keys.iter().for_each(|key| {
-                let entry = (Blob::from(&[*key][..]), Blob::new(), None::<Leased>);
-                wire::encode_into(&entry, &mut bytes);
-            });
-            bytes
-        };
-        assert!(Table::read(&pairs(&[1, 2])).is_ok());
-        assert_eq!(Table::read(&pairs(&[2, 1])), Err(RestoreError::Order));
-        assert_eq!(Table::read(&pairs(&[1, 1])), Err(RestoreError::Order));
-        assert!(matches!(Table::read(&pairs(&[1])[1..]), Err(RestoreError::Decode(_))));
-    }
-}
+mod tests;

@@ -5,6 +5,7 @@ pub(super) mod frames;
 mod further;
 mod gate;
 pub(super) mod key;
+mod presence;
 mod proof;
 mod retry;
 mod roster;
@@ -22,6 +23,7 @@ use self::{
     frames::{Announcement, Class, Frame, Heard, Open, Signal},
     gate::Gate,
     key::{End, Prover},
+    presence::Silence,
     proof::{seal, verify},
     retry::Retry,
 };
@@ -82,6 +84,8 @@ pub(super) struct Bonds {
     pinned: BTreeSet<PeerId>,
     /// Peers that a bootstrap waits for, and since when.
     awaited: BTreeMap<PeerId, Instant>,
+    /// Writers that are being probed.
+    probed: BTreeMap<PeerId, Silence>,
     /// The number of bonds that are up.
     up: usize,
     events: VecDeque<BondEvent>,
@@ -102,6 +106,7 @@ impl Bonds {
             peers: BTreeMap::new(),
             pinned: BTreeSet::new(),
             awaited: BTreeMap::new(),
+            probed: BTreeMap::new(),
             up: 0,
             events: VecDeque::new(),
         }
@@ -367,6 +372,7 @@ impl Bonds {
         let Some(bond) = self.bond_mut(peer) else {
             return false;
         };
+        bond.last_data = cx.now();
         let Some(which) = bond.which(channel) else { return false };
         let Some(lane) = bond.lane_mut(which) else { return false };
         let limit = |kind| frames::limit(which.class, which.accepted, kind);
@@ -459,7 +465,7 @@ impl Bonds {
             return Ok(());
         };
         bond.count.heard += 1;
-        bond.theirs = Some(announcement);
+        bond.could_vote |= bond.theirs.replace(announcement).is_some_and(|said| said.can_vote);
         match bond.phase {
             Phase::Opening => {
                 bond.main.put_ready(cx);

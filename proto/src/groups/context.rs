@@ -147,6 +147,11 @@ impl Cx<'_> {
             || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 
+    /// True if the peer is known to run a released version. A missing entry says nothing.
+    pub(super) fn is_outdated(&self, peer: &PeerId) -> bool {
+        self.env.catalog.get(peer).is_some() && self.is_legacy(peer)
+    }
+
     /// Tells the host something about a group.
     pub(super) fn output(&mut self, group: GroupId, output: Output) {
         self.out.push(Action::Output { group, output });

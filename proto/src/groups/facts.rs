@@ -3,6 +3,7 @@
 //! A host need not tell any, so this vocabulary may grow, which the one of inputs may not.
 
 use alloc::{string::String, vec::Vec};
+use core::time::Duration;
 
 use super::Index;
 use crate::{
@@ -46,6 +47,28 @@ pub enum Fact {
         /// The voter to remove.
         peer: PeerId,
     },
+    /// The state machine asks whether a writer is alive, and gets a [`Report::Silence`] (COL-05).
+    Probe {
+        /// The group.
+        group: GroupId,
+        /// The writer.
+        peer: PeerId,
+    },
+    /// Asks whether all voters are reachable, and no member runs a released version (COL-11).
+    CheckUpgraded {
+        /// The group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+    },
+    /// Whether the log and the snapshots hold data that released versions cannot read. If so, members
+    /// that run such a version are not replicated to (COL-12).
+    RequireUpgraded {
+        /// The group.
+        group: GroupId,
+        /// True if they do.
+        required: bool,
+    },
     /// The files of an earlier store of this member were set aside, because they were damaged or older
     /// than what others had seen of them. Said before each [`Input::Loaded`](super::Input::Loaded) for as
     /// long as the files are there: the member founds no history then (GRP-55).
@@ -83,6 +106,15 @@ pub enum Report {
         group: GroupId,
         /// The spans, by the places of their commands.
         spans: Spans,
+    },
+    /// The response to a [`Fact::Probe`].
+    Silence {
+        /// The group.
+        group: GroupId,
+        /// The writer.
+        peer: PeerId,
+        /// The time without data from it, since the start of an unbroken series of probes.
+        silence: Duration,
     },
     /// The commit index of a durable member advanced. A host that stores it, which needs no fsync, can
     /// serve local reads after a restart without a quorum (GRP-64). Reports are rate-limited.

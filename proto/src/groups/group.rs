@@ -18,6 +18,7 @@ mod guests;
 mod members;
 mod moving;
 mod rollback;
+mod upgraded;
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
@@ -70,6 +71,8 @@ pub(super) struct Group {
     probed: Option<PeerId>,
     /// In-memory writers that have to respond before they are promoted.
     pinged: BTreeSet<PeerId>,
+    /// True if released versions cannot read the log.
+    upgraded_only: bool,
     faults: Faults,
     leaving: Leaving,
     published: Published,
@@ -98,6 +101,7 @@ impl Group {
             commit_reports: CommitReports::default(),
             probed: None,
             pinged: BTreeSet::new(),
+            upgraded_only: false,
             faults: Faults::new(),
             leaving: Leaving::No,
             published: Published::new(),
@@ -236,6 +240,7 @@ impl Group {
             BondEvent::Up(peer) => {
                 self.declare_writes(&peer, cx);
                 self.ping_guests(peer, cx);
+                self.warn_if_outdated(&peer, cx);
                 self.on_said(peer, cx);
             }
             BondEvent::Changed(peer) => self.on_said(peer, cx),

@@ -542,6 +542,14 @@ pub enum OperatorError {
         "the snapshot for the recovery could not be written; nothing changed: check the disk and retry"
     )]
     SnapshotFailed,
+    /// A member runs a version that does not support the feature.
+    #[error("member {0} runs an older version of mosaik; nothing changed: upgrade it and retry")]
+    Outdated(PeerId),
+    /// A voter is unreachable, and may run a version that does not support the feature.
+    #[error(
+        "voter {0} is unreachable, so its version is unknown; nothing changed: start or remove it and retry"
+    )]
+    VersionUnknown(PeerId),
 }
 
 /// A number that groups count.

@@ -6,8 +6,25 @@ use core::time::Duration;
 pub const JOURNAL_CHANGES: usize = 16_384;
 /// Bytes that these changes may keep in memory.
 pub const JOURNAL_BYTES: usize = 4 * 1024 * 1024;
-/// Time after which a member looks again at entries of collections that are over and still there, and at the
-/// members that others are bound to.
+/// Time after which the removal of an expired entry, or any other background command, is retried.
 pub const LEASE_AGAIN: Duration = Duration::from_secs(1);
-/// Time for which a member may be out of reach before what is bound to it is removed.
+/// Time without data from a member after which the leader removes its ephemeral entries.
 pub const MEMBER_AWAY: Duration = Duration::from_secs(3);
+/// Time between the leader's probes of a member that has ephemeral entries.
+pub const MEMBER_PROBE: Duration = Duration::from_millis(250);
+/// A longer time between two probes means that the leader stalled, and the silence is counted anew.
+pub const MEMBER_PROBE_GAP: Duration = Duration::from_millis(1_500);
+/// Keys that one expiry step examines or removes, in addition to as many as were just written.
+pub const EXPIRY_KEYS: usize = 1_024;
+/// Bytes of the keys in one expiry command. A larger key is removed by a command of its own.
+pub const EXPIRY_BYTES: usize = 256 * 1024;
+/// Expiry commands of one collection in flight. A larger one counts once per [`EXPIRY_BYTES`].
+pub const EXPIRY_WINDOW: usize = 16;
+/// The shortest time between two periodic TTL checkpoints.
+pub const TTL_CHECKPOINT_MIN: Duration = Duration::from_millis(500);
+/// The longest time between two TTL checkpoints.
+pub const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
+/// Samples of entry ages that a member keeps, and that a TTL checkpoint holds.
+pub const TTL_SAMPLES: usize = 1_024;
+/// Background commands of one state machine in flight.
+pub const UPKEEP_COMMANDS: usize = 16 * 1024;

@@ -147,3 +147,23 @@ async fn store_30_the_first_start_compacts_the_restored_log() -> anyhow::Result<
     eventually(|| bytes() < 10_000).await;
     Ok(())
 }
+
+#[tokio::test]
+async fn col_10_entry_versions_survive_a_restore() -> anyhow::Result<()> {
+    let site = Site::new();
+    let host = site.start("old").await;
+    host.insert(0..1).await;
+    soon(host.map.enable_versions()).await?;
+    host.insert(1..2).await;
+    let saved = [host.map.get_versioned(&0)?, host.map.get_versioned(&1)?];
+    host.node.backup(site.path("file")).await?;
+    let lost = host.insert(1..2).await;
+    host.stop().await;
+    site.restore("new");
+    let host = site.start("new").await;
+    host.sync().await;
+    assert_eq!([host.map.get_versioned(&0)?, host.map.get_versioned(&1)?], saved);
+    host.insert(1..2).await;
+    assert!(!soon(host.map.compare_exchange_version(1, Some(lost), None)).await?.matched());
+    Ok(())
+}

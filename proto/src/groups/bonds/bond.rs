@@ -119,6 +119,10 @@ pub(in crate::groups) struct Bond {
     pub(in crate::groups) heartbeat: Option<Duration>,
     /// True if the peer may write without a vote.
     pub(super) writes: bool,
+    /// True if an earlier announcement of the peer on this bond was a voting writer's.
+    pub(super) could_vote: bool,
+    /// When data arrived last, on any channel.
+    pub(super) last_data: Instant,
     pub(super) count: Count,
     pub(in crate::groups) since: Instant,
 }
@@ -144,6 +148,8 @@ impl Bond {
             theirs: None,
             heartbeat: None,
             writes: false,
+            could_vote: false,
+            last_data: since,
             count: Count::default(),
             since,
         }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::Group;
 use crate::{
     groups::{
-        MemberOptions, OperatorError, Output, Rejection,
+        MemberOptions, OperatorError, Output, Rejection, Report,
         bonds::frames::Signal,
         changes::Changes,
         context::Cx,
@@ -36,6 +36,7 @@ impl Group {
             |peer: &PeerId| (!stopped || cx.reads_decisions(peer)) && !guests.contains(peer);
         let gap = self.history.has_gap();
         let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
+        let admits = |peer: &PeerId| admits(peer) && !(self.upgraded_only && cx.is_outdated(peer));
         let members = self.history.part_mut().map(|part| part.link(&self.bonds, admits, reads));
         for event in members.into_iter().flatten() {
             self.raft(event, cx);
@@ -89,6 +90,13 @@ impl Group {
             Signal::Pong => self.changes |= Changes::BONDS.when(self.pinged.remove(&peer)),
             Signal::Released => {}
         }
+    }
+
+    /// COL-05: reports for how long a writer has been silent.
+    pub(in crate::groups) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let silence = self.history.raft().map(|raft| self.bonds.probe(peer, raft.membership(), cx));
+        let (group, silence) = (self.config.id, silence.unwrap_or_default());
+        cx.shared.reports.push_back(Report::Silence { group, peer, silence });
     }
 
     // --- removing --------------------------------------------------------------------------

@@ -1,0 +1,174 @@
+//! Versions of map entries, and writes that are conditional on them.
+
+use std::{fmt, vec::Vec};
+
+use mosaik_driver::groups::OperatorError;
+use mosaik_proto::collections::table::v2::{Command, Condition, Step};
+
+use crate::{
+    Error, Exchange, Key, Map, SyncError, Value, Version, WriteFuture,
+    content::entries::Entries,
+    handle::Handle,
+    key::{EncodeError, key, value},
+    shelves,
+};
+
+/// A value of a map with the version of its entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Versioned<V> {
+    /// The value.
+    pub value: V,
+    /// The version that the last write of the key returned, like etcd's `mod_revision`.
+    pub version: Version,
+}
+
+/// Entry versions could not be enabled or read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum VersionError {
+    /// This replica has not applied [`Map::enable_versions`].
+    NotEnabled,
+    /// The key cannot be encoded.
+    Key(Box<dyn std::error::Error + Send + Sync>),
+    /// The entry has this version, but its value cannot be decoded.
+    Undecodable(Version, Box<dyn std::error::Error + Send + Sync>),
+    /// No quorum responded. Nothing changed.
+    Unavailable(SyncError),
+    /// A member runs a version of mosaik without entry versions, or may do so. Nothing changed.
+    Members(OperatorError),
+    /// The write that enables versions failed. It is safe to retry.
+    Write(Error<()>),
+}
+
+impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
+    /// The value of a key with its version, from the local replica. Every write of the key changes
+    /// the version, also one of an equal value; [`touch`](Map::touch) does not.
+    ///
+    /// # Errors
+    /// [`VersionError::NotEnabled`] until a writer has called [`enable_versions`](Map::enable_versions)
+    /// and this replica has caught up with that.
+    pub fn get_versioned(&self, at: &K) -> Result<Option<Versioned<V>>, VersionError> {
+        let key = key(at).map_err(VersionError::Key)?;
+        let found = self.0.read(|Entries { table, .. }| {
+            table.has_versions().then(|| table.get(&key).cloned().zip(table.version(&key)))
+        });
+        let Some((bytes, index)) = found.ok_or(VersionError::NotEnabled)? else { return Ok(None) };
+        let version = Version(index);
+        match V::decode(&bytes) {
+            Ok(value) => Ok(Some(Versioned { value, version })),
+            Err(error) => Err(VersionError::Undecodable(version, error.into())),
+        }
+    }
+}
+
+impl<K: Key, V: Value> Map<K, V, true> {
+    /// Makes the map track the version of each entry. Existing entries get the version of this write.
+    /// Later calls return at once, so a program can call this at every start.
+    ///
+    /// This cannot be undone. Afterwards, nodes that run a version of mosaik without this method
+    /// cannot join the map, or the store that contains it.
+    ///
+    /// # Errors
+    /// [`VersionError::Members`] while such a node is a member, or a voter is unreachable.
+    ///
+    /// ```no_run
+    /// # async fn add(cents: &mosaik_collections::Map<u32, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// cents.enable_versions().await?;
+    /// loop {
+    ///     let old = cents.get_versioned(&1)?;
+    ///     let new = old.map_or(0, |old| old.value) + 5;
+    ///     if cents.compare_exchange_version(1, old.map(|old| old.version), Some(new)).await?.matched() {
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn enable_versions(&self) -> Result<(), VersionError> {
+        if !self.0.has_versions() {
+            self.sync().await.map_err(VersionError::Unavailable)?;
+        }
+        if self.0.has_versions() {
+            return Ok(());
+        }
+        self.admin().check_upgraded().await.map_err(VersionError::Members)?;
+        self.0.enable_versions().await.map_err(VersionError::Write)
+    }
+
+    /// Sets the value of a key, or removes it (`None`), if its [version](Self::get_versioned) is
+    /// `expected`, or if it is absent and `expected` is `None`. Unlike
+    /// [`compare_exchange`](Self::compare_exchange), this also detects a value that was changed and
+    /// changed back, and does not depend on how values are encoded.
+    ///
+    /// # Errors
+    /// [`Error`] gives the key and the value back, also if versions are not [enabled](Self::enable_versions).
+    /// Another version is no error: see [`Exchange::matched`].
+    pub fn compare_exchange_version(
+        &self,
+        at: K,
+        expected: Option<Version>,
+        new: Option<V>,
+    ) -> WriteFuture<(K, Option<V>), Exchange> {
+        let command = self.0.version_is(&at, expected).and_then(|condition| {
+            let step = match &new {
+                Some(new) => Step::Set(key(&at)?, value(new)?),
+                None => Step::Remove(key(&at)?),
+            };
+            Ok(Command::of(vec![condition], vec![step]))
+        });
+        self.0.call((at, new), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+    }
+}
+
+impl<K: Key, V: Value> Handle<Entries<K, V>> {
+    /// The condition that a key has a version. It is refused unless versions are enabled, because
+    /// members that cannot decode it may be present until then.
+    pub(crate) fn version_is(
+        &self,
+        at: &K,
+        expected: Option<Version>,
+    ) -> Result<Condition, EncodeError> {
+        if !self.has_versions() {
+            return Err(VersionError::NotEnabled.into());
+        }
+        Ok(match expected {
+            Some(version) => Condition::Version(key(at)?, version.0),
+            None => Condition::Is(key(at)?, None),
+        })
+    }
+
+    fn has_versions(&self) -> bool {
+        self.read(|entries| entries.table.has_versions())
+    }
+
+    async fn enable_versions(&self) -> Result<(), Error<()>> {
+        // Released versions skip an undecodable step of a store, but stop at an undecodable
+        // condition. So one that gets these commands despite all checks cannot diverge.
+        if let Some((group, part)) = self.store() {
+            let when = vec![(part, Condition::HasVersions)];
+            let guard = shelves::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
+            group.execute(guard).await.map_err(|error| Error::of_command(error, ()))?;
+        }
+        self.write((), Ok(Command::EnableVersions)).await.map(drop)
+    }
+}
+
+impl fmt::Display for VersionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotEnabled => f.write_str(
+                "entry versions are not enabled on this replica; await `enable_versions()` on a \
+                 writer, and `sync()` on a reader",
+            ),
+            Self::Key(why) => write!(f, "the key cannot be encoded: {why}"),
+            Self::Undecodable(version, why) => {
+                write!(f, "the value of version {version} cannot be decoded: {why}")
+            }
+            Self::Unavailable(why) => write!(f, "entry versions were not enabled: {why}"),
+            Self::Members(why) => write!(f, "entry versions were not enabled: {why}"),
+            Self::Write(why) => write!(f, "enabling entry versions failed: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for VersionError {}

@@ -1,0 +1,167 @@
+//! Expiry of TTL entries and ephemeral entries (COL-01 to COL-07).
+//!
+//! Members share no clock. Each one times an entry from the moment it applied the write, and the
+//! leader removes it through the log, so all members remove it at the same index and never early.
+//! The leader also writes the age of the entries to the log, from which a restarted member continues.
+//!
+//! Nothing here is replicated state: members may disagree about it without diverging.
+
+mod ages;
+mod batch;
+mod holders;
+mod timers;
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use self::{batch::Batch, holders::Holders, timers::Timers};
+use super::{
+    Blob, Lease, Table,
+    table::v2::{Command, Step},
+};
+use crate::{
+    groups::Index,
+    ids::PeerId,
+    limits,
+    time::{Instant, earliest},
+    wire,
+};
+
+/// Marks an [`End`](Command::End) as a checkpoint. No lease has this index, so the command changes
+/// nothing, also on members of released versions.
+const CHECKPOINT: Index = Index::ZERO;
+
+/// What a member knows about itself when it polls.
+#[derive(Clone, Copy, Debug)]
+pub struct Env {
+    /// The member's monotonic time.
+    pub now: Instant,
+    /// The member's id, if it has caught up and can reach a quorum.
+    pub online_as: Option<PeerId>,
+    /// True if the member is online and the leader.
+    pub leads: bool,
+}
+
+/// Decides, on one member, which entries of a [`Table`] have expired.
+#[derive(Debug)]
+pub struct Expiry {
+    /// The number of this process's [`Session`](super::Session).
+    session: [u8; 8],
+    timers: Timers,
+    holders: Holders,
+    /// Keys that may have got a new TTL since the last poll.
+    written: Vec<Blob>,
+    /// The last checkpoint of another process, if it arrived since the last poll.
+    checkpoint: Option<Vec<(Index, u64)>>,
+    /// The weight of the removals in flight, and when they count as lost.
+    in_flight: (usize, Instant),
+}
+
+impl Expiry {
+    /// The expiry of an empty table, in the process with this session number.
+    #[must_use]
+    pub fn new(session: [u8; 8]) -> Self {
+        Self {
+            session,
+            timers: Timers::default(),
+            holders: Holders::default(),
+            written: Vec::new(),
+            checkpoint: None,
+            in_flight: (0, Instant::ZERO),
+        }
+    }
+
+    /// The expiry of a table that was restored from a later snapshot of the same log.
+    #[must_use]
+    pub fn restored(&self) -> Self {
+        Self { timers: self.timers.restored(), ..Self::new(self.session) }
+    }
+
+    /// The number of this process's session.
+    #[must_use]
+    pub const fn session(&self) -> [u8; 8] {
+        self.session
+    }
+
+    /// Notes a command that is being applied to the table.
+    pub fn on_command(&mut self, command: &Command) {
+        match command {
+            Command::Transact { then, or_else, .. } => {
+                for step in then.iter().chain(or_else) {
+                    match step {
+                        Step::Lend(key, _, Lease::For(_)) | Step::Renew(key) => {
+                            self.written.push(key.clone());
+                        }
+                        Step::Lend(_, _, Lease::While(session)) => self.holders.on_write(session),
+                        _ => {}
+                    }
+                }
+            }
+            Command::End(keys) => match &keys[..] {
+                [(bytes, CHECKPOINT)] => match wire::decode::<([u8; 8], _)>(bytes) {
+                    Ok((session, _)) if session == self.session => {}
+                    Ok((_, ages)) => self.checkpoint = Some(ages),
+                    Err(error) => tracing::warn!(%error, "ignoring a malformed TTL checkpoint"),
+                },
+                keys => self.in_flight.0 = self.in_flight.0.saturating_sub(batch::weight(keys)),
+            },
+            _ => {}
+        }
+    }
+
+    /// Notes that a snapshot was taken. Snapshots hold no checkpoint, so another one is due.
+    pub const fn on_snapshot(&mut self) {
+        self.timers.checkpoint_now();
+    }
+
+    /// True if polling would do nothing.
+    #[must_use]
+    pub fn is_idle(&self, table: &Table) -> bool {
+        !table.has_leases()
+            && self.written.is_empty()
+            && self.timers.is_idle()
+            && self.holders.is_idle()
+    }
+
+    /// Does a bounded step of work. Returns commands to propose, and when to poll again unless a
+    /// command is applied before. `probe` returns for how long a writer has been silent.
+    pub fn poll(
+        &mut self,
+        table: &Table,
+        env: Env,
+        probe: impl FnMut(&PeerId) -> Duration,
+    ) -> (Vec<Command>, Option<Instant>) {
+        let now = env.now;
+        // The extra budget keeps expiry from falling behind a steady stream of writes.
+        let budget = limits::EXPIRY_KEYS + self.written.len();
+        let written = core::mem::take(&mut self.written);
+        self.timers.update(table, env, &written, self.checkpoint.take());
+        self.holders.update(table, env, self.session, probe);
+        if now >= self.in_flight.1 {
+            self.in_flight.0 = 0;
+        }
+        let room = self.in_flight.0 < limits::EXPIRY_WINDOW;
+        let mut batch = Batch::new(if room { budget } else { 0 });
+        // Somebody may be waiting for a lock, so ephemeral entries go first.
+        let holders = self.holders.collect(table, now, &mut batch);
+        let timers = self.timers.collect(table, env, budget, &mut batch);
+        let mut commands = Vec::new();
+        let keys = batch.into_keys();
+        if !keys.is_empty() {
+            self.in_flight = (self.in_flight.0 + batch::weight(&keys), now + limits::LEASE_AGAIN);
+            commands.push(Command::End(keys));
+        }
+        if let Some(ages) = self.timers.checkpoint(env) {
+            let bytes = wire::encode(&(self.session, ages));
+            commands.push(Command::End(Vec::from([(Blob::from(&bytes[..]), CHECKPOINT)])));
+        }
+        // With a full window, the next applied removal causes a poll.
+        let removals = earliest([holders, timers]);
+        let removals = removals.map(|at| if room { at } else { at.max(self.in_flight.1) });
+        let next = earliest([removals, self.timers.deadline(), self.holders.deadline()]);
+        (commands, next.map(|at| at.max(now)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+//! The keys of one expiry command (COL-02).
+
+use alloc::vec::Vec;
+
+use crate::{collections::Blob, groups::Index, limits};
+
+/// Expired keys with the indexes of their leases, bounded in number and size.
+#[derive(Debug)]
+pub(super) struct Batch {
+    keys: Vec<(Blob, Index)>,
+    capacity: usize,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(super) const fn new(capacity: usize) -> Self {
+        Self { keys: Vec::new(), capacity, bytes: 0 }
+    }
+
+    /// Adds a key. False if there is no room for it.
+    pub(super) fn push(&mut self, key: &Blob, since: Index) -> bool {
+        let bytes = self.bytes + key.len() + size_of::<Index>();
+        let fits = self.keys.is_empty() || bytes <= limits::EXPIRY_BYTES;
+        if !fits || self.keys.len() >= self.capacity {
+            return false;
+        }
+        self.bytes = bytes;
+        self.keys.push((key.clone(), since));
+        true
+    }
+
+    pub(super) fn into_keys(self) -> Vec<(Blob, Index)> {
+        self.keys
+    }
+}
+
+/// The share of [`limits::EXPIRY_WINDOW`] that a command with these keys takes.
+pub(super) fn weight(keys: &[(Blob, Index)]) -> usize {
+    1 + keys.iter().map(|(key, _)| key.len()).sum::<usize>() / limits::EXPIRY_BYTES
+}

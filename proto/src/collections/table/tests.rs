@@ -1,0 +1,203 @@
+use alloc::collections::BTreeMap;
+
+use proptest::{collection::vec, option, prelude::*};
+
+use super::*;
+
+fn word() -> impl Strategy<Value = Blob> {
+    vec(0_u8..3, 0..3).prop_map(Blob::from)
+}
+
+fn condition() -> impl Strategy<Value = Condition> {
+    prop_oneof![
+        (word(), option::of(word())).prop_map(|(key, value)| Condition::Is(key, value)),
+        word().prop_map(Condition::Present),
+    ]
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        (word(), word()).prop_map(|(key, value)| Step::Set(key, value)),
+        (word(), word()).prop_map(|(key, value)| Step::Update(key, value)),
+        (word(), word()).prop_map(|(key, value)| Step::Lend(key, value, Lease::For(1))),
+        word().prop_map(Step::Renew),
+        word().prop_map(Step::Remove),
+    ]
+}
+
+/// A map of the standard library that does the same. A lease is the place of its command.
+#[derive(Clone, Default)]
+struct Model(BTreeMap<Blob, (Blob, Option<u64>)>);
+
+impl Model {
+    fn apply(&mut self, command: Command, at: u64) -> Exchanged {
+        let map = &mut self.0;
+        match command {
+            Command::Insert(pairs) => {
+                map.extend(pairs.into_iter().map(|(key, value)| (key, (value, None))));
+            }
+            Command::Remove(keys) => map.retain(|key, _| !keys.contains(key)),
+            Command::Clear => map.clear(),
+            Command::Transact { when, then, or_else } => {
+                let holds = when.iter().all(|condition| match condition {
+                    Condition::Is(key, value) => map.get(key).map(|it| &it.0) == value.as_ref(),
+                    Condition::Present(key) => map.contains_key(key),
+                });
+                for step in if holds { then } else { or_else } {
+                    match step {
+                        Step::Set(key, value) => drop(map.insert(key, (value, None))),
+                        Step::Update(key, value) => {
+                            map.entry(key).and_modify(|it| it.0 = value);
+                        }
+                        Step::Lend(key, value, _) => drop(map.insert(key, (value, Some(at)))),
+                        Step::Renew(key) => {
+                            if let Some((_, Some(since))) = map.get_mut(&key) {
+                                *since = at;
+                            }
+                        }
+                        Step::Remove(key) => drop(map.remove(&key)),
+                    }
+                }
+                return if holds { Exchanged::Yes } else { Exchanged::No };
+            }
+            Command::End(keys) => {
+                let over = |key: &Blob, since| keys.contains(&(key.clone(), Index(since)));
+                map.retain(|key, (_, leased)| !leased.is_some_and(|since| over(key, since)));
+            }
+        }
+        Exchanged::Yes
+    }
+}
+
+fn command() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        8 => vec((word(), word()), 0..4).prop_map(Command::Insert),
+        4 => vec(word(), 0..3).prop_map(Command::Remove),
+        1 => Just(Command::Clear),
+        6 => (condition(), vec(step(), 0..3), vec(step(), 0..3)).prop_map(
+            |(when, then, or_else)| Command::Transact { when: Vec::from([when]), then, or_else }
+        ),
+        2 => vec((word(), (0..30_u64).prop_map(Index)), 0..3).prop_map(Command::End),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    /// Like a map of the standard library; the changes that are told make the same map.
+    #[test]
+    fn a_table_is_a_sorted_map(commands in vec(command(), 0..30)) {
+        let (mut table, mut told) = (Table::default(), BTreeMap::new());
+        let mut model = Model::default();
+        for (at, command) in (1..).zip(commands) {
+            let (copy, before) = (table.clone(), model.clone());
+            let expected = model.apply(command.clone(), at);
+            let exchanged = table.apply(command, Index(at), |change| {
+                assert_eq!(told.get(&change.at), change.before.as_ref());
+                assert_ne!(change.before, change.after);
+                match change.after {
+                    Some(value) => told.insert(change.at, value),
+                    None => told.remove(&change.at),
+                };
+            });
+            let same = |table: &Table, model: &Model| {
+                table.iter().eq(model.0.iter().map(|(key, (value, _))| (key, value)))
+                    && model.0.iter().all(|(key, (_, since))| {
+                        table.leased(key).map(|leased| leased.since.0) == *since
+                    })
+                    && table.len() == model.0.len()
+            };
+            prop_assert_eq!(exchanged, expected);
+            prop_assert!(same(&table, &model));
+            prop_assert!(table.iter().eq(&told));
+            prop_assert!(same(&copy, &before), "a copy stays as it was");
+        }
+        let mut bytes = Vec::new();
+        table.write(&mut bytes);
+        prop_assert_eq!(Table::read(&bytes), Ok(table));
+    }
+}
+
+#[test]
+fn what_no_table_wrote_is_refused() {
+    let pairs = |keys: &[u8]| {
+        let mut bytes = Vec::new();
+        keys.iter().for_each(|key| {
+            let entry = (Blob::from(&[*key][..]), Blob::new(), None::<Leased>);
+            wire::encode_into(&entry, &mut bytes);
+        });
+        bytes
+    };
+    assert!(Table::read(&pairs(&[1, 2])).is_ok());
+    assert_eq!(Table::read(&pairs(&[2, 1])), Err(RestoreError::Order));
+    assert_eq!(Table::read(&pairs(&[1, 1])), Err(RestoreError::Order));
+    assert!(matches!(Table::read(&pairs(&[1])[1..]), Err(RestoreError::Decode(_))));
+}
+
+fn set(key: &str, value: &str) -> v2::Command {
+    v2::Command::Insert(Vec::from([(key.into(), value.into())]))
+}
+
+fn snapshot(table: &Table) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    table.write(&mut bytes);
+    bytes
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    /// COL-10: a replica that goes through a snapshot after every command stays equal to one that does not.
+    #[test]
+    fn col_10_versions_survive_snapshots(commands in vec(command(), 0..20), enable in 0..20_u64) {
+        let (mut direct, mut restored) = (Table::default(), Table::default());
+        for (at, command) in (1..).zip(commands) {
+            let command = if at == enable { v2::Command::EnableVersions } else { command.into() };
+            direct.apply_v2(command.clone(), Index(at), drop);
+            restored.apply_v2(command, Index(at), drop);
+            restored = Table::read(&snapshot(&restored)).expect("a snapshot");
+            prop_assert_eq!(&restored, &direct);
+            prop_assert_eq!(restored.digest(), direct.digest());
+        }
+    }
+
+    /// COL-12: members of released versions exchange these commands with ours.
+    #[test]
+    fn col_12_released_commands_keep_their_encoding(command in command()) {
+        prop_assert_eq!(wire::encode(&v2::Command::from(command.clone())), wire::encode(&command));
+    }
+}
+
+#[test]
+fn col_10_a_version_is_the_index_of_the_last_write() {
+    let mut table = Table::default();
+    let step = |step| v2::Command::of(Vec::new(), Vec::from([step]));
+    let commands = [
+        (set("a", "x"), None),
+        (v2::Command::EnableVersions, Some(2)),
+        (set("b", "x"), Some(2)),
+        (set("a", "x"), Some(4)),
+        (v2::Command::EnableVersions, Some(4)),
+        (step(Step::Lend("a".into(), "y".into(), Lease::For(1))), Some(6)),
+        (step(Step::Renew("a".into())), Some(6)),
+        (step(Step::Update("a".into(), "y".into())), Some(8)),
+        (v2::Command::Clear, None),
+        (set("a", "x"), Some(10)),
+        (step(Step::Remove("a".into())), None),
+    ];
+    for (at, (command, expected)) in (1..).zip(commands) {
+        table.apply_v2(command, Index(at), drop);
+        assert_eq!(table.version(b"a"), expected.map(Index), "after command {at}");
+        let holds = |version| table.holds_v2(&v2::Condition::Version("a".into(), Index(version)));
+        assert!((0..12).all(|version| holds(version) == (Some(version) == expected)));
+    }
+}
+
+#[test]
+fn col_12_released_versions_refuse_versioned_data() {
+    let mut table = Table::default();
+    table.apply_v2(v2::Command::EnableVersions, Index(1), drop);
+    assert!(wire::decode_first::<Blob>(&snapshot(&table)).is_err());
+    assert!(wire::decode::<Command>(&wire::encode(&v2::Command::EnableVersions)).is_err());
+    assert!(wire::decode::<Condition>(&wire::encode(&v2::Condition::HasVersions)).is_err());
+}
