@@ -22,16 +22,19 @@
 mod draw;
 mod follow;
 mod history;
+mod leases;
 mod member;
 mod model;
 mod play;
 pub mod soak;
 mod told;
+mod transact;
 
 pub use self::{
     follow::{Bookmark, follow},
     history::{Checked, End, Event, History},
+    leases::{Action, Check, Lease, Leases, Settled},
     member::{Maps, Member},
-    model::{Answer, CAPACITY, Entry, Kind, Lease, Model, Op, Term},
+    model::{Answer, CAPACITY, Entry, Kind, Model, Op},
     play::{Site, watch, write},
 };

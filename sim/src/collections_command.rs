@@ -21,6 +21,9 @@ pub(crate) struct Sweep {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     first: u64,
+    /// Use this kind of collection for all seeds, such as `leases` or `store`.
+    #[arg(long, value_parser = kind)]
+    kind: Option<Kind>,
     /// Seconds of faults.
     #[arg(long = "for", default_value_t = 12)]
     seconds: u64,
@@ -34,7 +37,8 @@ impl Sweep {
     pub(crate) fn run(&self, trace: bool) -> u8 {
         let results = each(self.first, self.seeds, |seed| {
             let faults = Duration::from_secs(self.seconds);
-            let run = Collections { faults, trace, ..Collections::new(seed) };
+            let run = Collections::new(seed);
+            let run = Collections { faults, trace, kind: self.kind.unwrap_or(run.kind), ..run };
             (run.kind, run.swarm(), catch(|| run.run()))
         });
         let (mut worst, mut well, mut slowest) = (0, 0, Duration::ZERO);
@@ -56,7 +60,7 @@ impl Sweep {
                     worst = worst.max(failure.exit_code());
                     println!("seed {seed}, {kind:?}: {failure} [{swarm}]");
                     println!(
-                        "    replay: cargo run --release -p mosaik-sim -- --trace collections --seeds 1 --first {seed} --for {}",
+                        "    replay: cargo run --release -p mosaik-sim -- --trace collections --seeds 1 --first {seed} --kind {kind:?} --for {}",
                         self.seconds
                     );
                 }
@@ -73,4 +77,9 @@ impl Sweep {
         );
         worst
     }
+}
+
+fn kind(name: &str) -> Result<Kind, String> {
+    let named = |kind: &Kind| format!("{kind:?}").eq_ignore_ascii_case(name);
+    Kind::ALL.into_iter().find(named).ok_or_else(|| format!("expected one of {:?}", Kind::ALL))
 }

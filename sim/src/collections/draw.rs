@@ -2,13 +2,27 @@
 
 use mosaik_proto::rng::Rng;
 
-use super::model::{Entry, Kind, Op, Term};
+use super::{
+    leases::{Action, Check, Lease},
+    model::{Entry, Kind, Op},
+};
 
 /// Values in a vector from which on it is rather made shorter.
 const LONG: usize = 24;
 
-/// A write for a collection that looks like this now, or did a moment ago.
-pub(super) fn draw(kind: Kind, rng: &mut Rng, shown: &[Entry], now: u64) -> Op {
+/// What a player knows when it draws a write.
+pub(super) struct View<'a> {
+    /// The content a moment ago.
+    pub(super) shown: &'a [Entry],
+    /// Reads the version of a key; `None` while versions are not enabled.
+    pub(super) version_of: &'a dyn Fn(i64) -> Option<Option<u64>>,
+    pub(super) now: u64,
+    pub(super) session: u64,
+}
+
+/// A random write for a collection.
+pub(super) fn draw(kind: Kind, rng: &mut Rng, view: &View<'_>) -> Op {
+    let shown = view.shown;
     match kind {
         Kind::Map => match rng.below(20) {
             0..8 => Op::Insert(entries(rng)),
@@ -50,37 +64,48 @@ pub(super) fn draw(kind: Kind, rng: &mut Rng, shown: &[Entry], now: u64) -> Op {
             Op::Add(if rng.chance(500_000) { i64::MAX } else { i64::MIN })
         }
         Kind::Counter => Op::Add(rng.below(2_000) as i64 - 1_000),
-        Kind::Leases => match rng.below(20) {
-            0..4 => Op::Insert(entries(rng)),
-            4..6 => Op::Remove(keys(rng)),
-            6..11 => Op::Lend(key(rng), value(rng), Some(100 + rng.below(4_000)), now),
-            11..13 => Op::Lend(key(rng), value(rng), None, now),
-            13..16 => Op::Touch(key(rng), now),
-            _ => transaction(rng, shown, 1),
+        Kind::Leases | Kind::Store => match rng.below(20) {
+            0 if kind == Kind::Leases => Op::Insert(entries(rng)),
+            1 if kind == Kind::Leases => Op::Remove(keys(rng)),
+            0..11 => Op::Single(action(rng, view), view.now),
+            _ => {
+                let when = (0..rng.below(3)).map(|_| check(rng, view)).collect();
+                let then = (0..=rng.below(3)).map(|_| action(rng, view)).collect();
+                let or_else = (0..rng.below(2)).map(|_| action(rng, view)).collect();
+                Op::Transact(when, then, or_else, view.now)
+            }
         },
-        Kind::Store if rng.chance(200_000) => {
-            Op::Insert(vec![(rng.below(2) as i64, key(rng), value(rng))])
-        }
-        Kind::Store => transaction(rng, shown, 2),
     }
 }
 
-/// Steps in so many maps on conditions that held a moment ago, mostly.
-fn transaction(rng: &mut Rng, shown: &[Entry], maps: u64) -> Op {
-    let when = (0..rng.below(3)).map(|_| {
-        let (part, key) = (rng.below(maps) as i64, key(rng));
-        let held = shown.iter().find(|entry| (entry.0, entry.1) == (part, key)).map(|it| it.2);
-        (part, key, if rng.chance(900_000) { held } else { Some(value(rng)) })
-    });
-    let when = when.collect();
-    let mut steps = |count: u64| -> Vec<Term> {
-        let step = |rng: &mut Rng| {
-            let new = rng.chance(700_000).then(|| value(rng));
-            (rng.below(maps) as i64, key(rng), new)
-        };
-        (0..count).map(|_| step(rng)).collect()
-    };
-    Op::Transact(when, steps(3), steps(1))
+/// A condition that held a moment ago, mostly.
+fn check(rng: &mut Rng, view: &View<'_>) -> Check {
+    let key = key(rng);
+    let held = view.shown.iter().find(|entry| entry.1 == key).map(|entry| entry.2);
+    match (rng.below(10), (view.version_of)(key)) {
+        (0, _) => Check::Is(key, Some(value(rng))),
+        (1, _) => Check::Present(key),
+        (2..7, Some(version)) => Check::Version(key, version),
+        _ => Check::Is(key, held),
+    }
+}
+
+/// Two keys are written rarely, so that their leases get old enough to see restarts.
+fn action(rng: &mut Rng, view: &View<'_>) -> Action {
+    let rare = rng.chance(10_000);
+    let key = if rare { 5 + rng.below(2) as i64 } else { key(rng) };
+    let longest = if rare { 15_000 } else { 1_500 };
+    // Writing the same value again is visible in the entry's version only.
+    let held = view.shown.iter().find(|entry| entry.1 == key).map(|entry| entry.2);
+    let value = held.filter(|_| rng.chance(100_000)).unwrap_or_else(|| value(rng));
+    match rng.below(12) {
+        0..2 => Action::Set(key, value),
+        2 => Action::Remove(key),
+        3 => Action::Update(key, value),
+        4..6 => Action::Touch(key),
+        6..10 => Action::Lend(key, value, Lease::For(100 + rng.below(longest))),
+        _ => Action::Lend(key, value, Lease::While(view.session)),
+    }
 }
 
 fn key(rng: &mut Rng) -> i64 {

@@ -14,17 +14,19 @@ use super::{history::Event, member::Member, model::Entry, play::Site, told::Told
 pub type Bookmark = Mutex<Option<(u64, Vec<Entry>)>>;
 
 /// Keeps a copy of a collection by its changes, and tells each version of it. Now and then it goes away, and comes back
-/// behind the version that it saw last: each change must come once, or the whole.
+/// behind the version that it saw last: each change must come once, or the whole. In a store it follows the map `part`.
 pub async fn follow<const IS_WRITER: bool>(
     member: &Member<IS_WRITER>,
     site: &impl Site,
     mut rng: Rng,
+    part: Option<i64>,
     bookmark: &Bookmark,
 ) {
     loop {
         let kept = bookmark.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (mut version, mut copy) = kept.unwrap_or_else(|| member.look());
-        let Some(mut changes) = member.told_since(version) else { return pending().await };
+        copy.retain(|entry| part.is_none_or(|part| entry.1.rem_euclid(2) == part));
+        let mut changes = member.told_since(version, part.unwrap_or(0));
         for _ in 0..=rng.below(30) {
             let Some(told) = changes.next().await else { return pending().await };
             let (next, over) = match take(&mut copy, version, told) {
@@ -38,7 +40,11 @@ pub async fn follow<const IS_WRITER: bool>(
             if !over.is_empty() {
                 site.tell(Event::Over { version, keys: over, now: site.now() });
             }
-            site.tell(Event::Saw { version, entries: copy.clone() });
+            let entries = copy.clone();
+            site.tell(match part {
+                Some(part) => Event::SawPart { version, part, entries },
+                None => Event::Saw { version, entries },
+            });
             *bookmark.lock().unwrap_or_else(PoisonError::into_inner) =
                 Some((version, copy.clone()));
         }

@@ -7,7 +7,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::model::{Answer, Entry, Kind, Model, Op};
+use super::{
+    leases::Settled,
+    model::{Answer, Entry, Kind, Model, Op},
+};
 use crate::verdict::Failure;
 
 /// Choices after which a search ends without a verdict.
@@ -52,6 +55,17 @@ pub enum Event {
         /// Its content.
         entries: Vec<Entry>,
     },
+    /// The watch of one map of a store arrived at this content.
+    SawPart {
+        /// The version.
+        version: u64,
+        /// The map: 0 for the even keys, 1 for the odd ones.
+        part: i64,
+        /// Its content.
+        entries: Vec<Entry>,
+    },
+    /// The run has ended after a long time without faults or writes.
+    Settled(Settled),
     /// The collection removed these keys by itself.
     Over {
         /// The version without them.
@@ -77,6 +91,9 @@ struct Call {
 pub struct History {
     calls: BTreeMap<u64, Call>,
     seen: BTreeMap<u64, Vec<Entry>>,
+    /// The contents of the maps of a store, by version and map.
+    parts: BTreeMap<(u64, i64), Vec<Entry>>,
+    settled: Option<Settled>,
     /// What the collection did by itself, by versions.
     ends: BTreeMap<u64, Call>,
     /// The last version that anybody knew.
@@ -120,6 +137,16 @@ impl History {
                     self.wrong.get_or_insert(what);
                 }
             }
+            Event::SawPart { version, part, entries } => {
+                self.known = self.known.max(version);
+                let first = self.parts.entry((version, part)).or_insert_with(|| entries.clone());
+                if *first != entries {
+                    let what =
+                        format!("map {part} of version {version} was {first:?} and {entries:?}");
+                    self.wrong.get_or_insert(what);
+                }
+            }
+            Event::Settled(settled) => self.settled = Some(settled),
             Event::Over { version, keys, now } => {
                 let first = self.ends.get(&version).map(|call| &call.op);
                 // Who hears of it first knows best when it was.
@@ -190,6 +217,8 @@ impl History {
             placed,
             loose,
             seen: &self.seen,
+            parts: &self.parts,
+            settled: self.settled.as_ref(),
             last,
             tried: BTreeSet::new(),
             found: (0, String::new()),
@@ -205,6 +234,8 @@ struct Search<'a> {
     /// Writes whose version nobody heard.
     loose: Vec<&'a Call>,
     seen: &'a BTreeMap<u64, Vec<Entry>>,
+    parts: &'a BTreeMap<(u64, i64), Vec<Entry>>,
+    settled: Option<&'a Settled>,
     last: u64,
     /// Situations that lead nowhere: a version, the writes used before it, and the state there.
     tried: BTreeSet<(u64, Vec<bool>, Model)>,
@@ -238,6 +269,11 @@ impl Search<'_> {
                 return self.complain(version, what);
             }
         }
+        if let (Model::Leases(leases), Some(settled)) = (&model, self.settled)
+            && let Some(key) = leases.overdue(settled)
+        {
+            return self.complain(self.last, format!("key {key} never expired: {model:?}"));
+        }
         let missing = |(call, used): (&&Call, &bool)| {
             (!used && matches!(call.end, End::Somewhere(_))).then(|| format!("{call:?} is lost"))
         };
@@ -263,7 +299,11 @@ impl Search<'_> {
             }
             alike.push(call);
             let mut next = model.clone();
-            if self.fits(version, call, &mut next) {
+            // A background command explains a version without effect just as well.
+            let needless = |next: &Model| {
+                matches!(model, Model::Leases(_)) && call.end == End::Open && next == model
+            };
+            if self.fits(version, call, &mut next) && !needless(&next) {
                 used[at] = true;
                 if self.follow(version, next, used) {
                     return true;
@@ -271,7 +311,10 @@ impl Search<'_> {
                 used[at] = false;
             }
         }
-        for op in model.ends() {
+        let next_seen = self.seen.range(version..).next().map_or(&[][..], |(_, seen)| seen);
+        let ends =
+            if let Model::Leases(leases) = model { leases.ends(next_seen) } else { Vec::new() };
+        for op in ends {
             let end = Call { behind: 0, op, end: End::Open };
             let mut next = model.clone();
             if self.fits(version, &end, &mut next) && self.follow(version, next, used) {
@@ -288,13 +331,22 @@ impl Search<'_> {
     /// Carries out a write as this version. False if it gives another answer than was heard, or another state than
     /// was seen.
     fn fits(&self, version: u64, call: &Call, model: &mut Model) -> bool {
-        let answer = model.apply(&call.op);
+        if let (Model::Leases(leases), Op::End(keys, _), Some(settled)) =
+            (&*model, &call.op, self.settled)
+            && keys.iter().any(|key| leases.must_stay(*key, settled))
+        {
+            return false;
+        }
+        let answer = model.apply(&call.op, version);
         let heard = match call.end {
             End::At(_, heard) | End::Somewhere(heard) => heard,
             End::Open | End::Never => None,
         };
         heard.is_none_or(|heard| heard == answer)
             && self.seen.get(&version).is_none_or(|seen| *seen == model.entries())
+            && self.parts.range((version, 0)..=(version, 1)).all(|((_, part), seen)| {
+                model.entries().iter().filter(|entry| entry.1.rem_euclid(2) == *part).eq(seen)
+            })
     }
 
     fn complain(&mut self, version: u64, what: String) -> bool {

@@ -1,17 +1,18 @@
 //! One node's handle of a collection, whatever kind it is.
 
-use std::{future::Future, pin::Pin, time::Duration};
+use std::{future::Future, pin::Pin};
 
 use mosaik_collections as real;
 use mosaik_collections::{
-    CollectionFromDef, Condition, Error, Exchange, Step, StoreId, Taken, Version, When, WriteFuture,
+    CollectionFromDef, Error, Exchange, StoreId, Taken, Version, When, WriteFuture,
 };
 use mosaik_driver::Network;
 
 use super::{
     history::End,
-    model::{Answer, CAPACITY, Entry, Kind, Op, Term},
+    model::{Answer, CAPACITY, Entry, Kind, Op},
     told::{Following, behind, told},
+    transact::{call_single, call_store, call_transact},
 };
 
 /// A write under way.
@@ -33,10 +34,10 @@ pub enum Member<const IS_WRITER: bool> {
     Store(Box<Maps<IS_WRITER>>),
 }
 
-/// A store with two maps.
+/// A store with two maps, for the even keys and for the odd ones.
 #[derive(Debug)]
 pub struct Maps<const IS_WRITER: bool> {
-    store: real::Store<IS_WRITER>,
+    pub(super) store: real::Store<IS_WRITER>,
     maps: [real::Map<i64, i64, IS_WRITER>; 2],
 }
 
@@ -44,6 +45,10 @@ impl<const IS_WRITER: bool> Maps<IS_WRITER> {
     fn of(store: real::Store<IS_WRITER>) -> Box<Self> {
         let maps = ["one", "other"].map(|name| store.map(name));
         Box::new(Self { store, maps })
+    }
+
+    pub(super) const fn map_of(&self, key: i64) -> &real::Map<i64, i64, IS_WRITER> {
+        &self.maps[key.rem_euclid(2) as usize]
     }
 
     const fn when(&self) -> &When {
@@ -134,12 +139,26 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
         }
     }
 
-    /// The changes behind a version; none for stores, whose collections have one stream each.
-    pub(super) fn told_since(&self, version: u64) -> Option<Following> {
+    /// The version of a key; `None` unless this is a map with versions.
+    pub(super) fn version_of(&self, key: i64) -> Option<Option<u64>> {
+        let entry = self.versioned_map(key)?.get_versioned(&key).ok()?;
+        Some(entry.map(|entry| entry.version.0.0))
+    }
+
+    const fn versioned_map(&self, key: i64) -> Option<&real::Map<i64, i64, IS_WRITER>> {
+        match self {
+            Self::Leases(map) => Some(map),
+            Self::Store(maps) => Some(maps.map_of(key)),
+            _ => None,
+        }
+    }
+
+    /// The changes after a version. In a store, those of the map `part`.
+    pub(super) fn told_since(&self, version: u64, part: i64) -> Following {
         let behind = behind(version);
         let slot = |(): &(), value: &i64| (0, 0, *value);
         let ranked = |key: &i64, (priority, value): &(i64, i64)| (*priority, *key, *value);
-        Some(match self {
+        match self {
             Self::Map(it) | Self::Leases(it) => {
                 told(it.changes_since(behind), |key, value| (0, *key, *value), |_| None)
             }
@@ -152,8 +171,12 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
             Self::Counter(it) => told(it.changes_since(behind), slot, |()| None),
             Self::Queue(it) => told(it.changes_since(behind), ranked, |_| None),
             Self::Bounded(it) => told(it.changes_since(behind), ranked, |_| None),
-            Self::Store(_) => return None,
-        })
+            Self::Store(it) => told(
+                it.map_of(part).changes_since(behind),
+                |key, value| (0, *key, *value),
+                |_| None,
+            ),
+        }
     }
 
     /// The content by iteration, and whether single reads say the same.
@@ -183,10 +206,11 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
             Self::Bounded(queue) => ranks(queue),
             Self::Counter(counter) => (slot(Some(counter.get())), true),
             Self::Store(store) => {
-                let of = |(part, map): (i64, &real::Map<i64, i64, IS_WRITER>)| {
-                    map.iter().map(move |(key, value)| (part, key, value)).collect::<Vec<_>>()
-                };
-                ((0..).zip(&store.maps).flat_map(of).collect(), true)
+                let all = store.maps.iter().flat_map(real::Map::iter);
+                let mut all: Vec<_> = all.map(|(key, value)| (0, key, value)).collect();
+                all.sort_unstable();
+                let agree = all.iter().all(|(_, key, it)| store.map_of(*key).get(key) == Some(*it));
+                (all, agree)
             }
         };
         let len = match self {
@@ -220,6 +244,14 @@ impl Member<true> {
     #[must_use]
     pub fn writer(kind: Kind, network: &Network, store: StoreId) -> Self {
         open!(kind, open_writer(network, name(kind, store), real::CollectionConfig::default()))
+    }
+
+    /// Tries to enable versions for the map that has this key. The model sees a write without effect.
+    pub(super) async fn enable_versions(&self, key: i64) {
+        if let Some(map) = self.versioned_map(key) {
+            // Faults make this fail, and a later attempt follows.
+            _ = map.enable_versions().await;
+        }
     }
 
     /// Sends a write.
@@ -275,53 +307,9 @@ fn call_map(map: &real::Map<i64, i64>, op: &Op) -> Writing {
         },
         Op::Exchange(key, expected, new) => exchanged(map.compare_exchange(*key, *expected, *new)),
         Op::Clear => done(map.clear()),
-        Op::Lend(key, value, Some(millis), _) => {
-            done(map.insert_for(*key, *value, Duration::from_millis(*millis)))
-        }
-        Op::Lend(key, value, None, _) => done(map.insert_ephemeral(*key, *value)),
-        Op::Touch(key, _) => exchanged(map.touch(key)),
-        Op::Transact(when, then, or_else) => {
-            let transaction = when.iter().fold(map.transact(), |it, term| it.when(condition(term)));
-            let transaction = then.iter().fold(transaction, |it, term| it.then(step(term)));
-            let transaction = or_else.iter().fold(transaction, |it, term| it.or_else(step(term)));
-            exchanged(transaction.commit())
-        }
+        Op::Single(action, _) => call_single(map, *action),
+        Op::Transact(when, then, or_else, _) => call_transact(map, when, then, or_else),
         other => panic!("a map has no {other:?}"),
-    }
-}
-
-fn call_store(Maps { store, maps }: &Maps<true>, op: &Op) -> Writing {
-    let map = |part: i64| &maps[part as usize];
-    match op {
-        Op::Insert(all) => match all[..] {
-            [(part, key, value)] => done(map(part).insert(key, value)),
-            _ => panic!("the maps of a store are written together by transactions only"),
-        },
-        Op::Transact(when, then, or_else) => {
-            let transaction = when
-                .iter()
-                .fold(store.transact(), |it, term| it.when(map(term.0), condition(term)));
-            let transaction =
-                then.iter().fold(transaction, |it, term| it.then(map(term.0), step(term)));
-            let transaction =
-                or_else.iter().fold(transaction, |it, term| it.or_else(map(term.0), step(term)));
-            exchanged(transaction.commit())
-        }
-        other => panic!("a store has no {other:?}"),
-    }
-}
-
-const fn condition((_, key, value): &Term) -> Condition<i64, i64> {
-    match value {
-        Some(value) => Condition::Is(*key, *value),
-        None => Condition::Absent(*key),
-    }
-}
-
-const fn step((_, key, value): &Term) -> Step<i64, i64> {
-    match value {
-        Some(value) => Step::Insert(*key, *value),
-        None => Step::Remove(*key),
     }
 }
 
@@ -366,11 +354,11 @@ fn call_queue<const CAP: u64>(queue: &real::PriorityQueue<i64, i64, i64, CAP>, o
     }
 }
 
-fn done<T: Send + 'static>(write: WriteFuture<T>) -> Writing {
+pub(super) fn done<T: Send + 'static>(write: WriteFuture<T>) -> Writing {
     ended(write, |version| (version, Answer::Done))
 }
 
-fn exchanged<T: Send + 'static>(write: WriteFuture<T, Exchange>) -> Writing {
+pub(super) fn exchanged<T: Send + 'static>(write: WriteFuture<T, Exchange>) -> Writing {
     ended(write, |exchange| (exchange.version(), Answer::Matched(exchange.matched())))
 }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::leases::{Action, Check, Leases};
+
 /// The capacity of [`Kind::Bounded`].
 pub const CAPACITY: u64 = 6;
 
@@ -23,9 +25,9 @@ pub enum Kind {
     /// A queue of [`CAPACITY`] keys.
     Bounded,
     Counter,
-    /// A map whose entries end by themselves.
+    /// A map with TTLs, ephemeral entries, transactions and entry versions.
     Leases,
-    /// A store with two maps, which transactions change together.
+    /// A store with two such maps: one for the even keys, one for the odd ones.
     Store,
 }
 
@@ -44,12 +46,6 @@ impl Kind {
         Self::Store,
     ];
 }
-
-/// A key in one of the maps of a store, and a value that it is to have; `None`: it is not there.
-pub type Term = (i64, i64, Option<i64>);
-
-/// Milliseconds for which a key stays, `None` for as long as its node is there; and the time from which they count.
-pub type Lease = (Option<u64>, u64);
 
 /// A write. Kinds share those that they have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -88,15 +84,12 @@ pub enum Op {
     Set(i64),
     /// Counters: adds this.
     Add(i64),
-    /// Leases: sets a key for so many milliseconds; `None`: for as long as the node is there. This is the time before the
-    /// write.
-    Lend(i64, i64, Option<u64>, u64),
-    /// Leases: lets the time of a key begin again. This is the time before the write.
-    Touch(i64, u64),
-    /// Leases: the collection itself removes keys that are over. This is the time at which somebody heard of it.
+    /// Leases and stores: one action, by its own method. The number is the time before the write.
+    Single(Action, u64),
+    /// Leases and stores: the collection removes expired keys. The number is the time at which a watcher saw that.
     End(Vec<i64>, u64),
-    /// Leases and stores: sets the second terms if the first hold, else the third.
-    Transact(Vec<Term>, Vec<Term>, Vec<Term>),
+    /// Leases and stores: the first actions if all checks hold, else the second. The number is the time before the write.
+    Transact(Vec<Check>, Vec<Action>, Vec<Action>, u64),
 }
 
 /// What came of a write.
@@ -128,9 +121,8 @@ pub enum Model {
     /// Keys with their priorities and values, and how many there may be.
     Queue(BTreeMap<i64, (i64, i64)>, usize),
     Counter(i64),
-    /// Keys with their values, and their leases if they have one.
-    Leases(BTreeMap<i64, (i64, Option<Lease>)>),
-    Store(BTreeMap<(i64, i64), i64>),
+    /// A map, or all maps of a store.
+    Leases(Leases),
 }
 
 impl Model {
@@ -146,8 +138,7 @@ impl Model {
             Kind::Queue => Self::Queue(BTreeMap::new(), usize::MAX),
             Kind::Bounded => Self::Queue(BTreeMap::new(), CAPACITY as usize),
             Kind::Counter => Self::Counter(0),
-            Kind::Leases => Self::Leases(BTreeMap::new()),
-            Kind::Store => Self::Store(BTreeMap::new()),
+            Kind::Leases | Kind::Store => Self::Leases(Leases::new()),
         }
     }
 
@@ -166,30 +157,15 @@ impl Model {
                 all
             }
             Self::Counter(sum) => vec![(0, 0, *sum)],
-            Self::Leases(map) => map.iter().map(|(key, (value, _))| (0, *key, *value)).collect(),
-            Self::Store(maps) => {
-                maps.iter().map(|((part, key), value)| (*part, *key, *value)).collect()
-            }
+            Self::Leases(map) => map.entries(),
         }
     }
 
-    /// What the collection may have done by itself though nobody heard of it.
-    #[must_use]
-    pub fn ends(&self) -> Vec<Op> {
-        let Self::Leases(map) = self else { return Vec::new() };
-        let leased = map.iter().filter(|(_, (_, lease))| lease.is_some()).map(|(key, _)| *key);
-        let leased: Vec<_> = leased.collect();
-        // A removal that came too late removes nothing.
-        let single = leased.iter().map(|key| vec![*key]);
-        let all = [Vec::new()].into_iter().chain(single).chain([leased.clone()]);
-        all.map(|keys| Op::End(keys, u64::MAX)).collect()
-    }
-
-    /// Carries out a write.
+    /// Carries out a write as this version.
     ///
     /// # Panics
     /// If the collection has no such write.
-    pub fn apply(&mut self, op: &Op) -> Answer {
+    pub fn apply(&mut self, op: &Op, version: u64) -> Answer {
         match self {
             Self::Map(map) => return apply_to_map(map, op),
             Self::Set(set) => match op {
@@ -223,25 +199,7 @@ impl Model {
                 *sum = sum.saturating_add(*by);
                 return Answer::Sum(*sum);
             }
-            Self::Leases(map) => return apply_to_leases(map, op),
-            Self::Store(maps) => match op {
-                Op::Insert(all) => {
-                    maps.extend(all.iter().map(|(part, key, value)| ((*part, *key), *value)));
-                }
-                Op::Transact(when, then, or_else) => {
-                    let holds =
-                        |(part, key, value): &Term| maps.get(&(*part, *key)) == value.as_ref();
-                    let matched = when.iter().all(holds);
-                    for (part, key, value) in if matched { then } else { or_else } {
-                        match value {
-                            Some(value) => maps.insert((*part, *key), *value),
-                            None => maps.remove(&(*part, *key)),
-                        };
-                    }
-                    return Answer::Matched(matched);
-                }
-                other => panic!("a store has no {other:?}"),
-            },
+            Self::Leases(map) => return map.apply(op, version),
         }
         Answer::Done
     }
@@ -262,45 +220,6 @@ fn apply_to_map(map: &mut BTreeMap<i64, i64>, op: &Op) -> Answer {
             return Answer::Matched(matched);
         }
         other => panic!("a map has no {other:?}"),
-    }
-    Answer::Done
-}
-
-fn apply_to_leases(map: &mut BTreeMap<i64, (i64, Option<Lease>)>, op: &Op) -> Answer {
-    match op {
-        Op::Insert(all) => map.extend(all.iter().map(|(_, key, value)| (*key, (*value, None)))),
-        Op::Remove(all) => map.retain(|key, _| !all.contains(key)),
-        Op::Lend(key, value, millis, now) => {
-            map.insert(*key, (*value, Some((*millis, *now))));
-        }
-        Op::Touch(key, now) => {
-            let Some((_, lease)) = map.get_mut(key) else { return Answer::Matched(false) };
-            *lease = lease.map(|(millis, _)| (millis, *now));
-            return Answer::Matched(true);
-        }
-        Op::End(keys, now) => {
-            for key in keys {
-                let Some((_, Some((millis, since)))) = map.remove(key) else {
-                    return Answer::Early;
-                };
-                // The clock of the leader may run a little faster.
-                if millis.is_some_and(|millis| *now < since + millis - millis / 50) {
-                    return Answer::Early;
-                }
-            }
-        }
-        Op::Transact(when, then, or_else) => {
-            let value = |key: &i64| map.get(key).map(|(value, _)| *value);
-            let matched = when.iter().all(|(_, key, expected)| value(key) == *expected);
-            for (_, key, value) in if matched { then } else { or_else } {
-                match value {
-                    Some(value) => map.insert(*key, (*value, None)),
-                    None => map.remove(key),
-                };
-            }
-            return Answer::Matched(matched);
-        }
-        other => panic!("a map with leases has no {other:?}"),
     }
     Answer::Done
 }

@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use mosaik_proto::rng::Rng;
 
 use super::{
-    draw::draw,
+    draw::{View, draw},
     history::{End, Event},
     member::Member,
     model::Kind,
@@ -24,6 +24,11 @@ pub trait Site: Send + Sync {
 
     /// True if nobody is to write any more.
     fn is_over(&self) -> bool;
+
+    /// Identifies the present opening of the collection, to which ephemeral entries are bound.
+    fn session(&self) -> u64 {
+        0
+    }
 }
 
 /// Writes one command after the other, with pauses of up to `pause`, until that is over.
@@ -39,8 +44,15 @@ pub async fn write(
         if site.is_over() {
             return;
         }
+        if rng.chance(20_000) {
+            member.enable_versions(rng.below(2) as i64).await;
+        }
         let (version, shown) = member.look();
-        let (call, op) = (rng.next_u64(), draw(kind, &mut rng, &shown, site.now()));
+        let (call, op) = {
+            let version_of = &|key| member.version_of(key);
+            let view = View { shown: &shown, version_of, now: site.now(), session: site.session() };
+            (rng.next_u64(), draw(kind, &mut rng, &view))
+        };
         site.tell(Event::Began { call, behind: version, op: op.clone() });
         let writing = member.call(&op);
         if rng.chance(20_000) {

@@ -25,7 +25,7 @@ use mosaik_proto::{Digest, ids::GroupId, rng::Rng, time::Instant};
 use super::{Fault, Host, Network, Options, World};
 use crate::{
     collections::{
-        Bookmark, Checked, Entry, Event, History, Kind, Member, Site, follow, watch, write,
+        Bookmark, Checked, Entry, Event, History, Kind, Member, Settled, Site, follow, watch, write,
     },
     net::{self, HostId},
     scenario::generator,
@@ -46,6 +46,9 @@ const PAUSE: Duration = Duration::from_millis(120);
 const RECOVERY: Duration = Duration::from_secs(60);
 /// The time for the last writes to end, and for programs to end when they are asked to.
 const GOODBYE: Duration = Duration::from_secs(10);
+
+/// The time after the last write within which members stop leaving and all leases that are to end do.
+const EXPIRY: Duration = Duration::from_secs(20);
 
 /// The parameters.
 #[derive(Clone, Debug)]
@@ -120,6 +123,12 @@ impl Collections {
         world.run_for(4 * PAUSE)?;
         ledger.book().over = true;
         world.run_for(GOODBYE)?;
+        if matches!(self.kind, Kind::Leases | Kind::Store) {
+            world.run_for(EXPIRY)?;
+            let book = &mut *ledger.book();
+            let sessions = book.sessions.values().copied().collect();
+            book.history.hear(Event::Settled(Settled { since: online.as_millis(), sessions }));
+        }
         let limit = world.now() + RECOVERY;
         let mut last = 0;
         world.run_until_holds(limit, |_| ledger.alike().map(|version| last = version))?;
@@ -147,8 +156,10 @@ struct Ledger(Mutex<Book>);
 struct Book {
     history: History,
     members: BTreeMap<HostId, Look>,
-    /// Where the follower on each host is.
-    bookmarks: BTreeMap<HostId, Arc<Bookmark>>,
+    /// Where the followers on each host are.
+    bookmarks: BTreeMap<(HostId, Option<i64>), Arc<Bookmark>>,
+    /// The last session of each host.
+    sessions: BTreeMap<HostId, u64>,
     /// Nobody leaves any more.
     calm: bool,
     /// Nobody writes any more.
@@ -239,6 +250,10 @@ impl Site for Place {
     fn is_over(&self) -> bool {
         self.ledger.book().over
     }
+
+    fn session(&self) -> u64 {
+        self.ledger.book().sessions.get(&self.host.id()).copied().unwrap_or(0)
+    }
 }
 
 /// The program of a member.
@@ -261,15 +276,18 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
             None => Either::Right(pending()),
         };
         let (stopping, end) = (pin!(host.stopping()), pin!(end));
-        let takes_part = pin!(take_part(&network, kind, &place, &part));
-        let Either::Left((Either::Left(_), _)) = select(select(stopping, end), takes_part).await
-        else {
-            // The node goes on without the collection for a while.
-            ledger.enter(host.id(), None);
-            host.sleep(millis(&mut rng, 0, 3_000)).await;
-            continue;
-        };
-        break;
+        let mut takes_part = Box::pin(take_part(&network, kind, &place, &part));
+        if let Either::Left((Either::Left(_), _)) =
+            select(select(stopping, end), &mut takes_part).await
+        {
+            break;
+        }
+        // The node goes on without the collection for a while. The second sleep lets it leave even if
+        // it was frozen during the first; otherwise the new handle would continue the old session.
+        drop(takes_part);
+        ledger.enter(host.id(), None);
+        host.sleep(millis(&mut rng, 0, 3_000)).await;
+        host.sleep(Duration::from_millis(1)).await;
     }
     network.shutdown().await;
 }
@@ -277,19 +295,37 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
 /// Opens the collection, and uses it until this is dropped.
 async fn take_part(network: &Network, kind: Kind, place: &Place, rng: &Rng) {
     let (store, id) = (StoreId::from("shared"), place.host.id());
-    let bookmark = Arc::clone(place.ledger.book().bookmarks.entry(id).or_default());
+    place.ledger.book().sessions.insert(id, rng.fork("session").next_u64());
     if id.0 >= WRITERS {
         let member = Arc::new(Member::reader(kind, network, store));
         place.ledger.enter(id, Some(look(&member)));
-        let follower = follow(&*member, place, rng.fork("follower"), &bookmark);
-        join(watch(&*member, place), follower).await;
+        join(watch(&*member, place), follow_all(&member, kind, place, rng)).await;
         return;
     }
     let member = Arc::new(Member::writer(kind, network, store));
     place.ledger.enter(id, Some(look(&member)));
     let player = |name| write(&member, kind, place, rng.fork(name), PAUSE);
-    let follower = follow(&*member, place, rng.fork("follower"), &bookmark);
+    let follower = follow_all(&member, kind, place, rng);
     join4(player("one"), player("two"), watch(&*member, place), follower).await;
+}
+
+/// Follows the collection, or each map of a store.
+async fn follow_all<const IS_WRITER: bool>(
+    member: &Member<IS_WRITER>,
+    kind: Kind,
+    place: &Place,
+    rng: &Rng,
+) {
+    let one = async |part: Option<i64>| {
+        let key = (place.host.id(), part);
+        let bookmark = Arc::clone(place.ledger.book().bookmarks.entry(key).or_default());
+        follow(member, place, rng.fork(&format!("follower {part:?}")), part, &bookmark).await;
+    };
+    if kind == Kind::Store {
+        join(one(Some(0)), one(Some(1))).await;
+    } else {
+        one(None).await;
+    }
 }
 
 fn look<const IS_WRITER: bool>(member: &Arc<Member<IS_WRITER>>) -> Look {

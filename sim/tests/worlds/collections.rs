@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mosaik_sim::{
     Failure,
-    collections::{Answer, Checked, End, Event, History, Kind, Op},
+    collections::{Action, Answer, Check, Checked, End, Event, History, Kind, Lease, Op, Settled},
     level2::Collections,
 };
 
@@ -18,7 +18,7 @@ fn collections_are_what_a_sequential_program_has() -> Result<(), Failure> {
         let run = || world.run().inspect_err(|_| eprintln!("seed {seed}"));
         let report = run()?;
         assert!(report.checked.acknowledged > 10, "seed {seed}: {report}");
-        if seed < 10 && [Kind::Set, Kind::Leases].contains(&world.kind) {
+        if seed < 10 && [Kind::Set, Kind::Leases, Kind::Store].contains(&world.kind) {
             assert_eq!(run()?, report, "seed {seed}");
         }
     }
@@ -105,7 +105,8 @@ fn what_is_lost_doubled_or_reordered_is_refused() {
 /// A map with an entry for a second, written at 10 s.
 fn lent(ended: u64) -> Result<Checked, Failure> {
     let mut history = History::default();
-    told(&mut history, 0, Op::Lend(1, 5, Some(1_000), 10_000), End::At(1, Some(Answer::Done)));
+    let lend = Op::Single(Action::Lend(1, 5, Lease::For(1_000)), 10_000);
+    told(&mut history, 0, lend, End::At(1, Some(Answer::Done)));
     history.hear(Event::Over { version: 2, keys: vec![1], now: ended + 7 });
     history.hear(Event::Over { version: 2, keys: vec![1], now: ended });
     history.hear(Event::Saw { version: 2, entries: Vec::new() });
@@ -126,12 +127,29 @@ fn an_entry_that_ended_early_is_refused() {
 fn half_a_transaction_is_refused() {
     let seen = |entries: &[(i64, i64, i64)]| {
         let mut history = History::default();
-        let then = vec![(0, 1, Some(5)), (1, 1, Some(5))];
-        let transact = Op::Transact(vec![(0, 1, None)], then, Vec::new());
+        let then = vec![Action::Set(0, 5), Action::Set(1, 5)];
+        let transact = Op::Transact(vec![Check::Is(0, None)], then, Vec::new(), 0);
         told(&mut history, 0, transact, End::At(1, Some(Answer::Matched(true))));
         history.hear(Event::Saw { version: 1, entries: entries.to_vec() });
         history.check(Kind::Store, 1)
     };
-    assert!(seen(&[(0, 1, 5), (1, 1, 5)]).is_ok());
+    assert!(seen(&[(0, 0, 5), (0, 1, 5)]).is_ok());
     assert!(seen(&[(0, 1, 5)]).is_err());
+}
+
+#[test]
+fn a_lease_that_outlives_its_end_or_ends_without_cause_is_refused() {
+    let check = |lease, expired: bool| {
+        let mut history = History::default();
+        let lend = Op::Single(Action::Lend(1, 5, lease), 100);
+        told(&mut history, 0, lend, End::At(1, Some(Answer::Done)));
+        let entries = if expired { Vec::new() } else { vec![(0, 1, 5)] };
+        history.hear(Event::SawPart { version: 2, part: 1, entries });
+        history.hear(Event::Settled(Settled { since: 50, sessions: [7].into() }));
+        history.check(Kind::Store, 2).is_ok()
+    };
+    for (lease, ends) in [(Lease::For(9), true), (Lease::While(7), false), (Lease::While(8), true)]
+    {
+        assert!(check(lease, ends) && !check(lease, !ends), "{lease:?}");
+    }
 }

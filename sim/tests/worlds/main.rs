@@ -10,6 +10,7 @@ mod discovery;
 mod faults;
 mod functions;
 mod groups;
+mod leases;
 mod level2;
 mod lifecycle;
 mod mutants;

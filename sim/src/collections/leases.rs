@@ -1,0 +1,163 @@
+//! The sequential model of maps with TTLs, ephemeral entries, transactions and entry versions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::model::{Answer, Entry, Op};
+
+/// One map, or the maps of a store, whose keys are disjoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Leases(BTreeMap<i64, Slot>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Slot {
+    value: i64,
+    /// The version of the last write.
+    written: u64,
+    /// The lease, and the time before the write that began or renewed it.
+    lease: Option<(Lease, u64)>,
+}
+
+/// What ends an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Lease {
+    /// A TTL in milliseconds.
+    For(u64),
+    /// The end of this [session](super::Site::session).
+    While(u64),
+}
+
+/// A condition of a transaction on a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Check {
+    /// It has this value, or is absent.
+    Is(i64, Option<i64>),
+    /// It exists.
+    Present(i64),
+    /// It still has a version that was read earlier, or is absent.
+    Version(i64, Option<u64>),
+}
+
+/// A change of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Action {
+    /// Sets a value without a lease.
+    Set(i64, i64),
+    /// Sets a value with a lease.
+    Lend(i64, i64, Lease),
+    /// Changes the value of an existing key, and keeps its lease.
+    Update(i64, i64),
+    /// Renews the lease.
+    Touch(i64),
+    /// Removes the key.
+    Remove(i64),
+}
+
+/// The calm end of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settled {
+    /// The time from which all members were online, without faults.
+    pub since: u64,
+    /// The sessions that lasted to the end.
+    pub sessions: BTreeSet<u64>,
+}
+
+impl Leases {
+    pub(super) const fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    pub(super) fn entries(&self) -> Vec<Entry> {
+        self.0.iter().map(|(key, slot)| (0, *key, slot.value)).collect()
+    }
+
+    pub(super) fn apply(&mut self, op: &Op, version: u64) -> Answer {
+        match op {
+            Op::Insert(all) => {
+                all.iter().for_each(|(_, key, to)| self.act(Action::Set(*key, *to), version, 0));
+            }
+            Op::Remove(keys) => self.0.retain(|key, _| !keys.contains(key)),
+            Op::Single(action, now) => {
+                self.act(*action, version, *now);
+                if let Action::Touch(key) | Action::Update(key, _) = action {
+                    return Answer::Matched(self.0.contains_key(key));
+                }
+            }
+            Op::Transact(when, then, or_else, now) => {
+                let matched = when.iter().all(|check| self.holds(*check));
+                let actions = if matched { then } else { or_else };
+                actions.iter().for_each(|action| self.act(*action, version, *now));
+                return Answer::Matched(matched);
+            }
+            Op::End(keys, now) => {
+                for key in keys {
+                    match self.0.remove(key).and_then(|slot| slot.lease) {
+                        // The clock of the leader may run a little faster.
+                        Some((Lease::For(ttl), since)) if *now >= since + ttl - ttl / 50 => {}
+                        Some((Lease::While(_), _)) => {}
+                        _ => return Answer::Early,
+                    }
+                }
+            }
+            other => panic!("a map with leases has no {other:?}"),
+        }
+        Answer::Done
+    }
+
+    /// The background commands that no watcher may have seen, given the next content that one saw.
+    /// The empty one stands for a checkpoint, a late removal, or the enabling of versions.
+    pub(super) fn ends(&self, next: &[Entry]) -> Vec<Op> {
+        let leased = || self.0.iter().filter(|(_, slot)| slot.lease.is_some());
+        let gone = leased().filter(|(key, slot)| !next.contains(&(0, **key, slot.value)));
+        let keys = |(key, _): (&i64, &Slot)| *key;
+        let mut all = vec![Vec::new(), gone.map(keys).collect(), leased().map(keys).collect()];
+        all.extend(leased().map(|(key, _)| vec![*key]));
+        all.into_iter().map(|keys| Op::End(keys, u64::MAX)).collect()
+    }
+
+    /// A key that should have expired by the end of the run.
+    pub(super) fn overdue(&self, settled: &Settled) -> Option<i64> {
+        let overdue = |slot: &Slot| match slot.lease {
+            Some((Lease::While(session), _)) => !settled.sessions.contains(&session),
+            lease => lease.is_some(),
+        };
+        self.0.iter().find(|(_, slot)| overdue(slot)).map(|(key, _)| *key)
+    }
+
+    /// True for an ephemeral entry whose session has seen no fault since it wrote it.
+    pub(super) fn must_stay(&self, key: i64, settled: &Settled) -> bool {
+        matches!(self.0.get(&key).and_then(|slot| slot.lease), Some((Lease::While(session), since))
+            if since >= settled.since && settled.sessions.contains(&session))
+    }
+
+    fn holds(&self, check: Check) -> bool {
+        match check {
+            Check::Is(key, value) => self.0.get(&key).map(|slot| slot.value) == value,
+            Check::Present(key) => self.0.contains_key(&key),
+            Check::Version(key, None) => !self.0.contains_key(&key),
+            // An entry that predates the enabling of versions has the later version of that command.
+            Check::Version(key, Some(read)) => {
+                self.0.get(&key).is_some_and(|it| it.written <= read)
+            }
+        }
+    }
+
+    fn act(&mut self, action: Action, written: u64, now: u64) {
+        match action {
+            Action::Set(key, value) => _ = self.0.insert(key, Slot { value, written, lease: None }),
+            Action::Lend(key, value, lease) => {
+                self.0.insert(key, Slot { value, written, lease: Some((lease, now)) });
+            }
+            Action::Update(key, value) => {
+                self.0.entry(key).and_modify(|slot| *slot = Slot { value, written, ..*slot });
+            }
+            Action::Touch(key) => {
+                if let Some((_, since)) = self.0.get_mut(&key).and_then(|it| it.lease.as_mut()) {
+                    *since = now;
+                }
+            }
+            Action::Remove(key) => _ = self.0.remove(&key),
+        }
+    }
+}
