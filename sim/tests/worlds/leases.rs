@@ -27,12 +27,11 @@ const KEY: u8 = 0;
 struct Cluster {
     world: World,
     state: Arc<Mutex<State>>,
-    in_store: bool,
 }
 
 #[derive(Default)]
 struct State {
-    /// The handles are kept unopened in a store, so that its log is replayed without the types.
+    /// Opens the map of a host. Until then, a store applies its log without the types.
     maps: BTreeMap<HostId, Box<dyn Fn() -> Map<u8, u8> + Send>>,
     admins: BTreeMap<HostId, mosaik_collections::Admin>,
     /// Hosts that start as readers.
@@ -90,7 +89,7 @@ impl Cluster {
             world.spawn_node(&format!("host {at}"), program);
         }
         world.run_for(10 * SECOND)?;
-        let mut cluster = Self { world, state, in_store };
+        let mut cluster = Self { world, state };
         cluster.wait(cluster.map(HostId(0)).insert(9, 0))?.expect("committed");
         cluster.world.run_for(3 * SECOND)?;
         Ok(cluster)
@@ -127,7 +126,7 @@ impl Cluster {
     /// Writes enough for a snapshot.
     fn pad(&mut self, host: HostId) -> Result<(), Failure> {
         self.wait(self.map(host).extend([(9, 0); 1_000]))?.expect("committed");
-        self.world.run_for(SECOND / 20)
+        self.world.run_for(SECOND)
     }
 
     fn restart(&mut self, host: HostId) {
@@ -194,8 +193,8 @@ fn col_03_frequent_restarts_do_not_keep_an_entry_alive() -> Result<(), Failure> 
         let (host, written) = (HostId(0), cluster.world.now());
         cluster.wait(cluster.map(host).insert_for(KEY, 0, 20 * SECOND))?.expect("committed");
         for restarts in 0.. {
-            assert!(restarts < 10, "seed {seed}, in a store: {}", cluster.in_store);
-            cluster.world.run_for(4 * SECOND)?;
+            assert!(restarts < 10, "seed {seed}");
+            cluster.world.run_for(3 * SECOND)?;
             cluster.pad(host)?;
             if !cluster.map(host).contains_key(&KEY) {
                 break;
@@ -204,5 +203,19 @@ fn col_03_frequent_restarts_do_not_keep_an_entry_alive() -> Result<(), Failure> 
         }
         assert!(cluster.world.now().since(written) >= 20 * SECOND, "never early");
     }
+    Ok(())
+}
+
+#[test]
+fn col_03_a_snapshot_between_checkpoints_does_not_restart_a_ttl() -> Result<(), Failure> {
+    let (mut cluster, host) = (Cluster::start(1, 1, false)?, HostId(0));
+    cluster.wait(cluster.map(host).insert_for(KEY, 0, 100 * SECOND))?.expect("committed");
+    cluster.world.run_for(80 * SECOND)?;
+    cluster.pad(host)?;
+    cluster.restart(host);
+    cluster.world.run_for(18 * SECOND)?;
+    assert!(cluster.map(host).contains_key(&KEY));
+    cluster.world.run_for(2 * SECOND)?;
+    assert!(!cluster.map(host).contains_key(&KEY));
     Ok(())
 }
