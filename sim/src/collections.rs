@@ -25,16 +25,19 @@ mod history;
 mod leases;
 mod member;
 mod model;
+mod op;
 mod play;
 pub mod soak;
 mod told;
 mod transact;
+mod writing;
 
 pub use self::{
     follow::{Bookmark, follow},
     history::{Checked, End, Event, History},
-    leases::{Action, Check, Lease, Leases, Settled},
+    leases::{Leases, Settled},
     member::{Maps, Member},
-    model::{Answer, CAPACITY, Entry, Kind, Model, Op},
+    model::{CAPACITY, Kind, Model},
+    op::{Action, Answer, Check, Entry, Lease, Op},
     play::{Site, watch, write},
 };

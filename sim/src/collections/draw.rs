@@ -3,8 +3,8 @@
 use mosaik_proto::rng::Rng;
 
 use super::{
-    leases::{Action, Check, Lease},
-    model::{Entry, Kind, Op},
+    model::Kind,
+    op::{Action, Check, Entry, Lease, Op},
 };
 
 /// Values in a vector from which on it is rather made shorter.

@@ -8,7 +8,7 @@ use std::{
 use futures_util::StreamExt;
 use mosaik_proto::rng::Rng;
 
-use super::{history::Event, member::Member, model::Entry, play::Site, told::Told};
+use super::{history::Event, member::Member, op::Entry, play::Site, told::Told};
 
 /// Where a follower is: the last version whose changes it took, and what they made. It outlives the follower.
 pub type Bookmark = Mutex<Option<(u64, Vec<Entry>)>>;

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     leases::Settled,
-    model::{Answer, Entry, Kind, Model, Op},
+    model::{Kind, Model},
+    op::{Answer, Entry, Op},
 };
 use crate::verdict::Failure;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::model::{Answer, Entry, Op};
+use super::op::{Action, Answer, Check, Entry, Lease, Op};
 
 /// One map, or the maps of a store, whose keys are disjoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,41 +17,6 @@ struct Slot {
     written: u64,
     /// The lease, and the time before the write that began or renewed it.
     lease: Option<(Lease, u64)>,
-}
-
-/// What ends an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Lease {
-    /// A TTL in milliseconds.
-    For(u64),
-    /// The end of this [session](super::Site::session).
-    While(u64),
-}
-
-/// A condition of a transaction on a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Check {
-    /// It has this value, or is absent.
-    Is(i64, Option<i64>),
-    /// It exists.
-    Present(i64),
-    /// It still has a version that was read earlier, or is absent.
-    Version(i64, Option<u64>),
-}
-
-/// A change of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Action {
-    /// Sets a value without a lease.
-    Set(i64, i64),
-    /// Sets a value with a lease.
-    Lend(i64, i64, Lease),
-    /// Changes the value of an existing key, and keeps its lease.
-    Update(i64, i64),
-    /// Renews the lease.
-    Touch(i64),
-    /// Removes the key.
-    Remove(i64),
 }
 
 /// The calm end of a run.

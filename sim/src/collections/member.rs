@@ -1,22 +1,16 @@
 //! One node's handle of a collection, whatever kind it is.
 
-use std::{future::Future, pin::Pin};
-
 use mosaik_collections as real;
-use mosaik_collections::{
-    CollectionFromDef, Error, Exchange, StoreId, Taken, Version, When, WriteFuture,
-};
+use mosaik_collections::{CollectionFromDef, StoreId, Version, When};
 use mosaik_driver::Network;
 
 use super::{
-    history::End,
-    model::{Answer, CAPACITY, Entry, Kind, Op},
+    model::{CAPACITY, Kind},
+    op::{Answer, Entry, Op},
     told::{Following, behind, told},
     transact::{call_single, call_store, call_transact},
+    writing::{Writing, done, ended, exchanged, took},
 };
-
-/// A write under way.
-pub(super) type Writing = Pin<Box<dyn Future<Output = End> + Send>>;
 
 /// One node's handle of a collection.
 #[derive(Debug)]
@@ -37,7 +31,7 @@ pub enum Member<const IS_WRITER: bool> {
 /// A store with two maps, for the even keys and for the odd ones.
 #[derive(Debug)]
 pub struct Maps<const IS_WRITER: bool> {
-    pub(super) store: real::Store<IS_WRITER>,
+    store: real::Store<IS_WRITER>,
     maps: [real::Map<i64, i64, IS_WRITER>; 2],
 }
 
@@ -47,7 +41,7 @@ impl<const IS_WRITER: bool> Maps<IS_WRITER> {
         Box::new(Self { store, maps })
     }
 
-    pub(super) const fn map_of(&self, key: i64) -> &real::Map<i64, i64, IS_WRITER> {
+    const fn map_of(&self, key: i64) -> &real::Map<i64, i64, IS_WRITER> {
         &self.maps[key.rem_euclid(2) as usize]
     }
 
@@ -261,7 +255,7 @@ impl Member<true> {
     pub(super) fn call(&self, op: &Op) -> Writing {
         match self {
             Self::Map(map) | Self::Leases(map) => call_map(map, op),
-            Self::Store(maps) => call_store(maps, op),
+            Self::Store(maps) => call_store(&maps.store, |key| maps.map_of(key), op),
             Self::Set(set) => match op {
                 Op::Insert(all) => match all[..] {
                     [(_, element, _)] => done(set.insert(element)),
@@ -352,36 +346,4 @@ fn call_queue<const CAP: u64>(queue: &real::PriorityQueue<i64, i64, i64, CAP>, o
         Op::Clear => done(queue.clear()),
         other => panic!("a queue has no {other:?}"),
     }
-}
-
-pub(super) fn done<T: Send + 'static>(write: WriteFuture<T>) -> Writing {
-    ended(write, |version| (version, Answer::Done))
-}
-
-pub(super) fn exchanged<T: Send + 'static>(write: WriteFuture<T, Exchange>) -> Writing {
-    ended(write, |exchange| (exchange.version(), Answer::Matched(exchange.matched())))
-}
-
-fn took<I: Send + 'static, T: Send + 'static>(
-    write: WriteFuture<I, Taken<T>>,
-    entry: fn(T) -> Entry,
-) -> Writing {
-    ended(write, move |taken| (taken.version, Answer::Took(taken.item.map(entry))))
-}
-
-/// What the caller of a write heard.
-fn ended<T: Send + 'static, R: Send + 'static>(
-    write: WriteFuture<T, R>,
-    answer: impl FnOnce(R) -> (Version, Answer) + Send + 'static,
-) -> Writing {
-    Box::pin(async move {
-        match write.await.map(answer) {
-            Ok((version, answer)) => End::At(version.0.0, Some(answer)),
-            Err(Error::Offline(_) | Error::Refused(..) | Error::TooLarge(..)) => End::Never,
-            Err(Error::OutOfRange(_)) => End::Somewhere(Some(Answer::Nowhere)),
-            Err(Error::Unheard(Some(version))) => End::At(version.0.0, None),
-            Err(Error::Unheard(None)) => End::Somewhere(None),
-            Err(_) => End::Open,
-        }
-    })
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::leases::{Action, Check, Leases};
+use super::{
+    leases::Leases,
+    op::{Answer, Entry, Op},
+};
 
 /// The capacity of [`Kind::Bounded`].
 pub const CAPACITY: u64 = 6;
-
-/// Priority, key and value. What a kind does not have is 0.
-pub type Entry = (i64, i64, i64);
 
 /// A kind of collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,68 +45,6 @@ impl Kind {
         Self::Leases,
         Self::Store,
     ];
-}
-
-/// A write. Kinds share those that they have in common.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Op {
-    /// Maps, sets, queues: sets these keys.
-    Insert(Vec<Entry>),
-    /// Maps, sets, queues: removes these keys.
-    Remove(Vec<i64>),
-    /// Maps, queues, cells: sets or removes the value of a key if it is the expected one.
-    Exchange(i64, Option<i64>, Option<i64>),
-    /// All but `Once` and counters: removes everything.
-    Clear,
-    /// Queues: another priority for a key.
-    Prioritize(i64, i64),
-    /// Queues: another value for a key.
-    Update(i64, i64),
-    /// Queues: removes the priorities from the first to before the second.
-    RemoveRange(i64, i64),
-    /// Queues and vectors: takes the lowest or first.
-    PopFirst,
-    /// Queues and vectors: takes the highest or last.
-    PopLast,
-    /// Vectors: appends these values.
-    PushBack(Vec<i64>),
-    /// Vectors: puts a value in front.
-    PushFront(i64),
-    /// Vectors: puts a value in front of the one at this place.
-    InsertAt(u64, i64),
-    /// Vectors: exchanges two values.
-    Swap(u64, u64),
-    /// Vectors: takes the value at this place.
-    RemoveAt(u64),
-    /// Vectors: removes all from this place on.
-    Truncate(u64),
-    /// Cells and `Once`: writes the value.
-    Set(i64),
-    /// Counters: adds this.
-    Add(i64),
-    /// Leases and stores: one action, by its own method. The number is the time before the write.
-    Single(Action, u64),
-    /// Leases and stores: the collection removes expired keys. The number is the time at which a watcher saw that.
-    End(Vec<i64>, u64),
-    /// Leases and stores: the first actions if all checks hold, else the second. The number is the time before the write.
-    Transact(Vec<Check>, Vec<Action>, Vec<Action>, u64),
-}
-
-/// What came of a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
-    /// It was carried out, and says no more.
-    Done,
-    /// The value was the expected one, or not.
-    Matched(bool),
-    /// This was taken out.
-    Took(Option<Entry>),
-    /// There is no such place.
-    Nowhere,
-    /// The counter's value behind the addition.
-    Sum(i64),
-    /// An entry ended before its time, or though it had none.
-    Early,
 }
 
 /// One collection in one process, by the types of the standard library.

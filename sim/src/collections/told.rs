@@ -6,7 +6,7 @@ use futures_util::{Stream, StreamExt};
 use mosaik_collections::{Change, Changes, Version};
 use mosaik_proto::groups::Index;
 
-use super::model::Entry;
+use super::op::Entry;
 
 /// A change, whatever kind of collection it is of.
 #[derive(Clone, Debug)]

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use mosaik_collections::{Condition, Map, Step};
+use mosaik_collections::{Condition, Map, Step, Store};
 
 use super::{
-    leases::{Action, Check, Lease},
-    member::{Maps, Writing, done, exchanged},
-    model::Op,
+    op::{Action, Check, Lease, Op},
     told::behind,
+    writing::{Writing, done, exchanged},
 };
 
 pub(super) fn call_single(map: &Map<i64, i64>, action: Action) -> Writing {
@@ -37,17 +36,21 @@ pub(super) fn call_transact(
     exchanged(or_else.iter().fold(transaction, |it, action| it.or_else(step(*action))).commit())
 }
 
-pub(super) fn call_store(maps: &Maps<true>, op: &Op) -> Writing {
-    let map = |action: &Action| maps.map_of(key(*action));
+pub(super) fn call_store<'a>(
+    store: &Store,
+    map_of: impl Fn(i64) -> &'a Map<i64, i64>,
+    op: &Op,
+) -> Writing {
+    let map = |action: &Action| map_of(key(*action));
     let (when, then, or_else) = match op {
         Op::Single(action, _) => return call_single(map(action), *action),
         Op::Transact(when, then, or_else, _) => (when, then, or_else),
         other => panic!("a store has no {other:?}"),
     };
-    let transaction = when.iter().fold(maps.store.transact(), |it, check| match *check {
-        Check::Is(key, value) => it.when(maps.map_of(key), is(key, value)),
-        Check::Present(key) => it.when(maps.map_of(key), Condition::Present(key)),
-        Check::Version(key, version) => it.when_version(maps.map_of(key), key, version.map(behind)),
+    let transaction = when.iter().fold(store.transact(), |it, check| match *check {
+        Check::Is(key, value) => it.when(map_of(key), is(key, value)),
+        Check::Present(key) => it.when(map_of(key), Condition::Present(key)),
+        Check::Version(key, version) => it.when_version(map_of(key), key, version.map(behind)),
     });
     let transaction = then.iter().fold(transaction, |it, to| it.then(map(to), step(*to)));
     exchanged(or_else.iter().fold(transaction, |it, to| it.or_else(map(to), step(*to))).commit())

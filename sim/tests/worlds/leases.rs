@@ -195,10 +195,10 @@ fn col_03_frequent_restarts_do_not_keep_an_entry_alive() -> Result<(), Failure> 
         for restarts in 0.. {
             assert!(restarts < 10, "seed {seed}");
             cluster.world.run_for(3 * SECOND)?;
-            cluster.pad(host)?;
             if !cluster.map(host).contains_key(&KEY) {
                 break;
             }
+            cluster.pad(host)?;
             cluster.world.hosts().for_each(|host| cluster.restart(host));
         }
         assert!(cluster.world.now().since(written) >= 20 * SECOND, "never early");
