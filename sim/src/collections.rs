@@ -22,16 +22,22 @@
 mod draw;
 mod follow;
 mod history;
+mod leases;
 mod member;
 mod model;
+mod op;
 mod play;
 pub mod soak;
 mod told;
+mod transact;
+mod writing;
 
 pub use self::{
     follow::{Bookmark, follow},
     history::{Checked, End, Event, History},
+    leases::{Leases, Settled},
     member::{Maps, Member},
-    model::{Answer, CAPACITY, Entry, Kind, Lease, Model, Op, Term},
+    model::{CAPACITY, Kind, Model},
+    op::{Action, Answer, Check, Entry, Lease, Op},
     play::{Site, watch, write},
 };

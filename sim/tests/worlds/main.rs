@@ -11,6 +11,7 @@ mod faults;
 mod functions;
 mod groups;
 mod jobs;
+mod leases;
 mod level2;
 mod lifecycle;
 mod mutants;
