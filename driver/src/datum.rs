@@ -3,11 +3,13 @@
 mod cbor;
 mod fields;
 mod ordered;
+mod shape;
 mod staged;
 mod strict;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
+    groups::Schema,
     ids::{StreamId, TypeMark},
     streams::StreamType,
 };
@@ -43,6 +45,18 @@ pub trait Datum: Sized + Send + 'static {
     fn fields() -> u64 {
         0
     }
+
+    /// The hash that [`fields`](Self::fields) gave when each of these enums, identified by its variants,
+    /// had only the given number of them.
+    #[doc(hidden)]
+    #[must_use]
+    fn former_fields(_enums: &[(&[String], usize)]) -> u64 {
+        Self::fields()
+    }
+
+    /// Adds the structure of the type to a schema, as far as it is known.
+    #[doc(hidden)]
+    fn describe(_root: &str, _schema: &mut Schema) {}
 
     /// Encodes a value.
     ///
@@ -125,6 +139,14 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     fn fields() -> u64 {
         fields::<T>()
+    }
+
+    fn former_fields(enums: &[(&[String], usize)]) -> u64 {
+        fields::former_fields::<T>(enums)
+    }
+
+    fn describe(root: &str, schema: &mut Schema) {
+        shape::describe::<T>(root, schema);
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {

@@ -85,6 +85,7 @@ mod snapshots;
 mod state_sync;
 mod store;
 mod upkeep;
+mod versions;
 mod view;
 mod when;
 mod workshop;
@@ -100,7 +101,7 @@ pub use mosaik_proto::{
 };
 
 #[doc(hidden)]
-pub use self::commands::UnsentWrite;
+pub use self::{commands::UnsentWrite, versions::Versioned};
 pub use self::{
     admin::{Admin, RetireNodeError},
     barrier::SyncError,

@@ -68,6 +68,7 @@ mod notice;
 mod probes;
 mod removals;
 mod restore;
+mod schema;
 mod snapshots;
 mod stance;
 mod status;
@@ -83,12 +84,6 @@ use alloc::{
 
 use bytes::Bytes;
 
-use self::{
-    bonds::frames,
-    context::{Cx, Link, Search, Shared, Timer},
-    group::Group,
-    probes::Due,
-};
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     config::{ConsensusConfig, GroupConfig, InvalidTiming},
@@ -98,6 +93,7 @@ pub use self::{
     index::{Cursor, Index, IndexRange},
     notice::Notice,
     restore::Restore,
+    schema::{Mismatch, Schema, Shape},
     snapshots::{
         head::head_length,
         loaded::{FrozenHead, Loaded, StoreFault},
@@ -107,6 +103,12 @@ pub use self::{
         Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
         Rejection,
     },
+};
+use self::{
+    bonds::{frames, schemas::Versioned},
+    context::{Cx, Link, Search, Shared, Timer},
+    group::Group,
+    probes::Due,
 };
 use crate::{
     channels::Opened,
@@ -126,6 +128,8 @@ pub struct Groups {
     groups: BTreeMap<GroupId, Group>,
     /// The ids that earlier versions have for groups, with those of today.
     former: BTreeMap<GroupId, GroupId>,
+    /// The schemas of groups that are about to be joined.
+    schemas: BTreeMap<GroupId, Versioned>,
     /// Groups that are to be joined again as soon as they have been left.
     again: BTreeMap<GroupId, Box<GroupConfig>>,
     shared: Shared,
@@ -143,6 +147,7 @@ impl Groups {
             me,
             groups: BTreeMap::new(),
             former: BTreeMap::new(),
+            schemas: BTreeMap::new(),
             again: BTreeMap::new(),
             shared: Shared::new(rng),
             ending: false,
@@ -170,6 +175,9 @@ impl Groups {
         let mut group = Group::join(*config, &mut cx);
         for (former, _) in self.former.iter().filter(|(_, group)| **group == id) {
             group.also_known_as(*former);
+        }
+        if let Some(versioned) = self.schemas.remove(&id) {
+            group.bonds.set_schema(versioned);
         }
         self.groups.insert(id, group);
         self.with_group(env, id, out, |_, _| {});
@@ -245,6 +253,10 @@ impl Groups {
                 self.former.insert(former, group);
             }
             Fact::FormerId { .. } => {}
+            Fact::Schema { group, family, schema } => {
+                self.former.insert(family, group);
+                self.schemas.insert(group, Versioned { family, schema });
+            }
             Fact::Spans { group, spans } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.trace(spans);
@@ -301,7 +313,9 @@ impl Groups {
             let meant = listed.map(|id| self.meant(id));
             concerned.extend(meant.filter(|id| self.groups.contains_key(id)));
             if entry.has_further_groups() {
-                concerned.extend(self.groups.keys().filter(|id| entry.is_in(id)));
+                let known = self.groups.keys().chain(self.former.keys());
+                let meant = known.filter(|id| entry.is_in(id)).map(|id| self.meant(id));
+                concerned.extend(meant.filter(|id| self.groups.contains_key(id)));
             }
         }
         for id in concerned {

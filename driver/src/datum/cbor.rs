@@ -12,6 +12,8 @@ use serde::{
     ser::Error as _,
 };
 
+use super::shape;
+
 /// A value that is written with the names of its fields (CBOR, RFC 8949), so that programs with different
 /// versions of its type read each other.
 ///
@@ -82,6 +84,11 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
         if deserializer.is_human_readable() {
             return T::deserialize(deserializer).map(Self);
         }
+        if shape::is_probe::<D>() {
+            return deserializer
+                .deserialize_newtype_struct(shape::CBOR, Inside(PhantomData))
+                .map(Self);
+        }
         deserializer.deserialize_bytes(Inside(PhantomData)).map(Self)
     }
 }
@@ -99,6 +106,11 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for Inside<T> {
     fn visit_bytes<E: serde::de::Error>(self, mut bytes: &[u8]) -> Result<T, E> {
         let value = ciborium::from_reader(&mut bytes).map_err(E::custom)?;
         if bytes.is_empty() { Ok(value) } else { Err(E::custom("bytes behind the value")) }
+    }
+
+    /// Lets a schema describe the content.
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
+        T::deserialize(content)
     }
 
     /// Some formats write bytes as lists of numbers.

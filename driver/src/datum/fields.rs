@@ -25,7 +25,13 @@ const VARIANTS: usize = 32;
 
 /// A hash of the type's fields. Names of types do not count, nor what `serde` does not see.
 pub(super) fn fields<T: DeserializeOwned>() -> u64 {
-    let mut list = List::default();
+    former_fields::<T>(&[])
+}
+
+/// As [`fields`], with each of these enums cut to the given number of variants.
+pub(super) fn former_fields<T: DeserializeOwned>(enums: &[(&[String], usize)]) -> u64 {
+    let cuts = enums.iter().map(|(variants, len)| (variants.to_vec(), *len)).collect();
+    let mut list = List { cuts, ..List::default() };
     for variant in 0..VARIANTS {
         (list.variant, list.left) = (variant, QUESTIONS);
         // A type that panics here does so with any message; its list up to there still tells it
@@ -41,6 +47,13 @@ pub(super) fn fields<T: DeserializeOwned>() -> u64 {
     hash.as_bytes()[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
+/// The simplest value of a type.
+pub(super) fn placeholder<'de, T: DeserializeSeed<'de>>(seed: T) -> Result<T::Value, Enough> {
+    // Starting half way down makes options and collections empty, so their content cannot fail.
+    let list = &mut List { left: QUESTIONS, ..List::default() };
+    seed.deserialize(Blank { list, depth: DEPTH / 2 })
+}
+
 /// Requests that a type made.
 #[derive(Default)]
 struct List {
@@ -50,6 +63,8 @@ struct List {
     variant: usize,
     /// The most variants that an enum has.
     variants: usize,
+    /// Enums, and how many of their variants count.
+    cuts: Vec<(Vec<String>, usize)>,
 }
 
 /// A deserializer that answers each request with the simplest value.
@@ -61,7 +76,7 @@ struct Blank<'a> {
 /// The error that ends a list at its bounds.
 #[derive(Debug, thiserror::Error)]
 #[error("the list of fields ends here")]
-struct Enough;
+pub(super) struct Enough;
 
 impl de::Error for Enough {
     fn custom<T: std::fmt::Display>(_: T) -> Self {
@@ -204,6 +219,8 @@ impl<'de> Deserializer<'de> for Blank<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Enough> {
+        let cut = self.list.cuts.iter().find(|(all, _)| all == variants);
+        let variants = cut.and_then(|(_, len)| variants.get(..*len)).unwrap_or(variants);
         self.note("enum", variants)?;
         self.list.variants = self.list.variants.max(variants.len());
         let index = self.list.variant.min(variants.len().saturating_sub(1)) as u32;

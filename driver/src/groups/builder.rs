@@ -307,10 +307,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         preference: LeadershipPreference,
     ) -> (Start, Arc<Hosted<M>>) {
         let former = self.former(&sync);
-        let former_id = former.id();
+        let types = self.machine.versioned();
+        let changing = types.clone().filter(|types| types.can_change());
+        let former_id =
+            changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
-            let place = Place::new(path.to_owned(), former, Arc::clone(labels));
+            let place = Place::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
             Box::new(place.described(shared.network, self.name.as_deref()).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
@@ -350,6 +353,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let settings = settings::GroupConfig {
             id,
             former: former_id,
+            schema: changing.map(|types| Arc::clone(types.schema())),
             key: self.key,
             timing: self.timing,
             validators: self.validators,

@@ -72,7 +72,7 @@ pub(crate) struct GroupCell {
     jobs: Arc<Jobs>,
     idle: Mutex<Option<Idle>>,
     handles: Mutex<Handles>,
-    monitor: Arc<Monitor>,
+    pub(super) monitor: Arc<Monitor>,
     pub(super) me: PeerId,
     pub(super) background: Background,
 }

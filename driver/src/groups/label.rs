@@ -147,6 +147,16 @@ impl Label {
         }
     }
 
+    /// Replaces the label of a store that another version of the same types has written.
+    pub(super) fn replace(&self, path: &Path) -> io::Result<()> {
+        match Self::read(path) {
+            Some(label) if label != *self && label.has_key_of(self) => {
+                self.try_write(path, if label.was_begun(path) { BEGUN } else { "" })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Labels a directory that has a log.
     pub(crate) fn write_begun(&self, path: &Path) -> io::Result<()> {
         self.try_write(path, BEGUN)

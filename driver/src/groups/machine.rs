@@ -1,6 +1,6 @@
 //! State machines: what a group replicates.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -11,7 +11,10 @@ use mosaik_proto::{
     raft::Term,
 };
 
-use super::upkeep::{Here, Upkeep};
+use super::{
+    upkeep::{Here, Upkeep},
+    versions::Versioned,
+};
 use crate::datum::Datum;
 
 /// A type of commands: every type that travels ([`Datum`]), can be shared and cloned.
@@ -122,6 +125,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// The member's wish to lead.
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
+    }
+
+    /// The types of a collection, which may change between deployments.
+    #[doc(hidden)]
+    fn versioned(&self) -> Option<Arc<dyn Versioned>> {
+        None
     }
 
     /// The type that users know this machine by, if it is that of a collection. For reports.

@@ -25,6 +25,7 @@ struct State {
     pending: Option<(Problem, Instant)>,
     logged: Option<Problem>,
     timer_armed: bool,
+    mismatch_logged: bool,
 }
 
 impl Monitor {
@@ -38,6 +39,13 @@ impl Monitor {
             tracing::error!(%group, "{notice}");
         } else {
             tracing::warn!(%group, "{notice}");
+        }
+    }
+
+    /// Logs the first member with incompatible types. Bonds with it are retried.
+    pub(super) fn on_mismatch(&self, why: &str) {
+        if !std::mem::replace(&mut lock(&self.state).mismatch_logged, true) {
+            tracing::error!(group = %self.title, "{why}");
         }
     }
 

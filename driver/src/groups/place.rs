@@ -5,13 +5,15 @@
 //! ├── 5f0c…/          a group's store: its id is the name
 //! │   ├── group       whose it is, in words
 //! │   ├── lock
+//! │   ├── schema      the types of a collection
 //! │   └── 0…01.wal …
 //! └── a91b…/          another one's
 //! ```
 //!
 //! The first release named stores by an id that had every setting in it. Such a store is found by trying
 //! what its id can have been made of ([`Former`]), and renamed in one step: a crash leaves it under one
-//! name or the other, and the next start finds either.
+//! name or the other, and the next start finds either. The same happens to the store of a collection
+//! whose types have changed compatibly.
 
 use std::{
     collections::BTreeSet,
@@ -26,6 +28,7 @@ use mosaik_proto::{NetworkId, Short, ids::GroupId};
 use super::{
     former::Former,
     label::{About, Label, Labels, misplaced, store_id},
+    versions::{Record, Versioned, has_commands},
 };
 use crate::storage::{
     Wal,
@@ -41,6 +44,7 @@ pub(crate) struct Place {
     about: About,
     former: Former,
     labels: Arc<Labels>,
+    types: Option<Arc<dyn Versioned>>,
 }
 
 /// Other stores that a new group may be meant to have.
@@ -60,7 +64,13 @@ impl Place {
             about: About::default(),
             former,
             labels,
+            types: None,
         }
+    }
+
+    /// Sets the types of a collection.
+    pub(crate) fn typed(self, types: Option<Arc<dyn Versioned>>) -> Self {
+        Self { types, ..self }
     }
 
     /// Sets the network and the declared name to record in the store. The name must not be a secret.
@@ -120,14 +130,78 @@ impl Place {
                 names.join(", "),
             )));
         }
-        let (from, to) = (self.home.join(name.to_string()), self.path());
-        let Some(lock) = lock(&from)? else { return Err(io::ErrorKind::WouldBlock.into()) };
+        self.adopt(&self.home.join(name.to_string()))?;
+        Ok(true)
+    }
+
+    /// Renames a store to this group's id.
+    fn adopt(&self, from: &Path) -> io::Result<()> {
+        let Some(lock) = lock(from)? else { return Err(io::ErrorKind::WouldBlock.into()) };
+        // The record must be durable first: after a crash it is what explains the old label.
+        if let Some(types) = &self.types {
+            Record::updated(Record::read(from).as_ref(), &**types, from)?.write(from, true)?;
+            sync_directory(from)?;
+        }
         // Systems other than Unix cannot rename a directory with open files.
         let _lock = cfg!(unix).then_some(lock);
-        fs::rename(&from, &to)?;
+        let to = self.path();
+        fs::rename(from, &to)?;
         let _ = sync_directory(&self.home);
-        tracing::info!(?from, ?to, "a group's store of an earlier version has its name of today");
-        Ok(true)
+        tracing::info!(?from, ?to, "renamed the store of an earlier version");
+        Ok(())
+    }
+
+    /// GRP-83: adopts the store that another version of the collection's types has written, and
+    /// returns true. Otherwise leaves in `stores` only those whose types are unknown.
+    fn take_over_version(&self, stores: &mut Vec<(Label, PathBuf)>) -> io::Result<bool> {
+        let Some(types) = &self.types else { return Ok(false) };
+        let (mut versions, mut others) = (Vec::new(), Vec::new());
+        for (label, path) in std::mem::take(stores) {
+            match Record::read(&path) {
+                Some(record) if record.family == types.family() => versions.push(path),
+                Some(record) => others.push((record.name, path)),
+                None if types.predecessors().contains(&label.machine()) => versions.push(path),
+                None => stores.push((label, path)),
+            }
+        }
+        match &versions[..] {
+            [] => {}
+            [path] => return self.adopt(path).map(|()| true),
+            _ => {
+                return Err(misplaced(format!(
+                    "several stores hold versions of this collection: keep one and move the others \
+                     away: {versions:?}"
+                )));
+            }
+        }
+        for (stored, path) in others.iter().filter(|(_, path)| has_commands(path)) {
+            tracing::warn!(
+                collection = self.about.name.as_deref(),
+                opened = types.name(),
+                stored,
+                ?path,
+                "opening an empty collection beside stored data of the same name and another type; \
+                 if the type was renamed, use `CollectionConfig::with_renamed_type`"
+            );
+        }
+        Ok(false)
+    }
+
+    /// Checks the collection's types against the store's record, and updates label and record.
+    fn claim_version(&self, types: &dyn Versioned, path: &Path) -> io::Result<()> {
+        let stored = Record::read(path).filter(|stored| stored.family == types.family());
+        let record = Record::updated(stored.as_ref(), types, path)?;
+        if stored.is_some() {
+            self.label.replace(path)?;
+        }
+        self.label.claim(path)?;
+        // A first record needs no sync, because every start repeats it.
+        if stored.as_ref() != Some(&record)
+            && let Err(error) = record.write(path, stored.is_some())
+        {
+            tracing::warn!(?path, %error, "cannot record the types of the collection");
+        }
+        Ok(())
     }
 
     /// Refuses to begin with nothing beside stores of the first release that do not say whose they
@@ -158,6 +232,15 @@ impl Place {
         if lock(path)?.is_none() {
             return Ok(());
         }
+        if let Some(types) = &self.types {
+            return Err(misplaced(format!(
+                "{} holds data of this name that another state machine or type wrote, and has no \
+                 record of its types to compare `{}` with. The data is unchanged; open it once with \
+                 the previous types, or use `CollectionConfig::with_renamed_type` if one was renamed",
+                path.display(),
+                types.name(),
+            )));
+        }
         Err(misplaced(format!(
             "{} holds data of this group's key that another state machine wrote (its signature was \
              {}, now it is {}): join with that machine, or begin anew with another key or directory",
@@ -175,7 +258,10 @@ impl Owner for Place {
         if self.path().exists() {
             return Ok(());
         }
-        let Others { of_key, unnamed } = self.others()?;
+        let Others { mut of_key, unnamed } = self.others()?;
+        if self.take_over_version(&mut of_key)? {
+            return Ok(());
+        }
         if unnamed.is_empty() || !self.take_over(&unnamed)? {
             of_key.iter().try_for_each(|(label, path)| self.compare(label, path))?;
             self.doubt(&unnamed)?;
@@ -184,7 +270,10 @@ impl Owner for Place {
     }
 
     fn claim(&self, path: &Path) -> io::Result<()> {
-        self.label.claim(path)?;
+        match &self.types {
+            Some(types) => self.claim_version(&**types, path)?,
+            None => self.label.claim(path)?,
+        }
         if let Err(error) = self.about.write(path) {
             tracing::debug!(?path, %error, "cannot record the name of the group");
         }

@@ -107,7 +107,9 @@ impl Registry {
         shared.metrics.groups.set(groups.len() as f64);
         if running {
             cell.out.announce();
-            zone.inspect(|zone| shared.enter_zone(zone, Part::Group(id)));
+            for id in [id].into_iter().chain(cell.settings.family()) {
+                zone.as_ref().inspect(|zone| shared.enter_zone(zone, Part::Group(id)));
+            }
         } else {
             cell.shut();
         }
@@ -121,14 +123,13 @@ impl Registry {
         if groups.get(cell.id()).is_some_and(|known| Arc::ptr_eq(known, cell)) {
             groups.remove(cell.id());
             shared.metrics.groups.set(groups.len() as f64);
-            if shared.leave_zone(&Part::Group(*cell.id())) {
-                return;
-            }
-            let _ = shared.edit(|entry| {
-                entry.remove_group(cell.id());
-                entry.groups().remove(&cell.settings.former);
-            });
+            unlist(&groups, cell, shared);
         }
+    }
+
+    /// Stops advertising a member that takes no part, so that the others do not wait for it.
+    pub(super) fn withdraw(&self, cell: &GroupCell) {
+        unlist(&lock(&self.groups), cell, &self.shared);
     }
 
     /// A number that nobody else draws; from the runtime's entropy, so that simulators can repeat it.
@@ -169,7 +170,7 @@ impl Registry {
 }
 
 /// GRP-01: lists a group in our entry. Its key and the id that the first release looks for are listed
-/// as long as there is room.
+/// as long as there is room. Family ids are the last to go.
 fn advertise(
     groups: &BTreeMap<GroupId, Arc<GroupCell>>,
     cell: &GroupCell,
@@ -181,15 +182,40 @@ fn advertise(
     });
     let listed = full.or_else(|_| {
         shared.edit(|entry| {
-            let former: BTreeSet<_> = groups.values().map(|cell| cell.settings.former).collect();
+            let unversioned = groups.values().filter(|cell| cell.settings.family().is_none());
+            let former: BTreeSet<_> = unversioned.map(|cell| cell.settings.former).collect();
             entry.groups().retain(|id| !former.contains(id));
             if groups.len() >= limits::ENTRY_LIST / 2 {
                 entry.clear_group_keys();
             }
             entry.add_group(*cell.id());
+            cell.settings.family().inspect(|family| entry.add_group(*family));
         })
     });
-    listed.map(drop)
+    listed.or_else(|_| {
+        let families = || groups.values().filter_map(|cell| cell.settings.family());
+        shared.edit(|entry| {
+            families().for_each(|family| entry.remove_group(&family));
+            entry.add_group(*cell.id());
+        })?;
+        tracing::warn!(
+            "too many collections to advertise them to other versions of their types; do not change \
+             their types in a rolling deployment, or keep them in a `Store`"
+        );
+        Ok(())
+    })
+}
+
+/// Removes a group from our entry or its zone. Its family id stays if another version is open.
+fn unlist(groups: &BTreeMap<GroupId, Arc<GroupCell>>, cell: &GroupCell, shared: &Shared) {
+    let settings = &cell.settings;
+    let keeps = settings.family().is_some()
+        && groups.values().any(|other| other.settings.is_other_version(settings));
+    let ids = [Some(settings.id), (!keeps).then_some(settings.former)].into_iter().flatten();
+    if ids.clone().filter(|id| shared.leave_zone(&Part::Group(*id))).count() == 0 {
+        // An entry that shrinks cannot exceed a limit.
+        let _ = shared.edit(|entry| ids.for_each(|id| entry.remove_group(&id)));
+    }
 }
 
 /// Closes a group for which the node has no room.

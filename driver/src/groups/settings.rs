@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use mosaik_proto::{
     Short,
     discovery::SignedPeerEntry,
-    groups::{ConsensusConfig, GroupKey},
+    groups::{ConsensusConfig, GroupKey, Schema},
     ids::GroupId,
     inspect::Topic,
     raft::Founders,
@@ -18,8 +18,11 @@ use crate::clock::Clock;
 #[derive(Clone)]
 pub struct GroupConfig {
     pub(crate) id: GroupId,
-    /// The id by which members of the first release with the same settings know the group.
+    /// The id by which members of the first release with the same settings know the group. With a
+    /// schema, the id that all versions of the types share: the first release had no such groups.
     pub(crate) former: GroupId,
+    /// The structure of the group's types, if they can change between deployments.
+    pub(crate) schema: Option<Arc<Schema>>,
     pub(crate) key: GroupKey,
     /// The name for logs and tools.
     pub(crate) name: Option<Arc<str>>,
@@ -46,6 +49,16 @@ impl GroupConfig {
     pub(crate) fn title(&self) -> String {
         let id = Short(&self.id);
         self.name.as_ref().map_or_else(|| id.to_string(), |name| format!("{name:?}#{id}"))
+    }
+
+    /// The id that all versions of the group's types share, if they can change.
+    pub(crate) fn family(&self) -> Option<GroupId> {
+        self.schema.as_ref().map(|_| self.former)
+    }
+
+    /// True for the same collection with another version of its types.
+    pub(crate) fn is_other_version(&self, other: &Self) -> bool {
+        self.former == other.former && self.id != other.id
     }
 
     /// The key of the group.

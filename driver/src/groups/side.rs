@@ -7,7 +7,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{Counter, Fact, Input, Output, Report},
+    groups::{Blocked, Counter, Fact, Input, Output, Report},
     ids::GroupId,
     limits::BATCH_BYTES,
     node::Event,
@@ -35,6 +35,8 @@ pub(crate) struct Side<R> {
     held_until: Option<Instant>,
     /// The stores of groups that were left, until they are closed.
     leaving: BTreeMap<GroupId, Arc<Store>>,
+    /// Groups that wait until another version of their types is closed.
+    waiting: BTreeSet<GroupId>,
 }
 
 /// A group at its turn.
@@ -60,6 +62,7 @@ impl<R: Runtime> Side<R> {
             held: BTreeSet::new(),
             held_until: None,
             leaving: BTreeMap::new(),
+            waiting: BTreeSet::new(),
         }
     }
 
@@ -83,13 +86,34 @@ impl<R: Runtime> Side<R> {
             // The member that leaves announces the group again when its store is closed.
             return None;
         }
+        if self.waits_for_other_version(&cell) {
+            return None;
+        }
         let runtime = Arc::clone(&self.runtime);
         // A group that was left may still be in the inbox: it does not begin again.
         let join = cell.start(Arc::new(move |executor| runtime.spawn(executor)))?;
         let former = cell.settings.former;
+        let alias = match cell.settings.schema.clone() {
+            Some(schema) => Fact::Schema { group, family: former, schema },
+            None => Fact::FormerId { group, former },
+        };
         self.groups.insert(group, cell);
-        let former = Event::Groups(Fact::FormerId { group, former });
-        Some([former, Event::Group { group, input: join }].into())
+        Some([Event::Groups(alias), Event::Group { group, input: join }].into())
+    }
+
+    /// A node is one member of a group, so it opens one version of the group's types at a time.
+    fn waits_for_other_version(&mut self, cell: &GroupCell) -> bool {
+        let settings = &cell.settings;
+        let waits = settings.family().is_some()
+            && self.groups.values().any(|other| other.settings.is_other_version(settings));
+        if waits && self.waiting.insert(*cell.id()) {
+            let why = "this node has the collection open with another version of its types; it \
+                       opens when those handles are dropped";
+            tracing::warn!(group = %settings.title(), "{why}");
+            let why = Some(Blocked::InUse(why.into()));
+            cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
+        }
+        waits
     }
 
     /// The next event of a group. Each event may end the group.
@@ -178,7 +202,14 @@ impl<R: Runtime> Side<R> {
     // --- actions ---------------------------------------------------------------------------
 
     pub(crate) fn report(&self, report: Report) {
-        if let Report::Committed { group, point } = report
+        if let Report::SchemaMismatch { group, why, withdrawn } = &report
+            && let Some(cell) = self.groups.get(group)
+        {
+            cell.monitor.on_mismatch(why);
+            if *withdrawn {
+                self.registry.withdraw(cell);
+            }
+        } else if let Report::Committed { group, point } = report
             && let Some(cell) = self.groups.get(&group)
         {
             cell.store.save_commit(point);
@@ -197,6 +228,16 @@ impl<R: Runtime> Side<R> {
         // The group was left. A new member of it waits until the store is closed.
         let Some(cell) = self.groups.remove(&group) else { return };
         self.registry.left(&cell);
+        self.waiting.retain(|id| {
+            let next = self.registry.find(id);
+            next.is_some_and(|next| {
+                let released = next.settings.is_other_version(&cell.settings);
+                if released {
+                    next.out.announce_anew();
+                }
+                !released
+            })
+        });
         self.leaving.retain(|_, store| store.is_open());
         self.leaving.insert(group, Arc::clone(&cell.store));
         let registry = Arc::clone(&self.registry);

@@ -8,6 +8,7 @@ pub(super) mod key;
 mod proof;
 mod retry;
 mod roster;
+pub(super) mod schemas;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -24,6 +25,7 @@ use self::{
     key::{End, Prover},
     proof::{seal, verify},
     retry::Retry,
+    schemas::Versioned,
 };
 use super::{
     Counter, GroupConfig,
@@ -72,6 +74,7 @@ pub(super) struct Bonds {
     group: GroupId,
     /// A prover for each id of the group: today's first, then those of earlier versions.
     provers: Vec<Prover>,
+    versioned: Option<Versioned>,
     gate: Gate,
     /// The heartbeat interval of this member when it leads.
     heartbeat: Duration,
@@ -96,6 +99,7 @@ impl Bonds {
         Self {
             group: config.id,
             provers: alloc::vec![Prover::new(config.id, &config.secret)],
+            versioned: None,
             gate: Gate::new(config),
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
@@ -318,9 +322,12 @@ impl Bonds {
         let sealed = seal(&prover, &bond, cx.me, &mine);
         bond.count.said = 1;
         bond.count.moved = 1;
-        bond.main.put_announce(&sealed, cx);
         cx.shared.channels.assign(channel, (self.group, peer));
         self.peers.entry(peer).or_default().bond = Some(bond);
+        self.send_schema(&peer, cx);
+        if let Some(bond) = self.bond_mut(&peer) {
+            bond.main.put_announce(&sealed, cx);
+        }
         cx.set_timer(Timer::Bond(self.group, peer), Some(cx.now() + limits::BOND_TIMEOUT));
         Ok(())
     }
@@ -407,6 +414,7 @@ impl Bonds {
         };
         match (which.class, kind, bond.phase) {
             (Class::Bond, frames::ANNOUNCE, _) => return self.on_announce(peer, payload, cx),
+            (Class::Bond, frames::SCHEMA, _) => return self.on_schema(peer, payload),
             (Class::Bond, frames::READY, Phase::Answered) => {
                 self.raise(*peer, cx);
                 return Ok(());
@@ -455,6 +463,9 @@ impl Bonds {
         };
         let (binding, end) = (&bond.binding, bond.end.other());
         let announcement = verify(&bond.prover, binding, peer, end, sealed)?;
+        if bond.phase == Phase::Opening {
+            self.send_schema(peer, cx);
+        }
         let Some(bond) = self.bond_mut(peer) else {
             return Ok(());
         };

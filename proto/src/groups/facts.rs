@@ -2,9 +2,9 @@
 //!
 //! A host need not tell any, so this vocabulary may grow, which the one of inputs may not.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{string::String, sync::Arc, vec::Vec};
 
-use super::Index;
+use super::{Index, Schema};
 use crate::{
     ids::{GroupId, PeerId, RequestId},
     raft::{Lineage, Position},
@@ -64,6 +64,16 @@ pub enum Fact {
         /// The id that earlier versions have for the group.
         former: GroupId,
     },
+    /// The types of a group can change between deployments. Members with other versions of them know
+    /// the group as `family`, which our entry lists as well (GRP-81). Said before the group is joined.
+    Schema {
+        /// The group.
+        group: GroupId,
+        /// The id that all versions of the types share.
+        family: GroupId,
+        /// The structure of this member's version.
+        schema: Arc<Schema>,
+    },
     /// Commands of this node are traced (TRC-04). Said before their [`Input::Execute`](super::Input::Execute).
     Spans {
         /// The group.
@@ -83,6 +93,16 @@ pub enum Report {
         group: GroupId,
         /// The spans, by the places of their commands.
         spans: Spans,
+    },
+    /// A member with an incompatible schema has the group's data or leads it (GRP-82).
+    SchemaMismatch {
+        /// The group.
+        group: GroupId,
+        /// The difference, for an operator.
+        why: String,
+        /// True if this member takes no further part: the host should stop advertising the group.
+        /// False if it has data of its own and continues separately.
+        withdrawn: bool,
     },
     /// The commit index of a durable member advanced. A host that stores it, which needs no fsync, can
     /// serve local reads after a restart without a quorum (GRP-64). Reports are rate-limited.

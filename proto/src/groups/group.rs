@@ -18,6 +18,7 @@ mod guests;
 mod members;
 mod moving;
 mod rollback;
+mod schemas;
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
@@ -71,6 +72,8 @@ pub(super) struct Group {
     /// In-memory writers that have to respond before they are promoted.
     pinged: BTreeSet<PeerId>,
     faults: Faults,
+    /// GRP-82: the member's schema is incompatible with the group's, so it takes no part.
+    withdrawn: bool,
     leaving: Leaving,
     published: Published,
     /// Changes that are to be looked at before the step ends.
@@ -99,6 +102,7 @@ impl Group {
             probed: None,
             pinged: BTreeSet::new(),
             faults: Faults::new(),
+            withdrawn: false,
             leaving: Leaving::No,
             published: Published::new(),
             changes: Changes::BONDS | Changes::PART,
@@ -484,6 +488,7 @@ impl Group {
         }
         // Each round does something that cannot be done twice in a row; the bound is for bugs.
         for _ in 0..16 {
+            self.judge_schemas(cx);
             while let Some(event) = self.bonds.next_event() {
                 self.on_bond(event, cx);
             }

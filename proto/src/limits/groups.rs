@@ -86,6 +86,11 @@ pub const BLOCKING_PATIENCE: Duration = Duration::from_millis(100);
 
 // --- groups -----------------------------------------------------------------------------------
 
+/// The encoded schema of a group's types. The parts of a type beyond it are not compared.
+pub const SCHEMA_BYTES: usize = 32 * 1024;
+/// Earlier versions of a collection's types that are tried to recognize data without a schema.
+pub const SCHEMA_PREDECESSORS: usize = 128;
+
 /// Groups that one node takes part in.
 pub const GROUPS: usize = 4_096;
 /// Members of one group with whom a node is bonded, or tries to.

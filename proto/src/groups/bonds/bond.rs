@@ -1,5 +1,6 @@
 //! The bond with one member, and the channels to it.
 
+use alloc::string::String;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +50,10 @@ impl Lane {
 
     pub(in crate::groups) fn put_ready(&mut self, cx: &mut Cx<'_>) {
         frames::put_ready(&mut self.sink(cx));
+    }
+
+    pub(super) fn put_schema(&mut self, schema: &[u8], cx: &mut Cx<'_>) {
+        frames::put_schema(schema, &mut self.sink(cx));
     }
 
     pub(super) fn put_heartbeat(&mut self, heartbeat: Duration, cx: &mut Cx<'_>) {
@@ -119,6 +124,8 @@ pub(in crate::groups) struct Bond {
     pub(in crate::groups) heartbeat: Option<Duration>,
     /// True if the peer may write without a vote.
     pub(super) writes: bool,
+    /// The reason why the peer's schema is incompatible with ours.
+    pub(super) mismatch: Option<String>,
     pub(super) count: Count,
     pub(in crate::groups) since: Instant,
 }
@@ -144,6 +151,7 @@ impl Bond {
             theirs: None,
             heartbeat: None,
             writes: false,
+            mismatch: None,
             count: Count::default(),
             since,
         }

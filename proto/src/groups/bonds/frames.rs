@@ -13,6 +13,7 @@
 //! | bond | 9 `WORD` | both | a [`Word`], only to members that read it |
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
 //! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
+//! | bond | 15 `SCHEMA` | both, once | a [`Schema`](crate::groups::Schema), only to members that use the family id |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
 //! | commands | 18 `TAKEN` | acceptor | lineage, number, attempt, place |
@@ -55,6 +56,7 @@ pub(super) const HEARTBEAT: u8 = 8;
 const WORD: u8 = 9;
 const SPANS: u8 = 10;
 const SIGNAL: u8 = 11;
+pub(super) const SCHEMA: u8 = 15;
 const COMMANDS: u8 = 16;
 const OPEN_SESSION: u8 = 17;
 const TAKEN: u8 = 18;
@@ -310,6 +312,7 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
         (Class::Bond, true, READY) | (Class::Snapshot, true, FETCH_MANIFEST) => 0,
         (Class::Bond, _, RAFT | DIGEST | TOLD | SIGNAL) => 96,
         (Class::Bond, _, HEARTBEAT) => 10,
+        (Class::Bond, _, SCHEMA) => 16 + limits::SCHEMA_BYTES,
         (Class::Bond, _, WORD) => 128,
         (Class::Bond, _, SPANS) | (Class::Commands, true, OWN_SPANS) => 48 + trace::LIST_BYTES,
         (Class::Bond, _, APPEND) => APPEND_HEADS + limits::APPEND_BYTES + LARGEST_ENTRY,
@@ -389,6 +392,11 @@ pub(super) fn put_announce(sealed: &[u8], sink: &mut impl Sink) {
 /// Writes that the opener takes the acceptor's announcement.
 pub(in crate::groups) fn put_ready(sink: &mut impl Sink) {
     put(READY, &[], Bytes::new(), sink);
+}
+
+/// Writes the sender's encoded schema.
+pub(super) fn put_schema(schema: &[u8], sink: &mut impl Sink) {
+    put(SCHEMA, schema, Bytes::new(), sink);
 }
 
 /// Writes the heartbeat interval of the sender when it leads.

@@ -97,7 +97,7 @@ impl Group {
 
     /// Has new commands rejected as long as this member may not write.
     pub(super) fn judge_calls(&mut self) {
-        let rejection = if self.leaving.has_begun() {
+        let rejection = if self.leaving.has_begun() || self.withdrawn {
             Some(Rejection::Closed)
         } else if self.config.timing.check().is_err() {
             Some(Rejection::Timing)

@@ -21,7 +21,7 @@ impl Group {
     pub(super) fn decide(&mut self, cx: &mut Cx<'_>) {
         self.history.look(&self.config, &self.bonds);
         self.bonds.expire_awaited(&self.config, cx);
-        if self.history.is_loading() || self.leaving.has_begun() {
+        if self.history.is_loading() || self.leaving.has_begun() || self.withdrawn {
             return self.history.stop_waiting();
         }
         let (votes, stopped) = (self.votes(), self.commands.stance().is_stopped());
@@ -73,7 +73,7 @@ impl Group {
     pub(super) fn announce(&mut self, cx: &mut Cx<'_>) {
         let says = (self.votes(), self.is_closed(), self.commands.stance().is_stopped());
         let said = self.history.announcement(says, &self.config, self.bonds.mine());
-        if let Some(said) = said {
+        if let Some(said) = said.filter(|_| !self.withdrawn) {
             self.bonds.announce(said, cx);
         }
     }

@@ -1,0 +1,55 @@
+//! What a member does when it meets one with an incompatible schema.
+
+use alloc::{string::String, vec::Vec};
+
+use super::Group;
+use crate::{
+    groups::{Rejection, Report, bonds::frames::Announcement, context::Cx},
+    limits,
+    wire::CloseCode,
+};
+
+impl Group {
+    /// GRP-82: runs before any other decision, so that no command crosses such a bond.
+    pub(super) fn judge_schemas(&mut self, cx: &mut Cx<'_>) {
+        if self.bonds.mismatches().next().is_none() {
+            return;
+        }
+        let has_data = |said: &Announcement| said.established || said.commands > 0;
+        let logged = self.history.raft().is_some_and(|raft| raft.log().commands() > 0);
+        let (holds, leader) =
+            (logged || self.bonds.mine().is_some_and(has_data), self.history.leader());
+        let superior = self.bonds.mismatches().filter(|(peer, said, _)| {
+            has_data(said) || !holds && said.leads && leader.is_none_or(|leader| leader == *peer)
+        });
+        let superior: Vec<_> = superior.map(|(peer, _, why)| (peer, why.clone())).collect();
+        for (peer, why) in superior {
+            if !holds {
+                return self.withdraw(why, cx);
+            }
+            self.bonds.refuse(&peer, CloseCode::GROUP_NOT_ALLOWED, cx);
+            self.report_mismatch(why, false, cx);
+        }
+    }
+
+    /// Takes no further part in the group.
+    fn withdraw(&mut self, why: String, cx: &mut Cx<'_>) {
+        self.withdrawn = true;
+        if let Some(mine) = self.bonds.mine().cloned() {
+            self.bonds.announce(Announcement { left: true, ..mine }, cx);
+        }
+        self.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
+        self.fence(why.clone(), cx);
+        // The status goes first, because the errors of pending calls quote it.
+        self.publish(cx);
+        self.end_calls(Rejection::Closed, cx);
+        self.report_mismatch(why, true, cx);
+    }
+
+    fn report_mismatch(&self, why: String, withdrawn: bool, cx: &mut Cx<'_>) {
+        if cx.shared.reports.len() < limits::GROUPS {
+            let group = self.config.id;
+            cx.shared.reports.push_back(Report::SchemaMismatch { group, why, withdrawn });
+        }
+    }
+}
