@@ -429,6 +429,7 @@ macro_rules! function {
 /// | `require_ticket` | a validator; may be repeated | [`CollectionConfig::require_ticket`] |
 /// | `founders` | a number, or peer ids | [`CollectionConfig::with_founders`] |
 /// | `non_voting` | a `bool` | [`CollectionConfig::non_voting`] |
+/// | `renamed_type` | `Type = "FormerName"` | [`CollectionConfig::with_renamed_type`] |
 /// | `name` | a string; defaults to the id if that is a string | [`CollectionConfig::with_name`] |
 ///
 /// The result is a type `Name` that implements [`CollectionReader`] and [`CollectionWriter`]. With `reader` or

@@ -7,11 +7,12 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Value, Version, When,
+    Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
     content::slot::Slot,
     handle::{Handle, WriteFuture},
     key::{EncodeError, value, value_of},
     opened::collection,
+    undecodable::Entry,
 };
 
 /// One value or none, shared by all who open a cell of this name with the same type.
@@ -45,7 +46,7 @@ pub type CellReader<T> = Cell<T, false>;
 collection!(Cell [T: Value] [], CellReader<T>, CellWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
-    /// The value.
+    /// The value. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
     #[must_use]
     pub fn get(&self) -> Option<T> {
         value_of(&self.0.read(|slot| slot.register.get().cloned())?)
@@ -55,6 +56,14 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
+    }
+
+    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
+        self.0.try_read(|slot| slot.register.get().cloned(), |value| Entry::of(value).value())
     }
 
     /// True if there is a value.
@@ -95,7 +104,7 @@ impl<T: Value> Cell<T, true> {
     }
 
     /// Sets the value, or takes it away (`None`), if it is `expected`; `None` is no value. Values are the same if
-    /// they are encoded alike.
+    /// this program encodes them alike, whichever version wrote the value.
     ///
     /// # Errors
     /// [`Error`](crate::Error) gives both back. That the value was another one is no error: see [`Exchange::matched`].

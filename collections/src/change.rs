@@ -10,15 +10,16 @@ use std::{
 
 use futures_util::{
     Stream, StreamExt,
-    future::{Either, select},
+    future::{self, Either, select},
     stream,
 };
 use mosaik_driver::groups::Index;
 
 use crate::{
-    Version,
+    Undecodable, Version,
     content::{Content, Held},
     handle::Handle,
+    undecodable::skip,
 };
 
 /// One change of a collection.
@@ -93,15 +94,20 @@ impl<K, V> Change<K, V> {
 ///
 /// Slow readers hold no writer up: who does not read for long gets a [`Change::Reset`] instead of what was missed.
 /// The collection stays open on this node while the stream is held.
+///
+/// Entries that do not decode are logged and skipped; [`with_errors`](Self::with_errors) reports them.
 #[must_use = "changes come to who reads them"]
 pub struct Changes<K, V> {
     versions: Versions<K, V>,
     /// The changes of one version that were not read yet.
-    begun: VecDeque<Change<K, V>>,
+    begun: Batch<K, V>,
 }
 
 /// The changes of one version after the other.
-type Versions<K, V> = Pin<Box<dyn Stream<Item = VecDeque<Change<K, V>>> + Send>>;
+type Versions<K, V> = Pin<Box<dyn Stream<Item = Batch<K, V>> + Send>>;
+
+/// The changes of one version.
+type Batch<K, V> = VecDeque<Result<Change<K, V>, Undecodable>>;
 
 impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// The changes of each version together: one write may change several keys.
@@ -109,6 +115,25 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// Programs that keep the version of the last change, to go on with `changes_since` after a restart, should read
     /// so: of a version that was read in part the rest does not come again.
     pub fn by_version(self) -> impl Stream<Item = Vec<Change<K, V>>> + Send + Unpin {
+        let batches = self.by_version_with_errors();
+        let decoded = batches.map(|batch| batch.into_iter().filter_map(skip).collect::<Vec<_>>());
+        decoded.filter(|changes| future::ready(!changes.is_empty()))
+    }
+
+    /// Yields an error for each entry that does not decode, and continues.
+    ///
+    /// A [`Change::Reset`] has the entries that decode, and is followed by an error for each of the others.
+    /// A write that replaces an undecodable value is an error followed by [`Change::Inserted`].
+    pub fn with_errors(
+        self,
+    ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
+        stream::iter([self.begun]).chain(self.versions).flat_map(stream::iter)
+    }
+
+    /// Combines [`by_version`](Self::by_version) and [`with_errors`](Self::with_errors).
+    pub fn by_version_with_errors(
+        self,
+    ) -> impl Stream<Item = Vec<Result<Change<K, V>, Undecodable>>> + Send + Unpin {
         let begun = Some(self.begun).filter(|begun| !begun.is_empty());
         stream::iter(begun).chain(self.versions).map(Vec::from)
     }
@@ -121,8 +146,10 @@ impl<K, V> Stream for Changes<K, V> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
         loop {
-            if let Some(change) = self.begun.pop_front() {
-                return Poll::Ready(Some(change));
+            while let Some(change) = self.begun.pop_front() {
+                if let Some(change) = skip(change) {
+                    return Poll::Ready(Some(change));
+                }
             }
             match ready!(self.versions.as_mut().poll_next(cx)) {
                 Some(changes) => self.begun = changes,
@@ -178,13 +205,14 @@ pub(crate) fn watch<C: Content>(
 
 impl<C: Content> Watcher<C> {
     /// The changes of the next version that has any.
-    async fn next(&mut self) -> Option<VecDeque<Change<C::Key, C::Value>>> {
+    async fn next(&mut self) -> Option<Batch<C::Key, C::Value>> {
         let mut certain = false;
         loop {
             while let Some((at, held)) = self.next.pop_front() {
-                let mut changes = VecDeque::from_iter(decoded::<C>(Version(at), held));
+                let mut changes = VecDeque::new();
+                decode::<C>(Version(at), &held, &mut changes);
                 while let Some((_, held)) = self.next.pop_front_if(|(next, _)| *next == at) {
-                    changes.extend(decoded::<C>(Version(at), held));
+                    decode::<C>(Version(at), &held, &mut changes);
                 }
                 if !changes.is_empty() {
                     return Some(changes);
@@ -193,10 +221,7 @@ impl<C: Content> Watcher<C> {
             // Listen first, and look then: no change falls in between.
             let changed = self.collection.group_when().committed().changed();
             match self.look(std::mem::take(&mut certain)) {
-                Found::Reset(version, entries) => {
-                    let reset = Change::Reset { entries: entries.collect(), version };
-                    return Some(VecDeque::from([reset]));
-                }
+                Found::Reset(version, entries) => return Some(reset::<C>(version, entries)),
                 Found::Changes if !self.next.is_empty() => continue,
                 Found::Changes => {
                     let closed = self.collection.group_when().closed();
@@ -220,7 +245,7 @@ impl<C: Content> Watcher<C> {
         }
     }
 
-    fn look(&mut self, certain: bool) -> Found<impl Iterator<Item = (C::Key, C::Value)> + use<C>> {
+    fn look(&mut self, certain: bool) -> Found<impl Iterator<Item = (C::At, C::Raw)> + use<C>> {
         let Self { collection, seen, copy, resumed, next } = self;
         let admin = collection.admin();
         collection.read_at(|replica, at| {
@@ -238,23 +263,40 @@ impl<C: Content> Watcher<C> {
                 next.extend(changes);
                 return Found::Changes;
             }
-            Found::Reset(Version(at), replica.content().all())
+            Found::Reset(Version(at), replica.content().entries())
         })
     }
 }
 
-fn decoded<C: Content>(version: Version, held: Held<C>) -> Option<Change<C::Key, C::Value>> {
-    let key = C::key(&held.at)?;
-    let value = |held: &C::Raw| C::value(held);
-    Some(match (&held.before, &held.after) {
-        (None, Some(after)) => Change::Inserted { key, value: value(after)?, version },
-        (Some(before), Some(after)) => {
-            Change::Updated { key, from: value(before)?, to: value(after)?, version }
+fn reset<C: Content>(
+    version: Version,
+    encoded: impl Iterator<Item = (C::At, C::Raw)>,
+) -> Batch<C::Key, C::Value> {
+    let (mut entries, mut batch) = (Vec::new(), VecDeque::new());
+    for (at, raw) in encoded {
+        match C::decode(&at, &raw) {
+            Ok(entry) => entries.push(entry),
+            Err(error) => batch.push_back(Err(error)),
         }
-        (Some(before), None) if held.ended => {
-            Change::Expired { key, value: value(before)?, version }
+    }
+    batch.push_front(Ok(Change::Reset { entries, version }));
+    batch
+}
+
+fn decode<C: Content>(version: Version, held: &Held<C>, batch: &mut Batch<C::Key, C::Value>) {
+    let decode = |raw: &Option<C::Raw>| Some(C::decode(&held.at, raw.as_ref()?));
+    let change = match (decode(&held.before), decode(&held.after)) {
+        (None, None) => return,
+        (_, Some(Err(error))) | (Some(Err(error)), None) => Err(error),
+        (Some(Ok((_, from))), Some(Ok((key, to)))) => {
+            Ok(Change::Updated { key, from, to, version })
         }
-        (Some(before), None) => Change::Removed { key, value: value(before)?, version },
-        (None, None) => return None,
-    })
+        (before, Some(Ok((key, value)))) => {
+            batch.extend(before.and_then(Result::err).map(Err));
+            Ok(Change::Inserted { key, value, version })
+        }
+        (Some(Ok((key, value))), None) if held.ended => Ok(Change::Expired { key, value, version }),
+        (Some(Ok((key, value))), None) => Ok(Change::Removed { key, value, version }),
+    };
+    batch.push_back(change);
 }

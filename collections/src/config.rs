@@ -8,6 +8,8 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
+use crate::types::bare_name;
+
 /// How a node takes part in a collection.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
@@ -16,6 +18,7 @@ pub struct CollectionConfig {
     pub(crate) founders: Option<FoundersArg>,
     pub(crate) non_voting: bool,
     pub(crate) name: Option<String>,
+    pub(crate) renames: Vec<(String, String)>,
 }
 
 impl CollectionConfig {
@@ -42,6 +45,20 @@ impl CollectionConfig {
     #[must_use]
     pub fn with_name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
+        self
+    }
+
+    /// Keeps the identity that a collection had when the type `T` was called `former`, without its
+    /// module path. `T` may be nested, as in `Cbor<T>`. For a [`Store`](crate::Store) this applies to all
+    /// its collections. May be repeated.
+    ///
+    /// ```
+    /// # struct Customer;
+    /// let config = mosaik_collections::CollectionConfig::default().with_renamed_type::<Customer>("User");
+    /// ```
+    #[must_use]
+    pub fn with_renamed_type<T: ?Sized>(mut self, former: impl Into<String>) -> Self {
+        self.renames.push((bare_name::<T>(), former.into()));
         self
     }
 
@@ -85,6 +102,7 @@ impl fmt::Debug for CollectionConfig {
             .field("founders", &self.founders)
             .field("non_voting", &self.non_voting)
             .field("name", &self.name)
+            .field("renames", &self.renames)
             .finish()
     }
 }

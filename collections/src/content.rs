@@ -11,11 +11,10 @@ use mosaik_driver::{
     Datum,
     groups::{Command, Here, Index, Upkeep},
 };
-use mosaik_proto::{
-    collections::{Change, RestoreError, table::Condition},
-    ids::UniqueId,
-};
+use mosaik_proto::collections::{Change, RestoreError, table::Condition};
 use serde::{Deserialize, Serialize};
+
+use crate::{Undecodable, types::Types};
 
 /// A kind of collection, with the types in it: its content on one member.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
@@ -33,8 +32,8 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// The form kept by a member that does not know the types.
     const KIND: Kind;
 
-    /// Names the kind and its types.
-    fn signature() -> UniqueId;
+    /// The kind and its type parameters.
+    fn types() -> Types;
 
     /// The type as users write it, for reports.
     fn type_name() -> String;
@@ -64,14 +63,19 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// empty collection is 0.
     fn digest(&self) -> u64;
 
-    /// All places with what they hold, in order, as they are now.
-    fn all(&self) -> impl Iterator<Item = (Self::Key, Self::Value)> + Send + use<Self>;
+    /// A snapshot of all entries, in order.
+    fn entries(&self) -> impl Iterator<Item = (Self::At, Self::Raw)> + Send + use<Self>;
 
-    /// A place for users.
-    fn key(at: &Self::At) -> Option<Self::Key>;
+    /// Decodes one entry.
+    fn decode(at: &Self::At, raw: &Self::Raw) -> Result<(Self::Key, Self::Value), Undecodable>;
 
-    /// The value at a place, for users.
-    fn value(raw: &Self::Raw) -> Option<Self::Value>;
+    /// True if a command compares values.
+    fn compares(_: &Self::Command) -> bool {
+        false
+    }
+
+    /// Applies [`match_stored`](crate::key::match_stored) to the values that a command expects.
+    fn match_stored(&self, _: &mut Self::Command) {}
 
     /// Bytes that it keeps in memory.
     fn size(raw: &Self::Raw) -> usize;

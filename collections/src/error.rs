@@ -6,7 +6,7 @@ use mosaik_driver::Datum;
 use mosaik_driver::groups::{CallError, CommandError, StateMachine};
 use mosaik_proto::{groups::Rejection, limits};
 
-use crate::{Version, key::EncodeError};
+use crate::{Undecodable, Version, key::EncodeError};
 
 /// Why a write is not known to be in force. What was to be written comes back. Unless said otherwise nothing
 /// changed, and will not change later.
@@ -30,6 +30,10 @@ pub enum Error<T> {
     Unheard(Option<Version>),
     /// The node has shut down or retired from the collection.
     NetworkDown,
+    /// This node has no usable replica, for example because its types are incompatible with the data.
+    Unavailable(T, String),
+    /// **The item was removed** at this version, but does not decode. The error has its bytes.
+    Undecodable(Version, Undecodable),
 }
 
 impl<T> Error<T> {
@@ -42,8 +46,9 @@ impl<T> Error<T> {
             | Self::Encoding(input, _)
             | Self::TooLarge(input, _)
             | Self::OutOfRange(input)
+            | Self::Unavailable(input, _)
             | Self::Unknown(input) => Some(input),
-            Self::Unheard(_) | Self::NetworkDown => None,
+            Self::Unheard(_) | Self::NetworkDown | Self::Undecodable(..) => None,
         }
     }
 
@@ -54,7 +59,7 @@ impl<T> Error<T> {
             CommandError::TooLarge(_, bytes) => Self::TooLarge(input, bytes),
             CommandError::Unknown(_) => Self::Unknown(input),
             CommandError::Fenced(_) => Self::Unheard(None),
-            CommandError::MachineFailed(_, why) => Self::Encoding(input, why.into()),
+            CommandError::MachineFailed(_, why) => Self::Unavailable(input, why),
             CommandError::Encoding(_, why) => Self::Encoding(input, why.into()),
             CommandError::Decoding(_, why) => Self::Encoding(input, why.into()),
             CommandError::GroupTerminated | CommandError::NoCommands => Self::NetworkDown,
@@ -79,6 +84,8 @@ impl<T> Error<T> {
             Self::Unknown(_) => "Unknown",
             Self::Unheard(_) => "Unheard",
             Self::NetworkDown => "NetworkDown",
+            Self::Unavailable(..) => "Unavailable",
+            Self::Undecodable(..) => "Undecodable",
         }
     }
 }
@@ -109,6 +116,12 @@ impl<T> fmt::Display for Error<T> {
             ),
             Self::Unheard(_) => f.write_str("the write was committed, but its result is unknown on this node"),
             Self::NetworkDown => f.write_str("this node has shut down or retired from the collection"),
+            Self::Unavailable(_, why) => {
+                write!(f, "the collection is unavailable on this node, and nothing was written: {why}")
+            }
+            Self::Undecodable(_, why) => {
+                write!(f, "{why}. It was removed from the collection, and this error has its bytes")
+            }
         }
     }
 }

@@ -1,29 +1,33 @@
 //! One node's part in a collection, and what all handles do with it.
 
-use std::{future::ready, pin::Pin};
+use std::{future::ready, ops::RangeBounds, pin::Pin, sync::Arc};
 
 use mosaik_driver::{
     Datum, Network,
     groups::{
-        self, Admin, Answering, CallFuture, ExecuteFuture, Group, GroupBuilder, GroupFuture,
-        GroupKey, Index, StateMachine, SyncError,
+        self, Admin, Answering, Blocked, CallFuture, ExecuteFuture, Group, GroupBuilder,
+        GroupFuture, GroupKey, Index, StateMachine, SyncError,
     },
 };
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Lease, Session,
+        Blob, Lease, Session, Table,
         table::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
 };
 
 use crate::{
-    CollectionConfig, Error, Exchange, Key, Value, Version, When,
-    content::{Content, SessionNumber, entries::Entries},
+    CollectionConfig, Error, Exchange, Key, ReadError, Undecodable, Value, Version, When,
+    binding::Binding,
+    content::{
+        Content, SessionNumber,
+        entries::{ALL, Entries, between, bounds},
+    },
     key::{EncodeError, key},
     replica::Replica,
-    shelves::{Part, Shelves},
+    shelves::Shelves,
 };
 
 /// A write under way; it was sent when this was made, and goes on if this is dropped. Resolves when it is in force
@@ -44,14 +48,14 @@ enum Home<C: Content> {
     /// A group that has this collection only.
     Own(Group<Replica<C>>),
     /// The group of a store, and the collection's part of it.
-    Store(Group<Shelves>, Part),
+    Store(Group<Shelves>, Arc<Binding>),
 }
 
 impl<C: Content> Clone for Handle<C> {
     fn clone(&self) -> Self {
         let home = match &self.home {
             Home::Own(group) => Home::Own(group.clone()),
-            Home::Store(group, part) => Home::Store(group.clone(), *part),
+            Home::Store(group, part) => Home::Store(group.clone(), Arc::clone(part)),
         };
         Self { peer: self.peer, home, when: self.when.clone() }
     }
@@ -94,16 +98,18 @@ impl<C: Content> Handle<C> {
         config: CollectionConfig,
         writes: bool,
     ) -> Self {
-        let replica = Replica::<C>::new(writes, 0, session(network));
+        let types = C::types().renamed(&config.renames);
+        let replica = Replica::<C>::new(writes, 0, session(network)).with_types(types);
         let group = join(network, store, config, replica);
         let when = When::new(group.when());
         Self { peer: network.local().id(), home: Home::Own(group), when }
     }
 
     /// A part of a store.
-    pub(crate) fn in_store(peer: PeerId, group: Group<Shelves>, name: StoreId) -> Self {
-        let when = When::new(group.when());
-        Self { peer, home: Home::Store(group, Part::of::<C>(name)), when }
+    pub(crate) fn in_store(peer: PeerId, group: Group<Shelves>, binding: Arc<Binding>) -> Self {
+        binding.review();
+        let when = When::in_store(group.when(), &binding);
+        Self { peer, home: Home::Store(group, binding), when }
     }
 
     pub(crate) const fn when(&self) -> &When {
@@ -126,10 +132,10 @@ impl<C: Content> Handle<C> {
     }
 
     /// The store that this is a part of, and which part.
-    pub(crate) const fn store(&self) -> Option<(&Group<Shelves>, Part)> {
+    pub(crate) const fn store(&self) -> Option<(&Group<Shelves>, &Arc<Binding>)> {
         match &self.home {
             Home::Own(_) => None,
-            Home::Store(group, part) => Some((group, *part)),
+            Home::Store(group, part) => Some((group, part)),
         }
     }
 
@@ -150,9 +156,56 @@ impl<C: Content> Handle<C> {
         match &self.home {
             Home::Own(group) => group.read_at(look),
             Home::Store(group, part) => {
-                group.read_at(|shelves, at| shelves.read(part, |replica| look(replica, at)))
+                part.review();
+                group.read_at(|shelves, at| {
+                    shelves.read(&part.part(shelves), |replica| look(replica, at))
+                })
             }
         }
+    }
+
+    /// Fails if the content is missing because this replica cannot serve it.
+    pub(crate) fn available(&self) -> Result<(), ReadError> {
+        let mismatch = self.store().and_then(|(_, part)| part.mismatch()).map(Blocked::Fenced);
+        let blocked = mismatch.or_else(|| match &self.admin().status().blocked {
+            Some(fenced @ Blocked::Fenced(_)) => Some(fenced.clone()),
+            // A store that fails after it was loaded leaves the content readable.
+            Some(failed @ Blocked::StoreFailed(_)) if self.version().is_zero() => {
+                Some(failed.clone())
+            }
+            _ => None,
+        });
+        blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
+    }
+
+    /// Decodes the entry that `find` returns, outside the lock.
+    pub(crate) fn try_read<E, T>(
+        &self,
+        find: impl FnOnce(&C) -> Option<E>,
+        decode: impl FnOnce(&E) -> Result<T, Undecodable>,
+    ) -> Result<Option<T>, ReadError> {
+        match self.read(find) {
+            Some(entry) => Ok(Some(decode(&entry)?)),
+            None => self.available().map(|()| None),
+        }
+    }
+
+    /// Yields `entries`, after an error if this replica is not [available](Self::available).
+    pub(crate) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
+        &self,
+        entries: I,
+    ) -> impl Iterator<Item = Result<T, ReadError>> + use<C, T, I> {
+        self.available().err().map(Err).into_iter().chain(entries.map(|entry| Ok(entry?)))
+    }
+
+    /// The read barrier, which also fails if the types are incompatible with those in the store.
+    pub(crate) fn sync(&self) -> GroupFuture<Result<Version, SyncError>> {
+        let (synced, when) = (sync(&self.admin()), self.when.clone());
+        Box::pin(async move {
+            let version = synced.await?;
+            when.mismatch()
+                .map_or(Ok(version), |why| Err(SyncError::Unavailable(Blocked::Fenced(why))))
+        })
     }
 
     /// Waits until everything that is in force now is applied here. False if that is not known.
@@ -177,6 +230,7 @@ impl<C: Content> Handle<C> {
             Home::Own(group) => {
                 Box::pin(in_force(input, command.map(|command| group.execute(command))))
             }
+            Home::Store(_, part) if !part.is_declared() => part.execute(input, command),
             Home::Store(group, part) => {
                 let command = command.and_then(|command| part.write(&command));
                 Box::pin(in_force(input, command.map(|command| group.execute(command))))
@@ -201,29 +255,44 @@ impl<C: Content> Handle<C> {
     pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
         &self,
         input: T,
-        command: Result<C::Command, EncodeError>,
+        mut command: Result<C::Command, EncodeError>,
         result: impl FnOnce(Version, C::Answer, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteFuture<T, R> {
+        if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
+            self.read(|content| content.match_stored(command));
+        }
         match &self.home {
             Home::Own(group) => {
                 let sent = command.map(|command| group.call(command));
                 Box::pin(answered(input, sent, result))
             }
-            Home::Store(group, part) => {
-                let command = command.and_then(|command| part.write(&command));
-                let sent = command.map(|command| group.call(command));
-                Box::pin(answered(input, sent, |version, answer, input| {
-                    match C::Answer::decode(&answer) {
-                        Ok(answer) => result(version, answer, input),
-                        Err(_) => Err(Error::Unheard(Some(version))),
+            Home::Store(_, part) => {
+                part.call(input, command, |version, answer, input| {
+                    match answer.and_then(C::Answer::decode_or_none) {
+                        Some(answer) => result(version, answer, input),
+                        None => Err(Error::Unheard(Some(version))),
                     }
-                }))
+                })
             }
         }
     }
 }
 
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
+    /// The encoded entries of a range. A bound without an encoding matches nothing.
+    pub(crate) fn range<R: RangeBounds<K>>(
+        &self,
+        range: &R,
+    ) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, R> {
+        match bounds(range) {
+            Ok(bounds) => between(self.read(|entries| entries.table.clone()), bounds),
+            Err(error) => {
+                tracing::error!(%error, "cannot encode the bound of a range, so it is empty");
+                between(Table::default(), ALL)
+            }
+        }
+    }
+
     /// A step that sets the value of a key for as long as this node is there.
     pub(crate) fn lend_here(&self, key: Blob, value: Blob) -> Step {
         let number = self.read(Entries::session);

@@ -1,11 +1,13 @@
 //! Keys and values: the types that a collection can hold, and their encodings.
 
-use std::{collections::HashMap, convert::Infallible, hash::Hash, vec::Vec};
+use std::{any::type_name, collections::HashMap, convert::Infallible, hash::Hash};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use mosaik_driver::Datum;
-use mosaik_proto::{collections::Blob, ids::UniqueId};
+use mosaik_proto::collections::Blob;
+
+use crate::undecodable::log_skipped;
 
 /// A value: everything that travels and can be cloned.
 pub trait Value: Datum + Clone + Sync {}
@@ -31,36 +33,57 @@ pub(crate) type ByKey<K, R> = HashMap<K, R, RandomState>;
 /// Why something has no encoding.
 pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A key as the collection orders it.
-pub(crate) fn key<K: Datum>(key: &K) -> Result<Blob, EncodeError> {
+/// Encodes a key that is written. Fails unless it decodes to an equal key.
+pub(crate) fn key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
+    let bytes = search_key(key)?;
+    match K::decode_ordered(&bytes) {
+        Ok(decoded) if decoded == *key => Ok(bytes),
+        Ok(_) => Err("the key decodes to a different key, so it could not be looked up".into()),
+        Err(error) => Err(format!("the key does not decode: {error}{}", K::ADVICE).into()),
+    }
+}
+
+/// Encodes a key to remove or a bound of a range, which is never read back.
+pub(crate) fn search_key<K: Datum>(key: &K) -> Result<Blob, EncodeError> {
     key.encode_ordered().map(Into::into).map_err(|error| match key.encode() {
         Ok(_) => "a key with a map in it has no order".into(),
         Err(_) => error.into(),
     })
 }
 
-/// The key with these bytes. Only a member whose program means another type could have written others.
+/// Decodes a key, or logs why not.
 pub(crate) fn key_of<K: Datum>(bytes: &[u8]) -> Option<K> {
     known(K::decode_ordered(bytes))
 }
 
-/// A value as the collection keeps it.
+/// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
 pub(crate) fn value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
-    value.encode().map(Into::into).map_err(Into::into)
+    let bytes = value.encode()?;
+    match V::decode(&bytes) {
+        Ok(_) => Ok(bytes.into()),
+        Err(error) => Err(format!("the value does not decode: {error}{}", V::ADVICE).into()),
+    }
 }
 
-/// The value with these bytes.
+/// Decodes a value, or logs why not.
 pub(crate) fn value_of<V: Datum>(bytes: &[u8]) -> Option<V> {
     known(V::decode(bytes))
 }
 
 fn known<T, E: std::fmt::Display>(decoded: Result<T, E>) -> Option<T> {
-    decoded
-        .inspect_err(|error| {
-            let wanted = std::any::type_name::<T>();
-            tracing::error!(%error, wanted, "an element of a collection is not of its type, and left out");
-        })
-        .ok()
+    decoded.inspect_err(|error| log_skipped(&format_args!("{}: {error}", type_name::<T>()))).ok()
+}
+
+/// Replaces an expected value with the stored bytes if both are the same `V`. Members compare bytes,
+/// and another version of `V` may have encoded the stored value differently.
+pub(crate) fn match_stored<V: Datum>(expected: &mut Blob, stored: Option<&Blob>) {
+    let same = |stored: &&Blob| {
+        let encoded = V::decode_or_none(stored).map(|value| value.encode());
+        matches!(encoded, Some(Ok(bytes)) if bytes[..] == expected[..])
+    };
+    if let Some(stored) = stored.filter(|stored| *stored != expected).filter(same) {
+        *expected = stored.clone();
+    }
 }
 
 /// Bytes of a key or a value whose type is not known here.
@@ -80,46 +103,9 @@ impl Datum for Raw {
     }
 }
 
-/// Names a kind of collection with the types in it. Programs that declare the same type each for themselves
-/// mean the same one: its name without modules and its fields count.
-pub(crate) fn signature(kind: &str, types: &[UniqueId]) -> UniqueId {
-    let mut parts = Vec::from([kind.as_bytes()]);
-    parts.extend(types.iter().map(|it| &it.as_bytes()[..]));
-    UniqueId::from_parts(&parts)
-}
-
-/// Names a type for [`signature`].
-pub(crate) fn type_id<T: Datum>() -> UniqueId {
-    let name = without_modules(std::any::type_name::<T>());
-    UniqueId::from_parts(&[name.as_bytes(), b"\0", &T::fields().to_be_bytes()])
-}
-
-/// `a::B<c::D>` as `B<D>`.
-fn without_modules(path: &str) -> String {
-    let mut name = String::new();
-    let mut from = 0;
-    for (at, c) in path.char_indices().filter(|(_, c)| !c.is_alphanumeric() && *c != '_') {
-        if c != ':' {
-            name.push_str(&path[from..at]);
-            name.push(c);
-        }
-        from = at + c.len_utf8();
-    }
-    name.push_str(&path[from..]);
-    name
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn types_are_named_without_their_modules() {
-        assert_eq!(without_modules("a::b::C<d::E, &f::G>"), "C<E, &G>");
-        assert_eq!(without_modules("u64"), "u64");
-        assert_ne!(type_id::<u64>(), type_id::<i64>());
-        assert_ne!(signature("a", &[type_id::<u8>()]), signature("b", &[type_id::<u8>()]));
-    }
 
     /// Bytes have the order of what they encode.
     #[test]

@@ -8,6 +8,8 @@
 //! A *writer* changes the collection and votes, unless it is [non-voting](CollectionConfig::non_voting). A
 //! *reader* replicates it, never votes and cannot write. [`Admin`] changes the membership.
 
+mod binding;
+mod catalog;
 mod cell;
 mod change;
 mod config;
@@ -27,6 +29,8 @@ mod set;
 mod shelves;
 mod store;
 mod transaction;
+mod types;
+mod undecodable;
 mod vec;
 mod when;
 
@@ -54,6 +58,7 @@ pub use self::{
     set::{Set, SetReader, SetWriter},
     store::{Keyed, Store, StoreReader, StoreTransaction, StoreWriter, Transactional},
     transaction::{Condition, Step, Transaction},
+    undecodable::{ReadError, Undecodable},
     vec::{Vec, VecReader, VecWriter},
     when::When,
 };

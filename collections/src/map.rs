@@ -12,14 +12,16 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Transaction, Value, Version, When,
+    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Transaction, Value,
+    Version, When,
     content::{
         Content as _,
-        entries::{ALL, Entries, between, bounds, lend_for},
+        entries::{Entries, lend_for},
     },
     handle::{Handle, WriteFuture},
-    key::{EncodeError, key, key_of, value, value_of},
+    key::{EncodeError, key, key_of, search_key, value, value_of},
     opened::{collection, iterates},
+    undecodable::Entry,
 };
 
 /// Keys with values, shared by all who open a map of this name with the same types.
@@ -78,7 +80,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.read(|entries| entries.by_key.contains_key(key))
     }
 
-    /// The value of a key.
+    /// The value of a key. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -88,9 +90,39 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         value_of(&value)
     }
 
+    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let find = |entries: &Entries<K, V>| entries.by_key.get(key).cloned();
+        self.0.try_read(find, |value| Entry::of(value).value())
+    }
+
+    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(
+        &self,
+    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
+        self.try_range(..)
+    }
+
+    /// As [`range`](Self::range), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_range<R: RangeBounds<K>>(
+        &self,
+        range: R,
+    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
+        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entries::decode(&key, &value)))
+    }
+
     /// All keys with their values, in the order of the keys. What is written meanwhile is not seen.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
-        self.0.read(Entries::all)
+        self.range(..)
     }
 
     /// All keys, in order.
@@ -117,12 +149,11 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         &self,
         range: R,
     ) -> impl Iterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
-        between(self.0.read(|entries| entries.table.clone()), bounds(&range))
-            .filter_map(|(key, value)| Some((key_of(&key)?, value_of(&value)?)))
+        self.0.range(&range).filter_map(|(key, value)| Some((key_of(&key)?, value_of(&value)?)))
     }
 
     fn frozen(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
-        between(self.0.read(|entries| entries.table.clone()), ALL)
+        self.0.read(Entries::entries)
     }
 }
 
@@ -206,7 +237,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Errors
     /// [`Error`](crate::Error) gives the key back.
     pub fn remove(&self, at: &K) -> WriteFuture<K> {
-        self.0.write(at.clone(), key(at).map(|key| Command::Remove(vec![key])))
+        self.0.write(at.clone(), search_key(at).map(|key| Command::Remove(vec![key])))
     }
 
     /// Removes many keys at once.
@@ -215,12 +246,12 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// [`Error`](crate::Error) gives them back.
     pub fn remove_many(&self, keys: impl IntoIterator<Item = K>) -> WriteFuture<Vec<K>> {
         let keys: Vec<_> = keys.into_iter().collect();
-        let bytes: Result<Vec<_>, _> = keys.iter().map(key).collect();
+        let bytes: Result<Vec<_>, _> = keys.iter().map(search_key).collect();
         self.0.write_many(keys, bytes.map(Command::Remove))
     }
 
     /// Sets the value of a key, or removes it (`None`), if its value is `expected` (`None`: if there is no such
-    /// key). Values are the same if they are encoded alike.
+    /// key). Values are the same if this program encodes them alike, whichever version wrote the entry.
     ///
     /// # Errors
     /// [`Error`](crate::Error) gives all back. That the value was another one is no error: see [`Exchange::matched`].

@@ -1,5 +1,6 @@
 //! One value that stays.
 
+use futures_util::future::select;
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::register::Command,
@@ -7,11 +8,12 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Value, Version, When,
+    Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
     content::slot::Slot,
     handle::{Handle, WriteFuture},
     key::{value, value_of},
     opened::collection,
+    undecodable::Entry,
 };
 
 /// One value, shared by all who open it under this name with the same type: the first that is written stays for
@@ -47,6 +49,7 @@ collection!(Once [T: Value] [], OnceReader<T>, OnceWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     /// The value, if it is written and that is known here.
+    /// A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
     #[must_use]
     pub fn get(&self) -> Option<T> {
         value_of(&self.0.read(|slot| slot.register.get().cloned())?)
@@ -56,6 +59,14 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
+    }
+
+    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
+        self.0.try_read(|slot| slot.register.get().cloned(), |value| Entry::of(value).value())
     }
 
     /// True if there is a value.
@@ -76,7 +87,8 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         self.is_none()
     }
 
-    /// The value, as soon as it is written and known here.
+    /// The value, as soon as it is written and known here. Never resolves if it does not decode: see
+    /// [`try_await_value`](Self::try_await_value).
     pub async fn await_value(&self) -> T {
         loop {
             // Listen first, and look then: no write falls in between.
@@ -85,6 +97,22 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
                 return value;
             }
             updated.await;
+        }
+    }
+
+    /// As [`await_value`](Self::await_value), but reports a failure instead of waiting for ever.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub async fn try_await_value(&self) -> Result<T, ReadError> {
+        let group = self.0.group_when();
+        loop {
+            let (changed, before) = (group.committed().changed(), self.admin().status());
+            if let Some(value) = self.try_get()? {
+                return Ok(value);
+            }
+            let blocked = group.status_is(move |now| (now.blocked != before.blocked).then_some(()));
+            select(changed, blocked).await;
         }
     }
 }

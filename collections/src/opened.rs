@@ -70,11 +70,12 @@ macro_rules! collection {
             /// the next read is linearizable. Returns the local version. Cancel safe.
             ///
             /// # Errors
-            /// [`SyncError`](crate::SyncError) if no quorum responds in time.
+            /// [`SyncError`](crate::SyncError) if no quorum responds in time, or the types are
+            /// incompatible with the data.
             pub fn sync(
                 &self,
             ) -> mosaik_driver::groups::GroupFuture<Result<Version, $crate::SyncError>> {
-                $crate::handle::sync(&self.admin())
+                self.0.sync()
             }
 
             /// The handle for status, membership changes and recovery. For a collection in a

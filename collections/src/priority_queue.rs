@@ -1,10 +1,6 @@
 //! Keys in the order of their priorities.
 
-use std::{
-    borrow::Borrow,
-    hash::Hash,
-    ops::{Bound, RangeBounds},
-};
+use std::{borrow::Borrow, hash::Hash, ops::RangeBounds};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
@@ -16,12 +12,16 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, OrderedKey, Taken, Value, Version,
-    When,
-    content::ranks::{Ranks, decoded},
+    Changes, CollectionConfig, CollectionFromDef, Error, Exchange, Key, OrderedKey, ReadError,
+    Taken, Value, Version, When,
+    content::{
+        entries::bounds,
+        ranks::{Ranks, decoded},
+    },
     handle::{Handle, WriteFuture},
-    key::{EncodeError, key, key_of, value, value_of},
+    key::{EncodeError, key, key_of, search_key, value, value_of},
     opened::collection,
+    undecodable::{self, skip},
 };
 
 /// Keys in the order of their priorities, each with a value, shared by all who open a queue of this name with the
@@ -105,7 +105,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.0.read(|ranks| ranks.by_key.contains_key(key))
     }
 
-    /// The value of a key.
+    /// The value of a key. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -126,24 +126,19 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     fn end(&self, highest: bool) -> Option<Ranked> {
-        self.0.read(|ranks| {
-            let mut all = ranks.ranking.iter();
-            let (priority, key) = if highest { all.next_back() } else { all.next() }?.clone();
-            let value = ranks.ranking.get(&key)?.1.clone();
-            Some(Ranked { priority, key, value })
-        })
+        self.0.read(|ranks| ranks.end(highest))
     }
 
     /// The key with the lowest priority.
     #[must_use]
     pub fn get_min(&self) -> Option<(P, K, V)> {
-        decoded(&self.end(false)?)
+        skip(decoded(&self.end(false)?))
     }
 
     /// The key with the highest priority.
     #[must_use]
     pub fn get_max(&self) -> Option<(P, K, V)> {
-        decoded(&self.end(true)?)
+        skip(decoded(&self.end(true)?))
     }
 
     /// The lowest priority.
@@ -165,20 +160,83 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
 
     /// As [`iter`](Self::iter).
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.frozen(false)
+        self.frozen(false).filter_map(|ranked| skip(decoded(&ranked)))
     }
 
     /// All keys from the highest priority on. What is written meanwhile is not seen.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.frozen(true)
+        self.frozen(true).filter_map(|ranked| skip(decoded(&ranked)))
+    }
+
+    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let find = |ranks: &Ranks<P, K, V, CAP>| ranks.by_key.get(key).cloned();
+        self.0.try_read(find, |(priority, value)| {
+            undecodable::Entry { priority: Some(priority), key: None, value }.value()
+        })
+    }
+
+    /// As [`get_priority`](Self::get_priority), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the priority does not decode or the collection is unavailable.
+    pub fn try_get_priority<Q>(&self, key: &Q) -> Result<Option<P>, ReadError>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+    {
+        let find = |ranks: &Ranks<P, K, V, CAP>| ranks.by_key.get(key).cloned();
+        self.0.try_read(find, |(priority, value)| {
+            undecodable::Entry { priority: Some(priority), key: None, value }.priority()
+        })
+    }
+
+    /// As [`get_min`](Self::get_min), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the entry does not decode or the collection is unavailable.
+    pub fn try_get_min(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
+        self.0.try_read(|ranks| ranks.end(false), decoded)
+    }
+
+    /// As [`get_max`](Self::get_max), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the entry does not decode or the collection is unavailable.
+    pub fn try_get_max(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
+        self.0.try_read(|ranks| ranks.end(true), decoded)
+    }
+
+    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(
+        &self,
+    ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
+    {
+        self.0.try_iter(self.frozen(false).map(|ranked| decoded(&ranked)))
+    }
+
+    /// As [`iter_desc`](Self::iter_desc), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter_desc(
+        &self,
+    ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
+    {
+        self.0.try_iter(self.frozen(true).map(|ranked| decoded(&ranked)))
     }
 
     fn frozen(
         &self,
         descending: bool,
-    ) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        let ranking = self.0.read(|ranks| ranks.ranking.clone());
-        ranking.into_pages(descending).flatten().filter_map(|ranked| decoded(&ranked))
+    ) -> impl Iterator<Item = Ranked> + use<P, K, V, CAP, IS_WRITER> {
+        self.0.read(|ranks| ranks.ranking.clone()).into_pages(descending).flatten()
     }
 }
 
@@ -189,7 +247,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// may be this one.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives all back.
+    /// [`Error`] gives all back.
     pub fn insert(&self, priority: P, at: K, to: V) -> WriteFuture<Entry<P, K, V>> {
         let entry = (priority, at, to);
         let command = ranked(&entry).map(|ranked| Command::Insert(vec![ranked]));
@@ -199,7 +257,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Sets many keys at once, one after the other.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives all back.
+    /// [`Error`] gives all back.
     pub fn extend(
         &self,
         entries: impl IntoIterator<Item = (P, K, V)>,
@@ -212,7 +270,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Gives a key another priority, if it is there.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back.
+    /// [`Error`] gives the key back.
     pub fn update_priority(&self, at: &K, priority: P) -> WriteFuture<K> {
         let command = || Ok(Command::Prioritize(key(at)?, key(&priority)?));
         self.0.write(at.clone(), command())
@@ -221,7 +279,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Gives a key another value, if it is there.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back.
+    /// [`Error`] gives the key back.
     pub fn update_value(&self, at: &K, to: V) -> WriteFuture<K> {
         let command = || Ok(Command::Update(key(at)?, value(&to)?));
         self.0.write(at.clone(), command())
@@ -230,7 +288,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Gives a key another value, or removes it (`None`), if its value is `expected`. Its priority stays.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back. That the value was another one is no error: see [`Exchange::matched`].
+    /// [`Error`] gives the key back. That the value was another one is no error: see [`Exchange::matched`].
     pub fn compare_exchange_value(
         &self,
         at: &K,
@@ -250,42 +308,34 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Removes a key, if it is there.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back.
+    /// [`Error`] gives the key back.
     pub fn remove(&self, at: &K) -> WriteFuture<K> {
-        self.0.write(at.clone(), key(at).map(|key| Command::Remove(vec![key])))
+        self.0.write(at.clone(), search_key(at).map(|key| Command::Remove(vec![key])))
     }
 
     /// Removes many keys at once.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives them back.
+    /// [`Error`] gives them back.
     pub fn remove_keys(&self, keys: impl IntoIterator<Item = K>) -> WriteFuture<Vec<K>> {
         let keys: Vec<_> = keys.into_iter().collect();
-        let command = keys.iter().map(key).collect::<Result<_, _>>().map(Command::Remove);
+        let command = keys.iter().map(search_key).collect::<Result<_, _>>().map(Command::Remove);
         self.0.write_many(keys, command)
     }
 
     /// Removes all keys whose priority is in a range.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] says why not.
     pub fn remove_range(&self, priorities: impl RangeBounds<P>) -> WriteFuture<()> {
-        let command = || -> Result<_, EncodeError> {
-            let bound = |bound: Bound<&P>| match bound {
-                Bound::Included(at) => Ok(Bound::Included(key(at)?)),
-                Bound::Excluded(at) => Ok(Bound::Excluded(key(at)?)),
-                Bound::Unbounded => Ok::<_, EncodeError>(Bound::Unbounded),
-            };
-            let (from, to) = (bound(priorities.start_bound())?, bound(priorities.end_bound())?);
-            Ok(Command::RemoveRange(from, to))
-        };
-        self.0.write((), command())
+        self.0.write((), bounds(&priorities).map(|(from, to)| Command::RemoveRange(from, to)))
     }
 
     /// Takes the key with the lowest priority: no other caller gets it.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] says why not.
+    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
     pub fn pop_min(&self) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
         self.pop(Command::PopMin)
     }
@@ -293,7 +343,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Takes the key with the highest priority: no other caller gets it.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] says why not.
+    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
     pub fn pop_max(&self) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
         self.pop(Command::PopMax)
     }
@@ -301,7 +352,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// Removes all keys.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] says why not.
     pub fn clear(&self) -> WriteFuture<()> {
         self.remove_range(..)
     }
@@ -309,7 +360,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     fn pop(&self, command: Command) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
         self.0.call((), Ok(command), |version, came, ()| {
             let taken = if let Came::Popped(taken) = came { taken } else { None };
-            Ok(Taken { item: taken.as_ref().and_then(decoded), version })
+            let item = taken.as_ref().map(decoded).transpose();
+            Ok(Taken { item: item.map_err(|error| Error::Undecodable(version, error))?, version })
         })
     }
 }

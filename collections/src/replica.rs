@@ -3,11 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::error::Error as StdError;
+use std::{any::Any, error::Error as StdError, sync::Arc};
 
 use mosaik_driver::groups::{
     Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
-    SnapshotSync, StateMachine, Upkeep,
+    SnapshotSync, StateMachine, Upkeep, Versioned,
 };
 use mosaik_proto::{
     Digest,
@@ -15,7 +15,10 @@ use mosaik_proto::{
     ids::UniqueId,
 };
 
-use crate::content::{Content, Held, SessionNumber};
+use crate::{
+    content::{Content, Held, SessionNumber},
+    types::Types,
+};
 
 /// The machine of a collection on one member.
 pub(crate) struct Replica<C: Content> {
@@ -26,11 +29,43 @@ pub(crate) struct Replica<C: Content> {
     /// How often this member began anew.
     copy: u64,
     session: SessionNumber,
+    /// The last command since the snapshot that this came from.
+    written: Index,
+    /// `None` in a store.
+    types: Option<Arc<Types>>,
 }
+
+/// A replica's journal and last command, independent of its types.
+pub(crate) type Recent = (Box<dyn Any>, Index);
 
 impl<C: Content> Replica<C> {
     pub(crate) fn new(writes: bool, copy: u64, session: SessionNumber) -> Self {
-        Self { content: C::empty(session), writes, journal: None, copy, session }
+        let content = C::empty(session);
+        Self { content, writes, journal: None, copy, session, written: Index::ZERO, types: None }
+    }
+
+    /// Makes this the machine of a standalone collection.
+    pub(crate) fn with_types(self, types: Types) -> Self {
+        Self { types: Some(Arc::new(types)), ..self }
+    }
+
+    /// Starts the journal: the content has not changed since `from`.
+    pub(crate) fn start_journal(&mut self, from: Index) {
+        self.journal.get_or_insert_with(|| Journal::new(from));
+    }
+
+    pub(crate) fn take_recent(&mut self) -> Recent {
+        (Box::new(self.journal.take()), self.written)
+    }
+
+    /// Continues the journal of a replica of the same kind.
+    pub(crate) fn set_recent(&mut self, (journal, written): Recent) {
+        self.journal = journal.downcast().map_or(None, |journal| *journal);
+        self.written = written;
+    }
+
+    pub(crate) const fn written(&self) -> Index {
+        self.written
     }
 
     /// One that begins with this snapshot, and knows what this member alone knows.
@@ -39,7 +74,13 @@ impl<C: Content> Replica<C> {
     /// If it is none of this kind.
     pub(crate) fn of_snapshot(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
         let content = self.content.restore(bytes)?;
-        Ok(Self { content, journal: None, ..*self })
+        Ok(Self {
+            content,
+            journal: None,
+            written: Index::ZERO,
+            types: self.types.clone(),
+            ..*self
+        })
     }
 
     /// Carries out a command, and notes its changes.
@@ -49,6 +90,7 @@ impl<C: Content> Replica<C> {
         context: &dyn ApplyContext,
     ) -> Option<C::Answer> {
         let at = context.index();
+        self.written = at;
         let journal = self.journal.get_or_insert_with(|| Journal::new(context.committed().index()));
         let told = |change: Held<C>| {
             let bytes = [&change.before, &change.after].into_iter().flatten().map(C::size).sum();
@@ -59,7 +101,7 @@ impl<C: Content> Replica<C> {
 
     /// One with nothing in it, for another history.
     pub(crate) fn anew(&self) -> Self {
-        Self::new(self.writes, self.copy + 1, self.session)
+        Self { types: self.types.clone(), ..Self::new(self.writes, self.copy + 1, self.session) }
     }
 
     pub(crate) const fn content_mut(&mut self) -> &mut C {
@@ -93,7 +135,11 @@ impl<C: Content> StateMachine for Replica<C> {
     type StateSync = SnapshotSync<Self>;
 
     fn signature(&self) -> UniqueId {
-        C::signature()
+        self.types.as_ref().map_or_else(|| C::types().signature(), |types| types.signature())
+    }
+
+    fn versioned(&self) -> Option<Arc<dyn Versioned>> {
+        Some(self.types.clone()?)
     }
 
     fn apply(&mut self, command: C::Command, context: &dyn ApplyContext) {

@@ -9,11 +9,12 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Version, When,
-    content::entries::{Entries, between, bounds, lend_for},
+    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Version, When,
+    content::entries::{Entries, lend_for},
     handle::{Handle, WriteFuture},
-    key::{key, key_of},
+    key::{key, key_of, search_key},
     opened::{collection, iterates},
+    undecodable::Entry,
 };
 
 /// Elements, each once, shared by all who open a set of this name with the same type.
@@ -90,8 +91,22 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         &self,
         range: R,
     ) -> impl Iterator<Item = T> + use<T, R, IS_WRITER> {
-        between(self.0.read(|entries| entries.table.clone()), bounds(&range))
-            .filter_map(|(key, _)| key_of(&key))
+        self.0.range(&range).filter_map(|(key, _)| key_of(&key))
+    }
+
+    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+        self.try_range(..)
+    }
+
+    /// As [`range`](Self::range), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_range<R: RangeBounds<T>>(
+        &self,
+        range: R,
+    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
+        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entry::keyed(&key, &value).key()))
     }
 }
 
@@ -152,7 +167,7 @@ impl<T: Key> Set<T, true> {
     /// [`Error`](crate::Error) gives it back.
     pub fn remove<Q: Borrow<T> + ?Sized>(&self, element: &Q) -> WriteFuture<T> {
         let element = element.borrow();
-        self.0.write(element.clone(), key(element).map(|key| Command::Remove(vec![key])))
+        self.0.write(element.clone(), search_key(element).map(|key| Command::Remove(vec![key])))
     }
 
     /// Removes many elements at once.
@@ -161,7 +176,8 @@ impl<T: Key> Set<T, true> {
     /// [`Error`](crate::Error) gives them back.
     pub fn remove_many(&self, elements: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>> {
         let elements: Vec<_> = elements.into_iter().collect();
-        let command = elements.iter().map(key).collect::<Result<_, _>>().map(Command::Remove);
+        let command =
+            elements.iter().map(search_key).collect::<Result<_, _>>().map(Command::Remove);
         self.0.write_many(elements, command)
     }
 

@@ -3,11 +3,17 @@
 //! Members need not know all collections of a store, nor their types. What nobody opened here is kept as bytes, and becomes
 //! a collection of its types when it is.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     any::Any,
     collections::BTreeMap,
     error::Error as StdError,
-    sync::{PoisonError, RwLock},
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
     vec::Vec,
 };
 
@@ -15,44 +21,46 @@ use bytes::Bytes;
 use mosaik_driver::{
     Datum,
     groups::{
-        Answering, ApplyContext, Here, Image, LeadershipPreference, SnapshotMachine, SnapshotSync,
-        StateMachine, Upkeep,
+        Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
+        SnapshotSync, StateMachine, Upkeep, Versioned,
     },
 };
 use mosaik_proto::{
     Digest,
-    collections::{Exchanged, RestoreError, table::Condition},
+    collections::{Exchanged, RestoreError, Table, table::Condition},
     ids::{StoreId, UniqueId},
     wire,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    catalog::{Declaration, Lookup},
     content::{
         Content, Kind, SessionNumber, entries::Entries, ranks::Ranks, row::Row, slot::Slot,
         sum::Sum,
     },
-    key::{EncodeError, Raw, signature},
-    replica::Replica,
+    key::Raw,
+    replica::{Recent, Replica},
+    types::{Types, signature},
 };
 
 impl Kind {
     /// An empty collection without types.
-    fn bare(self, session: SessionNumber) -> Box<dyn Shelf> {
+    fn bare(self, history: u64, session: SessionNumber) -> Box<dyn Shelf> {
         match self {
-            Self::Entries => Box::new(Replica::<Entries<Raw, Raw>>::new(true, 0, session)),
-            Self::Row => Box::new(Replica::<Row<Raw>>::new(true, 0, session)),
-            Self::Cell => Box::new(Replica::<Slot<Raw, false>>::new(true, 0, session)),
-            Self::Once => Box::new(Replica::<Slot<Raw, true>>::new(true, 0, session)),
-            Self::Sum => Box::new(Replica::<Sum>::new(true, 0, session)),
+            Self::Entries => Box::new(Replica::<Entries<Raw, Raw>>::new(true, history, session)),
+            Self::Row => Box::new(Replica::<Row<Raw>>::new(true, history, session)),
+            Self::Cell => Box::new(Replica::<Slot<Raw, false>>::new(true, history, session)),
+            Self::Once => Box::new(Replica::<Slot<Raw, true>>::new(true, history, session)),
+            Self::Sum => Box::new(Replica::<Sum>::new(true, history, session)),
             Self::Ranks => {
-                Box::new(Replica::<Ranks<Raw, Raw, Raw, { u64::MAX }>>::new(true, 0, session))
+                Box::new(Replica::<Ranks<Raw, Raw, Raw, { u64::MAX }>>::new(true, history, session))
             }
         }
     }
 }
 
-/// Names a collection of a store. Those of other types under the same name are others.
+/// Identifies the content of one collection in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Part {
     kind: Kind,
@@ -60,15 +68,27 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn of<C: Content>(name: StoreId) -> Self {
-        Self { kind: C::KIND, id: signature("part", &[name, C::signature()]) }
+    /// The part that holds the [catalog](crate::catalog).
+    pub(crate) const CATALOG: Self = Self { kind: Kind::Entries, id: UniqueId::zero() };
+
+    /// The part of a collection that is first written with types of this signature.
+    pub(crate) fn new(kind: Kind, name: StoreId, types: UniqueId) -> Self {
+        Self { kind, id: signature("part", &[name, types]) }
     }
 
-    /// A command for this part alone.
-    pub(crate) fn write<C: Datum>(&self, command: &C) -> Result<Command, EncodeError> {
-        Ok(Command::Write(*self, command.encode()?))
+    pub(crate) const fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// A part of the same kind that stays empty.
+    pub(crate) fn unused(self) -> Self {
+        Self { id: self.id.derive("unused"), ..self }
     }
 }
+
+/// The first byte of the response to [`Command::declaring`], and of a refusal. Neither is an [`Exchanged`].
+pub(crate) const DECLARED: u8 = 0xfe;
+const REFUSED: u8 = 0xff;
 
 /// A command for a store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,6 +97,21 @@ pub(crate) enum Command {
     Write(Part, Bytes),
     /// Takes the first steps if all conditions hold, else the others.
     Transact { when: Vec<(Part, Condition)>, then: Vec<(Part, Bytes)>, or_else: Vec<(Part, Bytes)> },
+}
+
+/// Declarations are the first steps of a transaction, which released versions can apply.
+impl Command {
+    /// A declaration alone.
+    pub(crate) fn declaration(declaration: Bytes) -> Self {
+        let then = vec![(Part::CATALOG, declaration)];
+        Self::Transact { when: Vec::new(), then, or_else: Vec::new() }
+    }
+
+    /// A declaration and a write. The empty step, which is never taken, asks for the write's response.
+    pub(crate) fn declaring(declaration: Bytes, part: Part, command: Bytes) -> Self {
+        let then = vec![(Part::CATALOG, declaration), (part, command)];
+        Self::Transact { when: Vec::new(), then, or_else: vec![(Part::CATALOG, Bytes::new())] }
+    }
 }
 
 /// Appends the content of a collection.
@@ -88,6 +123,9 @@ trait Shelf: Any + Send + Sync {
     fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes>;
     fn holds(&self, condition: &Condition) -> bool;
     fn digest(&self) -> u64;
+    fn written(&self) -> Index;
+    fn start_journal(&mut self, from: Index);
+    fn take_recent(&mut self) -> Recent;
     fn freeze(&self) -> Writer;
     fn restore(&self, bytes: &[u8]) -> Result<Box<dyn Shelf>, RestoreError>;
     /// The same with nothing in it, for another history.
@@ -98,7 +136,7 @@ trait Shelf: Any + Send + Sync {
 impl<C: Content> Shelf for Replica<C> {
     fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
         match C::Command::decode(command) {
-            Ok(command) => self.carry_out(command, context)?.encode().ok(),
+            Ok(command) => encoded(&self.carry_out(command, context)?),
             // All members read the same bytes in the same way.
             Err(error) => {
                 tracing::error!(%error, "a command of a store does not decode, and is left out");
@@ -115,6 +153,18 @@ impl<C: Content> Shelf for Replica<C> {
         self.content().digest()
     }
 
+    fn written(&self) -> Index {
+        Self::written(self)
+    }
+
+    fn start_journal(&mut self, from: Index) {
+        Self::start_journal(self, from);
+    }
+
+    fn take_recent(&mut self) -> Recent {
+        Self::take_recent(self)
+    }
+
     fn freeze(&self) -> Writer {
         Box::new(self.content().freeze())
     }
@@ -129,8 +179,13 @@ impl<C: Content> Shelf for Replica<C> {
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Bytes> {
         let Upkeep { commands, again } = self.content_mut().upkeep(here);
-        Upkeep { commands: commands.iter().filter_map(|it| it.encode().ok()).collect(), again }
+        Upkeep { commands: commands.iter().filter_map(encoded).collect(), again }
     }
+}
+
+fn encoded(message: &impl Datum) -> Option<Bytes> {
+    let log = |error: &_| tracing::error!(%error, "cannot encode a command or response of a store");
+    message.encode().inspect_err(log).ok()
 }
 
 fn bytes_of(shelf: &dyn Shelf) -> Vec<u8> {
@@ -147,11 +202,62 @@ pub(crate) struct Shelves {
     parts: RwLock<Parts>,
     writes: bool,
     session: SessionNumber,
+    /// How often this member has discarded its replica, and that number for the machine in use.
+    history: u64,
+    shared_history: Arc<AtomicU64>,
+    /// How many snapshots were installed.
+    restores: u64,
+    /// The index at which the journals of all parts begin. `None` from a snapshot to the next command.
+    unchanged_since: Option<Index>,
 }
 
 impl Shelves {
-    pub(crate) const fn new(writes: bool, session: SessionNumber) -> Self {
-        Self { parts: RwLock::new(Parts::new()), writes, session }
+    pub(crate) fn new(writes: bool, session: SessionNumber) -> Self {
+        Self {
+            parts: RwLock::default(),
+            writes,
+            session,
+            history: 0,
+            shared_history: Arc::default(),
+            restores: 0,
+            unchanged_since: Some(Index::ZERO),
+        }
+    }
+
+    fn with_parts(&self, parts: Parts) -> Self {
+        Self { parts: RwLock::new(parts), shared_history: self.shared_history(), ..*self }
+    }
+
+    pub(crate) const fn history(&self) -> u64 {
+        self.history
+    }
+
+    pub(crate) fn shared_history(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.shared_history)
+    }
+
+    /// A value that changes when a part is written or replaced.
+    pub(crate) fn revision(&self, part: &Part) -> (u64, u64, Index) {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        (self.history, self.restores, parts.get(part).map_or(Index::ZERO, |shelf| shelf.written()))
+    }
+
+    pub(crate) fn has_data(&self, part: &Part) -> bool {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.get(part).is_some_and(|shelf| shelf.digest() != 0)
+    }
+
+    pub(crate) fn first_with_data(&self, parts: &[Part]) -> Option<Part> {
+        parts.iter().copied().find(|part| self.has_data(part))
+    }
+
+    pub(crate) fn catalog<R>(&self, look: impl FnOnce(&Table) -> R) -> R {
+        self.read::<Entries<Raw, Raw>, R>(&Part::CATALOG, |it| look(&it.content().table))
+    }
+
+    /// The reason in a response that refuses a declaration.
+    pub(crate) fn refusal(response: &[u8]) -> Option<String> {
+        response.strip_prefix(&[REFUSED]).map(|why| String::from_utf8_lossy(why).into())
     }
 
     /// Looks at a part, as one of its types from now on.
@@ -175,9 +281,13 @@ impl Shelves {
     /// Gives a part its types.
     fn open<C: Content>(&self, part: Part) {
         let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
-        let empty = Replica::<C>::new(true, 0, self.session);
-        let typed = parts.get(&part).map(|bare| empty.of_snapshot(&bytes_of(&**bare)));
-        parts.insert(part, Box::new(typed.and_then(Result::ok).unwrap_or(empty)));
+        let mut typed = Replica::<C>::new(true, self.history, self.session);
+        if let Some(shelf) = parts.get_mut(&part) {
+            typed = typed.of_snapshot(&bytes_of(&**shelf)).expect("a kind reads its own snapshot");
+            typed.set_recent(shelf.take_recent());
+        }
+        self.unchanged_since.inspect(|from| typed.start_journal(*from));
+        parts.insert(part, Box::new(typed));
     }
 
     fn parts(&mut self) -> &mut Parts {
@@ -185,9 +295,70 @@ impl Shelves {
     }
 
     fn write(&mut self, part: Part, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
-        let session = self.session;
-        self.parts().entry(part).or_insert_with(|| part.kind.bare(session)).apply(command, context)
+        let (history, session, from) = (self.history, self.session, self.unchanged_since);
+        let shelf = self.parts().entry(part).or_insert_with(|| {
+            let mut shelf = part.kind.bare(history, session);
+            from.inspect(|from| shelf.start_journal(*from));
+            shelf
+        });
+        shelf.apply(command, context)
     }
+
+    fn transact(
+        &mut self,
+        when: &[(Part, Condition)],
+        (then, or_else): (&[(Part, Bytes)], &[(Part, Bytes)]),
+        context: &dyn ApplyContext,
+    ) -> Option<Bytes> {
+        let mut moved = Vec::new();
+        for (_, declaration) in then.iter().take_while(|(part, _)| *part == Part::CATALOG) {
+            match self.declare(declaration, context) {
+                Ok(parts) => moved.push(parts),
+                Err(why) => return Some([&[REFUSED], why.as_bytes()].concat().into()),
+            }
+        }
+        let actual = |part: &Part| moved.iter().find(|it| it.0 == *part).map_or(*part, |it| it.1);
+        let (session, parts) = (self.session, self.parts());
+        let holds = when.iter().all(|(part, condition)| match parts.get(&actual(part)) {
+            Some(shelf) => shelf.holds(condition),
+            None => part.kind.bare(0, session).holds(condition),
+        });
+        let steps = if holds { then } else { or_else };
+        let mut last = None;
+        for (part, command) in steps.iter().filter(|(part, _)| *part != Part::CATALOG) {
+            last = self.write(actual(part), command, context);
+        }
+        if matches!(or_else, [(Part::CATALOG, step)] if step.is_empty()) {
+            return Some([&[DECLARED], &last.unwrap_or_default()[..]].concat().into());
+        }
+        encoded(&if holds { Exchanged::Yes } else { Exchanged::No })
+    }
+
+    /// GRP-84: enters a declaration into the catalog. Returns the part that its sender expected, and
+    /// the one that holds the collection.
+    fn declare(
+        &mut self,
+        command: &[u8],
+        context: &dyn ApplyContext,
+    ) -> Result<(Part, Part), String> {
+        let (declaration, candidates) =
+            Declaration::decode(command).ok_or("the declaration of the types does not decode")?;
+        let expected = declaration.part();
+        let part = match self.catalog(|catalog| declaration.look_up(catalog)) {
+            Lookup::Declared(part) => return Ok((expected, part)),
+            Lookup::Incompatible(why) => return Err(why),
+            Lookup::Compatible(part) => part,
+            Lookup::Unknown if self.has_data(&expected) => expected,
+            Lookup::Unknown => self.first_with_data(&candidates).unwrap_or(expected),
+        };
+        let command = declaration.encode(part, &[]).map_err(|error| error.to_string())?;
+        self.write(Part::CATALOG, &command, context);
+        Ok((expected, part))
+    }
+}
+
+fn store_types() -> Types {
+    Types::new("Store", "mosaik.collections.store", [])
 }
 
 impl StateMachine for Shelves {
@@ -197,23 +368,22 @@ impl StateMachine for Shelves {
     type StateSync = SnapshotSync<Self>;
 
     fn signature(&self) -> UniqueId {
-        signature("mosaik.collections.store", &[])
+        store_types().signature()
+    }
+
+    fn versioned(&self) -> Option<Arc<dyn Versioned>> {
+        Some(Arc::new(store_types()))
     }
 
     fn apply(&mut self, command: Command, context: &dyn ApplyContext) {
+        if self.unchanged_since.is_none() {
+            let from = *self.unchanged_since.insert(context.committed().index());
+            self.parts().values_mut().for_each(|shelf| shelf.start_journal(from));
+        }
         let answer = match command {
             Command::Write(part, command) => self.write(part, &command, context),
             Command::Transact { when, then, or_else } => {
-                let session = self.session;
-                let parts = self.parts();
-                let holds = when.iter().all(|(part, condition)| match parts.get(part) {
-                    Some(shelf) => shelf.holds(condition),
-                    None => part.kind.bare(session).holds(condition),
-                });
-                for (part, command) in if holds { then } else { or_else } {
-                    self.write(part, &command, context);
-                }
-                (if holds { Exchanged::Yes } else { Exchanged::No }).encode().ok()
+                self.transact(&when, (&then, &or_else), context)
             }
         };
         if let Some(answer) = answer {
@@ -247,8 +417,12 @@ impl StateMachine for Shelves {
 
     fn fresh(&self) -> Option<Self> {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        let parts = parts.iter().map(|(part, shelf)| (*part, shelf.fresh())).collect();
-        Some(Self { parts: RwLock::new(parts), ..*self })
+        let mut parts: Parts = parts.iter().map(|(part, shelf)| (*part, shelf.fresh())).collect();
+        parts.values_mut().for_each(|shelf| shelf.start_journal(Index::ZERO));
+        // This is called on each machine as it comes into use.
+        self.shared_history.store(self.history, Ordering::Relaxed);
+        let (history, unchanged_since) = (self.history + 1, Some(Index::ZERO));
+        Some(Self { history, unchanged_since, ..self.with_parts(parts) })
     }
 
     fn collection_type() -> Option<String> {
@@ -275,7 +449,7 @@ impl SnapshotMachine for Shelves {
             for (part, write) in parts {
                 let mut bytes = Vec::new();
                 write(&mut bytes);
-                if bytes != bytes_of(&*part.kind.bare(session)) {
+                if bytes != bytes_of(&*part.kind.bare(0, session)) {
                     wire::encode_into(&(part, Bytes::from(bytes)), into);
                 }
             }
@@ -283,7 +457,7 @@ impl SnapshotMachine for Shelves {
     }
 
     fn restore(&self, mut bytes: &[u8]) -> Result<Self, Box<dyn StdError + Send + Sync>> {
-        let session = self.session;
+        let (history, session) = (self.history, self.session);
         let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let mut parts = Parts::new();
         while !bytes.is_empty() {
@@ -291,15 +465,15 @@ impl SnapshotMachine for Shelves {
             ((part, content), bytes) = wire::decode_first::<(Part, Bytes)>(bytes)?;
             let shelf = match known.get(&part) {
                 Some(shelf) => shelf.restore(&content)?,
-                None => part.kind.bare(session).restore(&content)?,
+                None => part.kind.bare(history, session).restore(&content)?,
             };
             parts.insert(part, shelf);
         }
         for (part, shelf) in &*known {
             if !parts.contains_key(part) {
-                parts.insert(*part, shelf.restore(&bytes_of(&*part.kind.bare(session)))?);
+                parts.insert(*part, shelf.restore(&bytes_of(&*part.kind.bare(history, session)))?);
             }
         }
-        Ok(Self { parts: RwLock::new(parts), ..*self })
+        Ok(Self { unchanged_since: None, restores: self.restores + 1, ..self.with_parts(parts) })
     }
 }

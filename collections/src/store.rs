@@ -1,6 +1,13 @@
 //! Several collections under one name.
 
-use std::{fmt, future::IntoFuture, vec::Vec};
+use std::{
+    any::TypeId,
+    collections::HashMap,
+    fmt,
+    future::{IntoFuture, ready},
+    sync::{Arc, Mutex, PoisonError},
+    vec::Vec,
+};
 
 use bytes::Bytes;
 use mosaik_driver::{
@@ -16,7 +23,8 @@ use mosaik_proto::{
 use crate::{
     Cell, CollectionConfig, CollectionFromDef, Condition, Counter, Error, Exchange, Key, Map, Once,
     OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
-    content::Content,
+    binding::{Binding, Refusal},
+    content::{Content, entries::Entries},
     handle::{Handle, WriteFuture, answered, join, session, sync},
     key::EncodeError,
     shelves::{Command, Part, Shelves},
@@ -57,6 +65,9 @@ pub struct Store<const IS_WRITER: bool = true> {
     peer: PeerId,
     group: Group<Shelves>,
     when: When,
+    renames: Vec<(String, String)>,
+    /// The collections that were opened, by name and type.
+    bindings: Mutex<HashMap<(StoreId, TypeId), Arc<Binding>>>,
 }
 
 /// A store that can be written.
@@ -115,34 +126,34 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Self::open_reader(network, id, config)
     }
 
-    /// The map of this name. Maps of other types are others.
+    /// The map of this name. Maps whose types have other names are different maps.
     pub fn map<K: Key, V: Value>(&self, name: impl Into<StoreId>) -> Map<K, V, IS_WRITER> {
-        Map(self.part(name.into()))
+        Map(self.part(name))
     }
 
     /// The set of this name.
     pub fn set<T: Key>(&self, name: impl Into<StoreId>) -> Set<T, IS_WRITER> {
-        Set(self.part(name.into()))
+        Set(self.part(name))
     }
 
     /// The vector of this name.
     pub fn vec<T: Value>(&self, name: impl Into<StoreId>) -> crate::Vec<T, IS_WRITER> {
-        crate::Vec(self.part(name.into()))
+        crate::Vec(self.part(name))
     }
 
     /// The cell of this name.
     pub fn cell<T: Value>(&self, name: impl Into<StoreId>) -> Cell<T, IS_WRITER> {
-        Cell(self.part(name.into()))
+        Cell(self.part(name))
     }
 
     /// The value of this name that is written once.
     pub fn once<T: Value>(&self, name: impl Into<StoreId>) -> Once<T, IS_WRITER> {
-        Once(self.part(name.into()))
+        Once(self.part(name))
     }
 
     /// The counter of this name.
     pub fn counter(&self, name: impl Into<StoreId>) -> Counter<IS_WRITER> {
-        Counter(self.part(name.into()))
+        Counter(self.part(name))
     }
 
     /// The queue of this name, without a limit.
@@ -150,11 +161,24 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         &self,
         name: impl Into<StoreId>,
     ) -> PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER> {
-        PriorityQueue(self.part(name.into()))
+        PriorityQueue(self.part(name))
     }
 
-    fn part<C: Content>(&self, name: StoreId) -> Handle<C> {
-        Handle::in_store(self.peer, self.group.clone(), name)
+    fn part<C: Content>(&self, name: impl Into<StoreId>) -> Handle<C> {
+        let name = StoreId::named(name);
+        let mut bindings = self.bindings.lock().unwrap_or_else(PoisonError::into_inner);
+        let binding =
+            Arc::clone(bindings.entry((name.0, TypeId::of::<C>())).or_insert_with(|| {
+                let types = C::types().renamed(&self.renames);
+                Arc::new(Binding::new((self.group.clone(), IS_WRITER), name, C::KIND, types))
+            }));
+        drop(bindings);
+        Handle::in_store(self.peer, self.group.clone(), binding)
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn group(&self) -> &Group<Shelves> {
+        &self.group
     }
 
     /// Futures for what becomes of the store.
@@ -191,8 +215,10 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
+        let renames = config.renames.clone();
         let group = join(network, store, config, Shelves::new(IS_WRITER, session(network)));
-        Self { peer: network.local().id(), when: When::new(group.when()), group }
+        let (peer, when) = (network.local().id(), When::new(group.when()));
+        Self { peer, group, when, renames, bindings: Mutex::default() }
     }
 }
 
@@ -232,7 +258,7 @@ pub trait Transactional {
 /// A change or a condition as a store takes it; an error if there is none.
 #[doc(hidden)]
 #[derive(Debug)]
-pub struct Encoded<T = Bytes>(Result<(GroupId, Part, T), EncodeError>);
+pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>);
 
 const ELSEWHERE: &str = "this collection is in another store";
 
@@ -254,7 +280,11 @@ impl<K: Key, V: Value> Keyed for Map<K, V, true> {
     type Value = V;
 
     fn condition(&self, condition: &Condition<K, V>) -> Encoded<table::Condition> {
-        placed(&self.0, condition.encoded())
+        let mut condition = condition.encoded();
+        if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
+            self.0.read(|entries: &Entries<K, V>| entries.match_condition(condition));
+        }
+        placed(&self.0, condition)
     }
 }
 
@@ -271,7 +301,7 @@ impl<T: Key> Keyed for Set<T, true> {
 fn placed<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> Encoded<T> {
     Encoded(it.and_then(|it| {
         let (group, part) = handle.store().ok_or("this collection is in no store")?;
-        Ok((*group.id(), part, it))
+        Ok((*group.id(), Arc::clone(part), it))
     }))
 }
 
@@ -335,9 +365,9 @@ pub struct StoreTransaction(Box<Terms>);
 /// A transaction, and where it belongs.
 struct Terms {
     group: Group<Shelves>,
-    when: Vec<(Part, table::Condition)>,
-    then: Vec<(Part, Bytes)>,
-    or_else: Vec<(Part, Bytes)>,
+    when: Vec<(Arc<Binding>, table::Condition)>,
+    then: Vec<(Arc<Binding>, Bytes)>,
+    or_else: Vec<(Arc<Binding>, Bytes)>,
     /// Why it cannot be sent.
     wrong: Option<String>,
 }
@@ -347,7 +377,7 @@ impl Terms {
         self.wrong.get_or_insert_with(|| wrong.to_string());
     }
 
-    fn step(&mut self, Encoded(step): Encoded) -> Option<(Part, Bytes)> {
+    fn step(&mut self, Encoded(step): Encoded) -> Option<(Arc<Binding>, Bytes)> {
         match step {
             Ok((group, part, command)) if group == *self.group.id() => {
                 return Some((part, command));
@@ -357,6 +387,35 @@ impl Terms {
         }
         None
     }
+
+    /// The command, in which both branches begin with the declarations that are still needed.
+    fn command(&self) -> Result<Command, Refusal> {
+        if let Some(why) = &self.wrong {
+            return Err(Refusal::Encoding(why.as_str().into()));
+        }
+        let mut declarations = Vec::new();
+        let when = addressed(&self.when, &mut declarations)?;
+        let mut then = addressed(&self.then, &mut declarations)?;
+        let mut or_else = addressed(&self.or_else, &mut declarations)?;
+        then.splice(..0, declarations.iter().cloned());
+        or_else.splice(..0, declarations);
+        Ok(Command::Transact { when, then, or_else })
+    }
+}
+
+/// Resolves the part of each condition or step, and collects the declarations that they need.
+fn addressed<T: Clone>(
+    terms: &[(Arc<Binding>, T)],
+    declarations: &mut Vec<(Part, Bytes)>,
+) -> Result<Vec<(Part, T)>, Refusal> {
+    let address = |(binding, term): &(Arc<Binding>, T)| {
+        let (part, declaration) = binding.target()?;
+        let declaration = declaration.map(|declaration| (Part::CATALOG, declaration));
+        let new = declaration.filter(|declaration| !declarations.contains(declaration));
+        declarations.extend(new);
+        Ok((part, term.clone()))
+    };
+    terms.iter().map(address).collect()
 }
 
 impl StoreTransaction {
@@ -395,17 +454,14 @@ impl StoreTransaction {
     /// # Errors
     /// [`Error`] gives the transaction back.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
-        let Terms { group, when, then, or_else, wrong } = &*self.0;
-        let command = match wrong {
-            Some(why) => Err(why.as_str().into()),
-            None => Ok(Command::Transact {
-                when: when.clone(),
-                then: then.clone(),
-                or_else: or_else.clone(),
-            }),
+        let sent = match self.0.command() {
+            Ok(command) => Ok(self.0.group.call(command)),
+            Err(refusal) => return Box::pin(ready(Err(refusal.error(self)))),
         };
-        let sent = command.map(|command| group.call(command));
-        Box::pin(answered(self, sent, |version, answer: Bytes, _| {
+        Box::pin(answered(self, sent, |version, answer: Bytes, this| {
+            if let Some(why) = Shelves::refusal(&answer) {
+                return Err(Error::Unavailable(this, why));
+            }
             match Exchanged::decode(&answer) {
                 Ok(exchanged) => Ok(Exchange { version, exchanged }),
                 Err(_) => Err(Error::Unheard(Some(version))),

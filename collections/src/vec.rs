@@ -2,16 +2,23 @@
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::sequence::{Came, Command},
+    collections::{
+        Blob,
+        sequence::{Came, Command},
+    },
     ids::{GroupId, StoreId},
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Error, Taken, Value, Version, When,
-    content::row::{Row, decoded},
+    Changes, CollectionConfig, CollectionFromDef, Error, ReadError, Taken, Value, Version, When,
+    content::{
+        Content as _,
+        row::{Row, decoded},
+    },
     handle::{Handle, WriteFuture},
     key::{value, value_of},
     opened::{collection, iterates},
+    undecodable::Entry,
 };
 
 /// Values in a row, shared by all who open a vector of this name with the same type.
@@ -64,6 +71,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// The value at a place, from 0 on.
+    /// A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
     #[must_use]
     pub fn get(&self, at: u64) -> Option<T> {
         value_of(&self.0.read(|row| row.values.get(at).cloned())?)
@@ -84,8 +92,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// The last value.
     #[must_use]
     pub fn back(&self) -> Option<T> {
-        let last =
-            |row: &Row<T>| row.values.get((row.values.len() as u64).checked_sub(1)?).cloned();
         value_of(&self.0.read(last)?)
     }
 
@@ -110,13 +116,48 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     where
         T: PartialEq,
     {
-        self.iter().position(|value| value == *wanted).map(|at| at as u64)
+        let mut entries = self.0.read(Row::entries);
+        entries.find(|(_, value)| value_of::<T>(value).as_ref() == Some(wanted)).map(|(at, _)| at)
     }
 
     /// All values. What is written meanwhile is not seen.
     pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
         decoded(self.0.read(|row| row.values.clone()))
     }
+
+    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get(&self, at: u64) -> Result<Option<T>, ReadError> {
+        self.0.try_read(|row| row.values.get(at).cloned(), |value| Entry::of(value).value())
+    }
+
+    /// As [`front`](Self::front), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_front(&self) -> Result<Option<T>, ReadError> {
+        self.try_get(0)
+    }
+
+    /// As [`back`](Self::back), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_back(&self) -> Result<Option<T>, ReadError> {
+        self.0.try_read(last, |value| Entry::of(value).value())
+    }
+
+    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+        self.0.try_iter(self.0.read(Row::entries).map(|(_, value)| Entry::of(&value).value()))
+    }
+}
+
+fn last<T>(row: &Row<T>) -> Option<Blob> {
+    row.values.get((row.values.len() as u64).checked_sub(1)?).cloned()
 }
 
 impl<T: Value> Vec<T, true> {
@@ -172,6 +213,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// [`Error`](crate::Error) says why not.
+    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
     pub fn pop_back(&self) -> WriteFuture<(), Taken<T>> {
         self.take((), Command::PopBack)
     }
@@ -180,6 +222,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// [`Error`](crate::Error) says why not.
+    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
     pub fn pop_front(&self) -> WriteFuture<(), Taken<T>> {
         self.take((), Command::PopFront)
     }
@@ -188,6 +231,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// [`Error`](crate::Error) gives the place back.
+    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
     pub fn remove(&self, at: u64) -> WriteFuture<u64, Taken<T>> {
         self.take(at, Command::Remove(at))
     }
@@ -215,7 +259,8 @@ impl<T: Value> Vec<T, true> {
     ) -> WriteFuture<I, Taken<T>> {
         self.0.call(input, Ok(command), |version, came, _| {
             let taken = if let Came::Out(taken) = came { taken } else { None };
-            Ok(Taken { item: taken.and_then(|bytes| value_of(&bytes)), version })
+            let item = taken.map(|bytes| Entry::of(&bytes).value()).transpose();
+            Ok(Taken { item: item.map_err(|error| Error::Undecodable(version, error))?, version })
         })
     }
 }

@@ -1,47 +1,107 @@
 //! Waiting for what becomes of a collection.
 
+use std::{
+    future::pending,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::{Arc, Weak},
+};
+
+use futures_util::future::{Either, select};
 use mosaik_driver::groups::{self, GroupFuture};
 
-use crate::Version;
+use crate::{Version, binding::Binding};
 
 /// Makes futures that resolve when a collection is in some state. They hold no borrow of its handle, and never
 /// resolve once the node ended, but for [`offline`](Self::offline).
 #[derive(Clone, Debug)]
-pub struct When(groups::When);
+pub struct When(groups::When, Weak<Binding>);
+
+// The binding is only read, through locks that ignore poisoning.
+impl UnwindSafe for When {}
+impl RefUnwindSafe for When {}
 
 impl When {
     pub(crate) fn new(when: &groups::When) -> Self {
-        Self(when.clone())
+        Self(when.clone(), Weak::new())
+    }
+
+    pub(crate) fn in_store(when: &groups::When, binding: &Arc<Binding>) -> Self {
+        Self(when.clone(), Arc::downgrade(binding))
+    }
+
+    /// The difference between the collection's types and those in its store, if they are incompatible.
+    pub(crate) fn mismatch(&self) -> Option<String> {
+        self.1.upgrade()?.mismatch()
+    }
+
+    /// Waits for `ready`, and for ever if the types are incompatible by then.
+    fn if_compatible(&self, ready: GroupFuture<()>) -> GroupFuture<()> {
+        let this = self.clone();
+        Box::pin(async move {
+            ready.await;
+            if this.mismatch().is_some() {
+                pending::<()>().await;
+            }
+        })
     }
 
     /// Resolves when reads return a committed state, which may be stale. Until then the collection may look
     /// empty or incomplete. A node that restarts from its data directory needs no quorum for this; a node
     /// without stored writes waits until it is [`online`](Self::online).
     pub fn loaded(&self) -> GroupFuture<()> {
-        self.0.loaded()
+        self.if_compatible(self.0.loaded())
     }
 
-    /// Resolves when this node has caught up and the collection has a quorum.
+    /// Resolves when this node has caught up and the collection has a quorum. Never resolves if its
+    /// types are incompatible with the data.
     pub fn online(&self) -> GroupFuture<()> {
-        self.0.online()
+        self.if_compatible(self.0.online())
     }
 
     /// Resolves when that is not so, at once if it is not. What is here can be read all the same.
     pub fn offline(&self) -> GroupFuture<()> {
-        self.0.offline()
+        if self.1.strong_count() == 0 {
+            return self.0.offline();
+        }
+        let this = self.clone();
+        Box::pin(async move {
+            loop {
+                let changed = this.0.committed().changed();
+                if this.mismatch().is_some() {
+                    return;
+                }
+                if let Either::Left(_) = select(this.0.offline(), changed).await {
+                    return;
+                }
+            }
+        })
     }
 
-    /// Resolves with the next version that is another than at the call.
+    /// Resolves with the next version that is another than at the call. In a [`Store`](crate::Store),
+    /// writes to other collections do not count.
     pub fn updated(&self) -> GroupFuture<Version> {
-        let changed = self.0.committed().changed();
-        Box::pin(async move { Version(changed.await) })
+        let (committed, binding) = (self.0.committed(), self.1.clone());
+        let revision = move || Some(binding.upgrade()?.revision());
+        let (mut changed, before) = (committed.changed(), revision());
+        Box::pin(async move {
+            loop {
+                let at = changed.await;
+                changed = committed.changed();
+                match revision() {
+                    None => return Version(at),
+                    // The write may be later than the one that woke this task.
+                    Some(now) if Some(now) != before => return Version(at.max(now.2)),
+                    Some(_) => {}
+                }
+            }
+        })
     }
 
     /// Resolves when this version is here, at once if it is: then reads see whatever was written until it.
     pub fn reaches(&self, version: impl Into<Version>) -> GroupFuture<()> {
         let reached = self.0.committed().reaches(version.into().0);
-        Box::pin(async move {
+        self.if_compatible(Box::pin(async move {
             reached.await;
-        })
+        }))
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! collection!( attr* vis? mode? Name generics? where? = CollectionType , id [ , key: expression ]* [,] )
 //! key  := require_ticket | founders | non_voting | name
+//!         | renamed_type, whose value is `Type = "FormerName"`
 //! mode := reader | writer
 //! id   := "string literal" | expression
 //! ```
@@ -94,14 +95,20 @@ fn config() -> Ident {
 fn setting(input: ParseStream<'_>) -> syn::Result<TokenStream> {
     let key = input.call(Ident::parse_any)?;
     input.parse::<Token![:]>()?;
-    let (config, value) = (config(), input.parse::<Expr>()?);
+    let config = config();
+    if key == "renamed_type" {
+        let (renamed, _, former) =
+            (input.parse::<Type>()?, input.parse::<Token![=]>()?, input.parse::<Expr>()?);
+        return Ok(quote!(#config.with_renamed_type::<#renamed>(#former)));
+    }
+    let value = input.parse::<Expr>()?;
     match key.to_string().as_str() {
         "require_ticket" => Ok(quote!(#config.require_ticket(#value))),
         "founders" => Ok(quote!(#config.with_founders(#value))),
         "non_voting" => Ok(quote!(if #value { #config.non_voting() } else { #config })),
         "name" => Ok(quote!(#config.with_name(#value))),
         _ => {
-            let known = "`require_ticket`, `founders`, `non_voting`, `name`";
+            let known = "`require_ticket`, `founders`, `non_voting`, `name`, `renamed_type`";
             let why = format!("unknown collection config key `{key}`; known: {known}");
             Err(syn::Error::new(key.span(), why))
         }

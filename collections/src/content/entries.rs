@@ -8,18 +8,17 @@ use std::{
 };
 
 use mosaik_driver::groups::{Here, Index, Upkeep};
-use mosaik_proto::{
-    collections::{
-        Blob, Exchanged, Lease, RestoreError, Table,
-        table::{Command, Condition, Step},
-    },
-    ids::UniqueId,
+use mosaik_proto::collections::{
+    Blob, Exchanged, Lease, RestoreError, Table,
+    table::{Command, Condition, Step},
 };
 
 use super::{Content, Held, Kind, SessionNumber, leases::Leases};
 use crate::{
     Key, Value,
-    key::{ByKey, key, key_of, signature, type_id, value_of},
+    key::{ByKey, EncodeError, key_of, match_stored, search_key},
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
 };
 
 /// Keys with values. Those of a set are `()`.
@@ -37,6 +36,15 @@ impl<K, V> Entries<K, V> {
     }
 }
 
+impl<K, V: Value> Entries<K, V> {
+    /// Applies [`match_stored`] to the value that a condition expects.
+    pub(crate) fn match_condition(&self, condition: &mut Condition) {
+        if let Condition::Is(key, Some(expected)) = condition {
+            match_stored::<V>(expected, self.table.get(key));
+        }
+    }
+}
+
 impl<K: Key, V: Value> Content for Entries<K, V> {
     type Command = Command;
     type Answer = Exchanged;
@@ -47,8 +55,9 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     const KIND: Kind = Kind::Entries;
 
-    fn signature() -> UniqueId {
-        signature("mosaik.collections.map", &[type_id::<K>(), type_id::<V>()])
+    fn types() -> Types {
+        let parameters = [Parameter::of::<K>("key"), Parameter::of::<V>("value")];
+        Types::new(&Self::type_name(), "mosaik.collections.map", parameters)
     }
 
     fn type_name() -> String {
@@ -105,17 +114,24 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         self.table.digest()
     }
 
-    fn all(&self) -> impl Iterator<Item = (K, V)> + Send + use<K, V> {
+    fn entries(&self) -> impl Iterator<Item = (Blob, Blob)> + Send + use<K, V> {
         between(self.table.clone(), ALL)
-            .filter_map(|(key, value)| Some((key_of(&key)?, value_of(&value)?)))
     }
 
-    fn key(at: &Blob) -> Option<K> {
-        key_of(at)
+    fn decode(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
+        let entry = Entry::keyed(key, value);
+        Ok((entry.key()?, entry.value()?))
     }
 
-    fn value(raw: &Blob) -> Option<V> {
-        value_of(raw)
+    fn compares(command: &Command) -> bool {
+        let on_value = |condition: &Condition| matches!(condition, Condition::Is(_, Some(_)));
+        matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Transact { when, .. } = command {
+            when.iter_mut().for_each(|condition| self.match_condition(condition));
+        }
     }
 
     fn size(raw: &Blob) -> usize {
@@ -139,14 +155,16 @@ pub(crate) fn lend_for(key: Blob, value: Blob, time: Duration) -> Step {
     Step::Lend(key, value, Lease::of(time))
 }
 
-/// A range of keys in their encoding. A bound that has none is no bound.
-pub(crate) fn bounds<K: Key>(range: &impl RangeBounds<K>) -> (Bound<Blob>, Bound<Blob>) {
+/// A range of keys in their encoding.
+pub(crate) fn bounds<K: Key>(
+    range: &impl RangeBounds<K>,
+) -> Result<(Bound<Blob>, Bound<Blob>), EncodeError> {
     let bound = |bound: Bound<&K>| match bound {
-        Bound::Included(of) => key(of).map_or(Bound::Unbounded, Bound::Included),
-        Bound::Excluded(of) => key(of).map_or(Bound::Unbounded, Bound::Excluded),
-        Bound::Unbounded => Bound::Unbounded,
+        Bound::Included(of) => search_key(of).map(Bound::Included),
+        Bound::Excluded(of) => search_key(of).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
     };
-    (bound(range.start_bound()), bound(range.end_bound()))
+    Ok((bound(range.start_bound())?, bound(range.end_bound())?))
 }
 
 /// The content of a table between two bounds, in order, read page by page.

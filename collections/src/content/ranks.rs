@@ -3,18 +3,17 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::{
-    collections::{
-        Blob, Ranking, RestoreError,
-        ranking::{Came, Command, Ranked},
-    },
-    ids::UniqueId,
+use mosaik_proto::collections::{
+    Blob, Ranking, RestoreError,
+    ranking::{Came, Command, Ranked},
 };
 
 use super::{Content, Held, Kind, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
-    key::{ByKey, key_of, signature, type_id, value_of},
+    key::{ByKey, key_of, match_stored},
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
 };
 
 /// The content of a queue on one member: all in order, and by key.
@@ -23,6 +22,16 @@ pub(crate) struct Ranks<P, K, V, const CAP: u64> {
     pub(crate) ranking: Ranking,
     pub(crate) by_key: ByKey<K, (Blob, Blob)>,
     types: PhantomData<fn() -> (P, V)>,
+}
+
+impl<P, K, V, const CAP: u64> Ranks<P, K, V, CAP> {
+    /// The entry with the highest or the lowest priority.
+    pub(crate) fn end(&self, highest: bool) -> Option<Ranked> {
+        let mut all = self.ranking.iter();
+        let (priority, key) = if highest { all.next_back() } else { all.next() }?.clone();
+        let value = self.ranking.get(&key)?.1.clone();
+        Some(Ranked { priority, key, value })
+    }
 }
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for Ranks<P, K, V, CAP> {
@@ -35,10 +44,14 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for Ranks<P, K, V,
 
     const KIND: Kind = Kind::Ranks;
 
-    fn signature() -> UniqueId {
-        let capacity = UniqueId::from_u64(CAP);
-        let types = [type_id::<P>(), type_id::<K>(), type_id::<V>(), capacity];
-        signature("mosaik.collections.priority-queue", &types)
+    fn types() -> Types {
+        let parameters = [
+            Parameter::of::<P>("priority"),
+            Parameter::of::<K>("key"),
+            Parameter::of::<V>("value"),
+        ];
+        Types::new(&Self::type_name(), "mosaik.collections.priority-queue", parameters)
+            .with_capacity(CAP)
     }
 
     fn type_name() -> String {
@@ -86,18 +99,24 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for Ranks<P, K, V,
         self.ranking.digest()
     }
 
-    fn all(&self) -> impl Iterator<Item = (K, (P, V))> + Send + use<P, K, V, CAP> {
+    fn entries(&self) -> impl Iterator<Item = (Blob, (Blob, Blob))> + Send + use<P, K, V, CAP> {
         let all = self.ranking.clone().into_pages(false).flatten();
-        all.filter_map(|ranked| decoded(&ranked))
-            .map(|(priority, key, value)| (key, (priority, value)))
+        all.map(|Ranked { priority, key, value }| (key, (priority, value)))
     }
 
-    fn key(at: &Blob) -> Option<K> {
-        key_of(at)
+    fn decode(key: &Blob, (priority, value): &(Blob, Blob)) -> Result<(K, (P, V)), Undecodable> {
+        let entry = Entry { priority: Some(priority), key: Some(key), value };
+        Ok((entry.key()?, (entry.priority()?, entry.value()?)))
     }
 
-    fn value((priority, value): &(Blob, Blob)) -> Option<(P, V)> {
-        Some((key_of(priority)?, value_of(value)?))
+    fn compares(command: &Command) -> bool {
+        matches!(command, Command::Exchange { .. })
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Exchange { key, expected, .. } = command {
+            match_stored::<V>(expected, self.ranking.get(key).map(|(_, value)| value));
+        }
     }
 
     fn size((priority, value): &(Blob, Blob)) -> usize {
@@ -106,6 +125,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for Ranks<P, K, V,
 }
 
 /// One key with its priority and its value, decoded.
-pub(crate) fn decoded<P: OrderedKey, K: Key, V: Value>(ranked: &Ranked) -> Option<(P, K, V)> {
-    Some((key_of(&ranked.priority)?, key_of(&ranked.key)?, value_of(&ranked.value)?))
+pub(crate) fn decoded<P: OrderedKey, K: Key, V: Value>(
+    Ranked { priority, key, value }: &Ranked,
+) -> Result<(P, K, V), Undecodable> {
+    let entry = Entry { priority: Some(priority), key: Some(key), value };
+    Ok((entry.priority()?, entry.key()?, entry.value()?))
 }

@@ -3,18 +3,17 @@
 use std::{any::type_name, collections::VecDeque, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::{
-    collections::{
-        Blob, RestoreError, Sequence,
-        sequence::{Came, Command},
-    },
-    ids::UniqueId,
+use mosaik_proto::collections::{
+    Blob, RestoreError, Sequence,
+    sequence::{Came, Command},
 };
 
 use super::{Content, Held, Kind, SessionNumber};
 use crate::{
     Value,
-    key::{signature, type_id, value_of},
+    key::value_of,
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
 };
 
 /// The content of a vector on one member.
@@ -34,8 +33,8 @@ impl<T: Value> Content for Row<T> {
 
     const KIND: Kind = Kind::Row;
 
-    fn signature() -> UniqueId {
-        signature("mosaik.collections.vec", &[type_id::<T>()])
+    fn types() -> Types {
+        Types::new(&Self::type_name(), "mosaik.collections.vec", [Parameter::of::<T>("value")])
     }
 
     fn type_name() -> String {
@@ -65,16 +64,12 @@ impl<T: Value> Content for Row<T> {
         self.values.digest()
     }
 
-    fn all(&self) -> impl Iterator<Item = (u64, T)> + Send + use<T> {
-        (0..).zip(decoded(self.values.clone()))
+    fn entries(&self) -> impl Iterator<Item = (u64, Blob)> + Send + use<T> {
+        (0..).zip(self.values.clone().into_chunks(VecDeque::clone).flatten())
     }
 
-    fn key(at: &u64) -> Option<u64> {
-        Some(*at)
-    }
-
-    fn value(raw: &Blob) -> Option<T> {
-        value_of(raw)
+    fn decode(at: &u64, value: &Blob) -> Result<(u64, T), Undecodable> {
+        Ok((*at, Entry::of(value).value()?))
     }
 
     fn size(raw: &Blob) -> usize {
@@ -82,7 +77,7 @@ impl<T: Value> Content for Row<T> {
     }
 }
 
-/// All values in order.
+/// The values that decode, in order.
 pub(crate) fn decoded<T: Value>(values: Sequence) -> impl Iterator<Item = T> {
     let decoded = |chunk: &VecDeque<Blob>| -> Vec<_> {
         chunk.iter().filter_map(|value| value_of(value)).collect()

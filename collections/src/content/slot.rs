@@ -3,15 +3,14 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::{
-    collections::{Blob, Exchanged, Register, RestoreError, register::Command},
-    ids::UniqueId,
-};
+use mosaik_proto::collections::{Blob, Exchanged, Register, RestoreError, register::Command};
 
 use super::{Content, Held, Kind, SessionNumber};
 use crate::{
     Value,
-    key::{signature, type_id, value_of},
+    key::match_stored,
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
 };
 
 /// One value, or none. In one that is `ONCE` the first stays.
@@ -36,9 +35,9 @@ impl<T: Value, const ONCE: bool> Content for Slot<T, ONCE> {
 
     const KIND: Kind = if ONCE { Kind::Once } else { Kind::Cell };
 
-    fn signature() -> UniqueId {
+    fn types() -> Types {
         let kind = if ONCE { "mosaik.collections.once" } else { "mosaik.collections.cell" };
-        signature(kind, &[type_id::<T>()])
+        Types::new(&Self::type_name(), kind, [Parameter::of::<T>("value")])
     }
 
     fn type_name() -> String {
@@ -73,16 +72,22 @@ impl<T: Value, const ONCE: bool> Content for Slot<T, ONCE> {
         self.register.digest()
     }
 
-    fn all(&self) -> impl Iterator<Item = ((), T)> + Send + use<T, ONCE> {
-        self.register.get().and_then(|value| value_of(value)).map(|value| ((), value)).into_iter()
+    fn entries(&self) -> impl Iterator<Item = ((), Blob)> + Send + use<T, ONCE> {
+        self.register.get().map(|value| ((), value.clone())).into_iter()
     }
 
-    fn key((): &()) -> Option<()> {
-        Some(())
+    fn decode((): &(), value: &Blob) -> Result<((), T), Undecodable> {
+        Ok(((), Entry::of(value).value()?))
     }
 
-    fn value(raw: &Blob) -> Option<T> {
-        value_of(raw)
+    fn compares(command: &Command) -> bool {
+        matches!(command, Command::Exchange { expected: Some(_), .. })
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Exchange { expected: Some(expected), .. } = command {
+            match_stored::<T>(expected, self.register.get());
+        }
     }
 
     fn size(raw: &Blob) -> usize {

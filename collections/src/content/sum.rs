@@ -3,12 +3,11 @@
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{Change, RestoreError},
-    ids::UniqueId,
     wire,
 };
 
 use super::{Content, Held, Kind, SessionNumber};
-use crate::key::signature;
+use crate::{Undecodable, types::Types};
 
 /// The content of a counter on one member.
 #[derive(Debug)]
@@ -24,8 +23,8 @@ impl Content for Sum {
 
     const KIND: Kind = Kind::Sum;
 
-    fn signature() -> UniqueId {
-        signature("mosaik.collections.counter", &[])
+    fn types() -> Types {
+        Types::new(&Self::type_name(), "mosaik.collections.counter", [])
     }
 
     fn type_name() -> String {
@@ -58,16 +57,12 @@ impl Content for Sum {
         self.0.cast_unsigned()
     }
 
-    fn all(&self) -> impl Iterator<Item = ((), i64)> + Send + use<> {
+    fn entries(&self) -> impl Iterator<Item = ((), i64)> + Send + use<> {
         std::iter::once(((), self.0))
     }
 
-    fn key((): &()) -> Option<()> {
-        Some(())
-    }
-
-    fn value(raw: &i64) -> Option<i64> {
-        Some(*raw)
+    fn decode((): &(), value: &i64) -> Result<((), i64), Undecodable> {
+        Ok(((), *value))
     }
 
     fn size(_: &i64) -> usize {

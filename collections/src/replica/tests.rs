@@ -29,7 +29,7 @@ impl<C: Content> StateMachine for Member<C> {
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        C::signature()
+        self.replica.signature()
     }
 
     fn apply(&mut self, mut command: C::Command, context: &dyn ApplyContext) {
