@@ -141,7 +141,7 @@ impl Binding {
             Ok((command, (part, Some(declaration)))) => {
                 (Command::declaring(declaration, part, command), Some(Arc::downgrade(self)))
             }
-            Err(refusal) => return Box::pin(async move { Err(refusal.error(input)) }),
+            Err(refusal) => return refusal.fail(&self.group, input),
         };
         let sent = Ok(self.group.call(command));
         Box::pin(answered(input, sent, move |version, answer: Bytes, input| {
@@ -264,10 +264,20 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn error<T>(self, input: T) -> Error<T> {
-        match self {
+    /// The failed write. If nobody awaits it, the next awaited write fails instead.
+    pub(crate) fn fail<T: Send + Sync + 'static, R>(
+        self,
+        group: &Group<Shelves>,
+        input: T,
+    ) -> WriteFuture<T, R> {
+        let unsent = group.unsent_write();
+        let error = match self {
             Self::Encoding(why) => Error::Encoding(input, why),
             Self::Mismatch(why) => Error::Unavailable(input, why),
-        }
+        };
+        Box::pin(async move {
+            unsent.report();
+            Err(error)
+        })
     }
 }

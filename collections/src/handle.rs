@@ -168,7 +168,7 @@ impl<C: Content> Handle<C> {
     pub(crate) fn available(&self) -> Result<(), ReadError> {
         let mismatch = self.store().and_then(|(_, part)| part.mismatch()).map(Blocked::Fenced);
         let blocked = mismatch.or_else(|| match &self.admin().status().blocked {
-            Some(fenced @ Blocked::Fenced(_)) => Some(fenced.clone()),
+            Some(why @ (Blocked::Fenced(_) | Blocked::TooManyGroups)) => Some(why.clone()),
             // A store that fails after it was loaded leaves the content readable.
             Some(failed @ Blocked::StoreFailed(_)) if self.version().is_zero() => {
                 Some(failed.clone())

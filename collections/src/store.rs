@@ -4,7 +4,7 @@ use std::{
     any::TypeId,
     collections::HashMap,
     fmt,
-    future::{IntoFuture, ready},
+    future::IntoFuture,
     sync::{Arc, Mutex, PoisonError},
     vec::Vec,
 };
@@ -456,7 +456,7 @@ impl StoreTransaction {
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let sent = match self.0.command() {
             Ok(command) => Ok(self.0.group.call(command)),
-            Err(refusal) => return Box::pin(ready(Err(refusal.error(self)))),
+            Err(refusal) => return refusal.fail(&self.0.group.clone(), self),
         };
         Box::pin(answered(self, sent, |version, answer: Bytes, this| {
             if let Some(why) = Shelves::refusal(&answer) {

@@ -100,8 +100,6 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
-#[doc(hidden)]
-pub use self::{commands::UnsentWrite, versions::Versioned};
 pub use self::{
     admin::{Admin, RetireNodeError},
     barrier::SyncError,
@@ -122,4 +120,6 @@ pub use self::{
     upkeep::{Here, Upkeep},
     when::{CursorWatcher, GroupFuture, When},
 };
+#[doc(hidden)]
+pub use self::{commands::UnsentWrite, versions::Versioned};
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
