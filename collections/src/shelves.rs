@@ -307,7 +307,8 @@ impl Shelves {
     fn transact(
         &mut self,
         when: &[(Part, Condition)],
-        (then, or_else): (&[(Part, Bytes)], &[(Part, Bytes)]),
+        then: &[(Part, Bytes)],
+        or_else: &[(Part, Bytes)],
         context: &dyn ApplyContext,
     ) -> Option<Bytes> {
         let mut moved = Vec::new();
@@ -383,7 +384,7 @@ impl StateMachine for Shelves {
         let answer = match command {
             Command::Write(part, command) => self.write(part, &command, context),
             Command::Transact { when, then, or_else } => {
-                self.transact(&when, (&then, &or_else), context)
+                self.transact(&when, &then, &or_else, context)
             }
         };
         if let Some(answer) = answer {
