@@ -86,6 +86,7 @@ mod snapshots;
 mod state_sync;
 mod store;
 mod upkeep;
+mod versions;
 mod view;
 mod when;
 mod workshop;
@@ -100,8 +101,6 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
-#[doc(hidden)]
-pub use self::commands::UnsentWrite;
 pub use self::{
     admin::{Admin, RetireNodeError},
     barrier::SyncError,
@@ -122,4 +121,6 @@ pub use self::{
     upkeep::{Here, Upkeep},
     when::{CursorWatcher, GroupFuture, When},
 };
+#[doc(hidden)]
+pub use self::{commands::UnsentWrite, versions::Versioned};
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};

@@ -74,12 +74,12 @@ abilities! {
     SHARED_STREAMS = 6,
     /// Reads and answers calls with streams (FUN-08).
     CALL_STREAMS = 7,
-    /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
-    CALL_OPTIONS = 14,
     /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
     LIFECYCLE = 9,
     /// Accepts workers that report when they start and release jobs (STR-34).
-    JOB_TRACKING = 14,
+    JOB_TRACKING = 10,
+    /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
+    CALL_OPTIONS = 11,
 }
 
 /// Abilities of a peer's program beyond the first release of its wire version.

@@ -18,6 +18,7 @@ mod guests;
 mod members;
 mod moving;
 mod rollback;
+mod schemas;
 mod upgraded;
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
@@ -74,6 +75,8 @@ pub(super) struct Group {
     /// True if released versions cannot read the log.
     upgraded_only: bool,
     faults: Faults,
+    /// GRP-82: the member's schema is incompatible with the group's, so it takes no part.
+    withdrawn: bool,
     leaving: Leaving,
     published: Published,
     /// Changes that are to be looked at before the step ends.
@@ -103,6 +106,7 @@ impl Group {
             pinged: BTreeSet::new(),
             upgraded_only: false,
             faults: Faults::new(),
+            withdrawn: false,
             leaving: Leaving::No,
             published: Published::new(),
             changes: Changes::BONDS | Changes::PART,
@@ -489,6 +493,7 @@ impl Group {
         }
         // Each round does something that cannot be done twice in a row; the bound is for bugs.
         for _ in 0..16 {
+            self.judge_schemas(cx);
             while let Some(event) = self.bonds.next_event() {
                 self.on_bond(event, cx);
             }
