@@ -17,18 +17,17 @@ use mosaik_driver::{
 use mosaik_proto::ids::StoreId;
 
 use crate::{
-    Error, Version,
     catalog::{Declaration, Lookup},
     content::Kind,
-    handle::{WriteFuture, answered},
     key::EncodeError,
-    shelves::{Command, DECLARED, Part, Shelves},
+    part::Part,
+    shelves::{Command, Shelves},
     types::Types,
 };
 
 /// A collection of a store, as this node has opened it.
 pub(crate) struct Binding {
-    group: Group<Shelves>,
+    pub(crate) group: Group<Shelves>,
     writes: bool,
     name: StoreId,
     /// The name for logs.
@@ -127,54 +126,6 @@ impl Binding {
         Ok((part, Some(self.declaration.encode(part, candidates).map_err(Refusal::Encoding)?)))
     }
 
-    /// Sends a command, with the declaration if that is still needed. `result` gets the encoded
-    /// response, or `None` if that is unknown.
-    pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
-        self: &Arc<Self>,
-        input: T,
-        command: Result<impl Datum, EncodeError>,
-        result: impl FnOnce(Version, Option<&[u8]>, T) -> Result<R, Error<T>> + Send + Sync + 'static,
-    ) -> WriteFuture<T, R> {
-        let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
-        let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
-            Ok((command, (part, None))) => (Command::Write(part, command), None),
-            Ok((command, (part, Some(declaration)))) => {
-                (Command::declaring(declaration, part, command), Some(Arc::downgrade(self)))
-            }
-            Err(refusal) => return refusal.fail(&self.group, input),
-        };
-        let sent = Ok(self.group.call(command));
-        Box::pin(answered(input, sent, move |version, answer: Bytes, input| {
-            let Some(binding) = declares else { return result(version, Some(&answer), input) };
-            if let Some(why) = Shelves::refusal(&answer) {
-                binding.upgrade().inspect(|binding| binding.review());
-                return Err(Error::Unavailable(input, why));
-            }
-            // A snapshot from a released version has another response for this command.
-            result(version, answer.strip_prefix(&[DECLARED]), input)
-        }))
-    }
-
-    /// As [`call`](Self::call), for a command without a response.
-    pub(crate) fn execute<T: Send + Sync + 'static>(
-        self: &Arc<Self>,
-        input: T,
-        command: Result<impl Datum, EncodeError>,
-    ) -> WriteFuture<T> {
-        let (sent, this) =
-            (self.call(input, command, |version, _, _| Ok(version)), Arc::downgrade(self));
-        Box::pin(async move {
-            match sent.await {
-                Err(Error::Unheard(Some(version)))
-                    if this.upgrade().is_some_and(|this| this.mismatch().is_none()) =>
-                {
-                    Ok(version)
-                }
-                outcome => outcome,
-            }
-        })
-    }
-
     /// Runs once the store is online: logs a mismatch or an empty namesake, and declares the types of
     /// data from a released version, which protects it from later incompatible changes.
     pub(crate) fn review(&self) {
@@ -245,7 +196,7 @@ impl Binding {
         self.candidates.get_or_init(|| {
             let own = self.declaration.part();
             let earlier = self.types.predecessors().iter();
-            let earlier = earlier.map(|signature| Part::new(own.kind(), self.name, *signature));
+            let earlier = earlier.map(|signature| Part::new(own.kind, self.name, *signature));
             [own].into_iter().chain(earlier).collect()
         })
     }
@@ -261,23 +212,4 @@ impl fmt::Debug for Binding {
 pub(crate) enum Refusal {
     Encoding(EncodeError),
     Mismatch(String),
-}
-
-impl Refusal {
-    /// The failed write. If nobody awaits it, the next awaited write fails instead.
-    pub(crate) fn fail<T: Send + Sync + 'static, R>(
-        self,
-        group: &Group<Shelves>,
-        input: T,
-    ) -> WriteFuture<T, R> {
-        let unsent = group.unsent_write();
-        let error = match self {
-            Self::Encoding(why) => Error::Encoding(input, why),
-            Self::Mismatch(why) => Error::Unavailable(input, why),
-        };
-        Box::pin(async move {
-            unsent.report();
-            Err(error)
-        })
-    }
 }

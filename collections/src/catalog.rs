@@ -19,7 +19,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{key::EncodeError, shelves::Part, types::Types};
+use crate::{key::EncodeError, part::Part, types::Types};
 
 /// Bytes of a key that identify the name, and the name with the type names.
 const NAME: usize = 32;

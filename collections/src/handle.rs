@@ -2,6 +2,7 @@
 
 use std::{future::ready, ops::RangeBounds, pin::Pin, sync::Arc};
 
+use bytes::Bytes;
 use mosaik_driver::{
     Datum, Network,
     groups::{
@@ -20,14 +21,14 @@ use mosaik_proto::{
 
 use crate::{
     CollectionConfig, Error, Exchange, Key, ReadError, Undecodable, Value, Version, When,
-    binding::Binding,
+    binding::{Binding, Refusal},
     content::{
         Content, SessionNumber,
         entries::{ALL, Entries, between, bounds},
     },
     key::{EncodeError, key},
     replica::Replica,
-    shelves::Shelves,
+    shelves::{self, DECLARED, Shelves},
 };
 
 /// A write under way; it was sent when this was made, and goes on if this is dropped. Resolves when it is in force
@@ -304,6 +305,77 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         let command = key(at)
             .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
         self.call(at.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+    }
+}
+
+/// Writes to a collection in a store.
+impl Binding {
+    /// Sends a command, with the declaration if that is still needed. `result` gets the encoded
+    /// response, or `None` if that is unknown.
+    fn call<T: Send + Sync + 'static, R: 'static>(
+        self: &Arc<Self>,
+        input: T,
+        command: Result<impl Datum, EncodeError>,
+        result: impl FnOnce(Version, Option<&[u8]>, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+    ) -> WriteFuture<T, R> {
+        let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
+        let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
+            Ok((command, (part, None))) => (shelves::Command::Write(part, command), None),
+            Ok((command, (part, Some(declaration)))) => (
+                shelves::Command::declaring(declaration, part, command),
+                Some(Arc::downgrade(self)),
+            ),
+            Err(refusal) => return refusal.fail(&self.group, input),
+        };
+        let sent = Ok(self.group.call(command));
+        Box::pin(answered(input, sent, move |version, answer: Bytes, input| {
+            let Some(binding) = declares else { return result(version, Some(&answer), input) };
+            if let Some(why) = Shelves::refusal(&answer) {
+                binding.upgrade().inspect(|binding| binding.review());
+                return Err(Error::Unavailable(input, why));
+            }
+            // A snapshot from a released version has another response for this command.
+            result(version, answer.strip_prefix(&[DECLARED]), input)
+        }))
+    }
+
+    /// As [`call`](Self::call), for a command without a response.
+    fn execute<T: Send + Sync + 'static>(
+        self: &Arc<Self>,
+        input: T,
+        command: Result<impl Datum, EncodeError>,
+    ) -> WriteFuture<T> {
+        let (sent, this) =
+            (self.call(input, command, |version, _, _| Ok(version)), Arc::downgrade(self));
+        Box::pin(async move {
+            match sent.await {
+                Err(Error::Unheard(Some(version)))
+                    if this.upgrade().is_some_and(|this| this.mismatch().is_none()) =>
+                {
+                    Ok(version)
+                }
+                outcome => outcome,
+            }
+        })
+    }
+}
+
+impl Refusal {
+    /// The failed write. If nobody awaits it, the next awaited write fails instead.
+    pub(crate) fn fail<T: Send + Sync + 'static, R>(
+        self,
+        group: &Group<Shelves>,
+        input: T,
+    ) -> WriteFuture<T, R> {
+        let unsent = group.unsent_write();
+        let error = match self {
+            Self::Encoding(why) => Error::Encoding(input, why),
+            Self::Mismatch(why) => Error::Unavailable(input, why),
+        };
+        Box::pin(async move {
+            unsent.report();
+            Err(error)
+        })
     }
 }
 

@@ -23,6 +23,7 @@ mod map;
 mod once;
 mod opened;
 mod outcome;
+mod part;
 mod priority_queue;
 mod replica;
 mod set;

@@ -28,7 +28,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest,
     collections::{Exchanged, RestoreError, Table, table::Condition},
-    ids::{StoreId, UniqueId},
+    ids::UniqueId,
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -40,8 +40,9 @@ use crate::{
         sum::Sum,
     },
     key::Raw,
+    part::Part,
     replica::{Recent, Replica},
-    types::{Types, signature},
+    types::Types,
 };
 
 impl Kind {
@@ -57,32 +58,6 @@ impl Kind {
                 Box::new(Replica::<Ranks<Raw, Raw, Raw, { u64::MAX }>>::new(true, history, session))
             }
         }
-    }
-}
-
-/// Identifies the content of one collection in a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Part {
-    kind: Kind,
-    id: UniqueId,
-}
-
-impl Part {
-    /// The part that holds the [catalog](crate::catalog).
-    pub(crate) const CATALOG: Self = Self { kind: Kind::Entries, id: UniqueId::zero() };
-
-    /// The part of a collection that is first written with types of this signature.
-    pub(crate) fn new(kind: Kind, name: StoreId, types: UniqueId) -> Self {
-        Self { kind, id: signature("part", &[name, types]) }
-    }
-
-    pub(crate) const fn kind(&self) -> Kind {
-        self.kind
-    }
-
-    /// A part of the same kind that stays empty.
-    pub(crate) fn unused(self) -> Self {
-        Self { id: self.id.derive("unused"), ..self }
     }
 }
 

@@ -27,7 +27,8 @@ use crate::{
     content::{Content, entries::Entries},
     handle::{Handle, WriteFuture, answered, join, session, sync},
     key::EncodeError,
-    shelves::{Command, Part, Shelves},
+    part::Part,
+    shelves::{Command, Shelves},
 };
 
 /// Several collections under one name: they change in one order, a transaction can change several of them in one step,
