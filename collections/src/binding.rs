@@ -152,10 +152,22 @@ impl Binding {
                     && let Ok(command) = self.declaration.encode(part, &[])
                 {
                     // If this fails, the next write carries the declaration.
-                    drop(self.group.execute(Command::declaration(command)));
+                    self.group.execute_in_background(&Command::declaration(command));
                 }
             }
-            Ok(_) => {
+            Ok(part) => {
+                // Released versions recorded no names, so such data may or may not be this collection's.
+                let unclaimed = |shelves: &Shelves| shelves.has_unclaimed_data(part.kind);
+                if self.bound.get().is_none() && self.group.read(unclaimed) {
+                    tracing::warn!(
+                        %store,
+                        collection,
+                        opened = self.declaration.type_name(),
+                        "opening an empty collection in a store with data from an earlier version of mosaik \
+                         that no collection has opened yet; if this collection's types have changed, run \
+                         once with the former types so that they are recorded"
+                    );
+                }
                 for (_, stored) in namesakes {
                     tracing::warn!(
                         %store,

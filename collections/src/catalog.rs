@@ -3,7 +3,7 @@
 //! The catalog is a map in a reserved part, so released versions replicate it like any other. Its keys
 //! are `name ‖ family ‖ hash of the schema`, one for each version of the types that has written.
 
-use std::{ops::Bound, vec::Vec};
+use std::{collections::BTreeSet, ops::Bound, vec::Vec};
 
 use bytes::Bytes;
 use mosaik_driver::{Datum, groups::Versioned};
@@ -115,6 +115,11 @@ impl Declaration {
         let family = self.key.get(..FAMILY);
         let others = self.sharing(NAME, catalog).filter(|(key, _)| key.get(..FAMILY) != family);
         others.filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
+    }
+
+    /// All parts that the catalog names.
+    pub(crate) fn parts(catalog: &Table) -> BTreeSet<Part> {
+        catalog.iter().filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
     }
 
     /// The entries whose keys begin with the same `len` bytes.

@@ -9,10 +9,11 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
     content::slot::Slot,
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{EncodeError, value, value_of},
     opened::collection,
     undecodable::Entry,
+    write::WriteFuture,
 };
 
 /// One value or none, shared by all who open a cell of this name with the same type.

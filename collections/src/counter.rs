@@ -4,10 +4,8 @@ use mosaik_driver::Network;
 use mosaik_proto::ids::{GroupId, StoreId};
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Version, When,
-    content::sum::Sum,
-    handle::{Handle, WriteFuture},
-    opened::collection,
+    Changes, CollectionConfig, CollectionFromDef, Version, When, content::sum::Sum, handle::Handle,
+    opened::collection, write::WriteFuture,
 };
 
 /// A number that many add to, shared by all who open a counter of this name.

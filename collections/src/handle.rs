@@ -1,13 +1,12 @@
 //! One node's part in a collection, and what all handles do with it.
 
-use std::{future::ready, ops::RangeBounds, pin::Pin, sync::Arc};
+use std::{future::ready, ops::RangeBounds, sync::Arc};
 
-use bytes::Bytes;
 use mosaik_driver::{
     Datum, Network,
     groups::{
-        self, Admin, Answering, Blocked, CallFuture, ExecuteFuture, Group, GroupBuilder,
-        GroupFuture, GroupKey, Index, StateMachine, SyncError,
+        self, Admin, Blocked, Group, GroupBuilder, GroupFuture, GroupKey, Index, StateMachine,
+        SyncError,
     },
 };
 use mosaik_proto::{
@@ -28,13 +27,9 @@ use crate::{
     },
     key::{EncodeError, key},
     replica::Replica,
-    shelves::{self, DECLARED, Shelves},
+    shelves::Shelves,
+    write::{WriteFuture, answered, execute},
 };
-
-/// A write under way; it was sent when this was made, and goes on if this is dropped. Resolves when it is in force
-/// and applied here, so that reads of this node see it.
-pub type WriteFuture<T, R = Version> =
-    Pin<Box<dyn Future<Output = Result<R, Error<T>>> + Send + Sync + 'static>>;
 
 /// One node's part in a collection. All handles of it on a node share its content.
 pub(crate) struct Handle<C: Content> {
@@ -228,13 +223,10 @@ impl<C: Content> Handle<C> {
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
         match &self.home {
-            Home::Own(group) => {
-                Box::pin(in_force(input, command.map(|command| group.execute(command))))
-            }
+            Home::Own(group) => execute(group, input, command),
             Home::Store(_, part) if !part.is_declared() => part.execute(input, command),
             Home::Store(group, part) => {
-                let command = command.and_then(|command| part.write(&command));
-                Box::pin(in_force(input, command.map(|command| group.execute(command))))
+                execute(group, input, command.and_then(|it| part.write(&it)))
             }
         }
     }
@@ -263,10 +255,10 @@ impl<C: Content> Handle<C> {
             self.read(|content| content.match_stored(command));
         }
         match &self.home {
-            Home::Own(group) => {
-                let sent = command.map(|command| group.call(command));
-                Box::pin(answered(input, sent, result))
-            }
+            Home::Own(group) => match command {
+                Ok(command) => Box::pin(answered(input, group.call(command), result)),
+                Err(why) => Refusal::Encoding(why).fail(group, input),
+            },
             Home::Store(_, part) => {
                 part.call(input, command, |version, answer, input| {
                     match answer.and_then(C::Answer::decode_or_none) {
@@ -305,105 +297,5 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         let command = key(at)
             .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
         self.call(at.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
-    }
-}
-
-/// Writes to a collection in a store.
-impl Binding {
-    /// Sends a command, with the declaration if that is still needed. `result` gets the encoded
-    /// response, or `None` if that is unknown.
-    fn call<T: Send + Sync + 'static, R: 'static>(
-        self: &Arc<Self>,
-        input: T,
-        command: Result<impl Datum, EncodeError>,
-        result: impl FnOnce(Version, Option<&[u8]>, T) -> Result<R, Error<T>> + Send + Sync + 'static,
-    ) -> WriteFuture<T, R> {
-        let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
-        let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
-            Ok((command, (part, None))) => (shelves::Command::Write(part, command), None),
-            Ok((command, (part, Some(declaration)))) => (
-                shelves::Command::declaring(declaration, part, command),
-                Some(Arc::downgrade(self)),
-            ),
-            Err(refusal) => return refusal.fail(&self.group, input),
-        };
-        let sent = Ok(self.group.call(command));
-        Box::pin(answered(input, sent, move |version, answer: Bytes, input| {
-            let Some(binding) = declares else { return result(version, Some(&answer), input) };
-            if let Some(why) = Shelves::refusal(&answer) {
-                binding.upgrade().inspect(|binding| binding.review());
-                return Err(Error::Unavailable(input, why));
-            }
-            // A snapshot from a released version has another response for this command.
-            result(version, answer.strip_prefix(&[DECLARED]), input)
-        }))
-    }
-
-    /// As [`call`](Self::call), for a command without a response.
-    fn execute<T: Send + Sync + 'static>(
-        self: &Arc<Self>,
-        input: T,
-        command: Result<impl Datum, EncodeError>,
-    ) -> WriteFuture<T> {
-        let (sent, this) =
-            (self.call(input, command, |version, _, _| Ok(version)), Arc::downgrade(self));
-        Box::pin(async move {
-            match sent.await {
-                Err(Error::Unheard(Some(version)))
-                    if this.upgrade().is_some_and(|this| this.mismatch().is_none()) =>
-                {
-                    Ok(version)
-                }
-                outcome => outcome,
-            }
-        })
-    }
-}
-
-impl Refusal {
-    /// The failed write. If nobody awaits it, the next awaited write fails instead.
-    pub(crate) fn fail<T: Send + Sync + 'static, R>(
-        self,
-        group: &Group<Shelves>,
-        input: T,
-    ) -> WriteFuture<T, R> {
-        let unsent = group.unsent_write();
-        let error = match self {
-            Self::Encoding(why) => Error::Encoding(input, why),
-            Self::Mismatch(why) => Error::Unavailable(input, why),
-        };
-        Box::pin(async move {
-            unsent.report();
-            Err(error)
-        })
-    }
-}
-
-/// The version that a command made.
-async fn in_force<M: StateMachine, T>(
-    input: T,
-    sent: Result<ExecuteFuture<M>, EncodeError>,
-) -> Result<Version, Error<T>> {
-    match sent {
-        Ok(sent) => match sent.await {
-            Ok(at) => Ok(Version(at)),
-            Err(error) => Err(Error::of_command(error, input)),
-        },
-        Err(error) => Err(Error::Encoding(input, error)),
-    }
-}
-
-/// The result of a command that was answered.
-pub(crate) async fn answered<M: Answering, T, R>(
-    input: T,
-    sent: Result<CallFuture<M, M::Answer>, EncodeError>,
-    result: impl FnOnce(Version, M::Answer, T) -> Result<R, Error<T>>,
-) -> Result<R, Error<T>> {
-    match sent {
-        Ok(sent) => match sent.await {
-            Ok((at, answer)) => result(Version(at), answer, input),
-            Err(error) => Err(Error::of_call(error, input)),
-        },
-        Err(error) => Err(Error::Encoding(input, error)),
     }
 }

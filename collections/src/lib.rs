@@ -35,6 +35,7 @@ mod undecodable;
 mod vec;
 mod versioned;
 mod when;
+mod write;
 
 pub use mosaik_driver::groups::{Admin, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
@@ -48,7 +49,6 @@ pub use self::{
     counter::{Counter, CounterReader, CounterWriter},
     definition::{CollectionDef, CollectionFromDef, ReaderDef, WriterDef},
     error::Error,
-    handle::WriteFuture,
     key::{Key, OrderedKey, Value},
     map::{Map, MapReader, MapWriter},
     once::{Once, OnceReader, OnceWriter},
@@ -64,4 +64,5 @@ pub use self::{
     vec::{Vec, VecReader, VecWriter},
     versioned::{VersionError, Versioned},
     when::When,
+    write::WriteFuture,
 };

@@ -18,10 +18,11 @@ use crate::{
         Content as _,
         entries::{Entries, lend_for},
     },
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{EncodeError, key, key_of, search_key, value, value_of},
     opened::{collection, iterates},
     undecodable::Entry,
+    write::WriteFuture,
 };
 
 /// Keys with values, shared by all who open a map of this name with the same types.

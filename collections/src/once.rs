@@ -10,10 +10,11 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
     content::slot::Slot,
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{value, value_of},
     opened::collection,
     undecodable::Entry,
+    write::WriteFuture,
 };
 
 /// One value, shared by all who open it under this name with the same type: the first that is written stays for

@@ -18,10 +18,11 @@ use crate::{
         entries::bounds,
         ranks::{Ranks, decoded},
     },
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{EncodeError, key, key_of, search_key, value, value_of},
     opened::collection,
     undecodable::{self, skip},
+    write::WriteFuture,
 };
 
 /// Keys in the order of their priorities, each with a value, shared by all who open a queue of this name with the

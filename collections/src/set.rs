@@ -11,10 +11,11 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Version, When,
     content::entries::{Entries, lend_for},
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{key, key_of, search_key},
     opened::{collection, iterates},
     undecodable::Entry,
+    write::WriteFuture,
 };
 
 /// Elements, each once, shared by all who open a set of this name with the same type.

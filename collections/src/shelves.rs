@@ -227,6 +227,19 @@ impl Shelves {
         parts.get(part).is_some_and(|shelf| shelf.digest() != 0)
     }
 
+    /// True if a part of this kind has data, is not in the catalog and is not open on this node.
+    pub(crate) fn has_unclaimed_data(&self, kind: Kind) -> bool {
+        let declared = self.catalog(Declaration::parts);
+        let bare = kind.bare(0, self.session);
+        let is_bare =
+            |shelf: &dyn Shelf| (shelf as &dyn Any).type_id() == (&*bare as &dyn Any).type_id();
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.iter().any(|(part, shelf)| {
+            let unknown = *part != Part::CATALOG && !declared.contains(part);
+            unknown && is_bare(&**shelf) && shelf.digest() != 0
+        })
+    }
+
     pub(crate) fn first_with_data(&self, parts: &[Part]) -> Option<Part> {
         parts.iter().copied().find(|part| self.has_data(part))
     }

@@ -25,10 +25,11 @@ use crate::{
     OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
     binding::{Binding, Refusal},
     content::{Content, entries::Entries},
-    handle::{Handle, WriteFuture, answered, join, session, sync},
+    handle::{Handle, join, session, sync},
     key::EncodeError,
     part::Part,
     shelves::{Command, Shelves},
+    write::{WriteFuture, answered},
 };
 
 /// Several collections under one name: they change in one order, a transaction can change several of them in one step,
@@ -467,7 +468,7 @@ impl StoreTransaction {
     /// [`Error`] gives the transaction back.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let sent = match self.0.command() {
-            Ok(command) => Ok(self.0.group.call(command)),
+            Ok(command) => self.0.group.call(command),
             Err(refusal) => return refusal.fail(&self.0.group.clone(), self),
         };
         Box::pin(answered(self, sent, |version, answer: Bytes, this| {

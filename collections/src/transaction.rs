@@ -7,8 +7,9 @@ use mosaik_proto::collections::table::v2::{self as table, Command};
 use crate::{
     Exchange, Key, Value, Version,
     content::entries::{Entries, lend_for},
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{EncodeError, key, value},
+    write::WriteFuture,
 };
 
 /// A condition of a [`Transaction`].

@@ -15,10 +15,11 @@ use crate::{
         Content as _,
         row::{Row, decoded},
     },
-    handle::{Handle, WriteFuture},
+    handle::Handle,
     key::{value, value_of},
     opened::{collection, iterates},
     undecodable::Entry,
+    write::WriteFuture,
 };
 
 /// Values in a row, shared by all who open a vector of this name with the same type.

@@ -144,7 +144,8 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
     async fn enable_versions(&self) -> Result<(), Error<()>> {
         // Released versions skip an undecodable step of a store, but stop at an undecodable
         // condition. So one that gets these commands despite all checks cannot diverge.
-        if let Some((group, part)) = self.store() {
+        if let Some((group, binding)) = self.store() {
+            let part = group.read(|shelves| binding.part(shelves));
             let when = vec![(part, Condition::HasVersions)];
             let guard = shelves::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
             group.execute(guard).await.map_err(|error| Error::of_command(error, ()))?;

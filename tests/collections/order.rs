@@ -69,6 +69,12 @@ async fn an_unawaited_failure_is_reported_by_the_next_awaited_write() {
     assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
     soon(map.insert(4, Bytes::new())).await.expect("the failure is reported once");
     assert!(map.keys().eq([2, 4]));
+
+    // The same for a value that is refused before it becomes a command.
+    let values = List::<serde_json::Value>::new(&node, "values");
+    drop(values.push_back(serde_json::json!({ "unreadable": true })));
+    let next = soon(values.clear()).await;
+    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

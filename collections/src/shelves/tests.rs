@@ -101,3 +101,15 @@ async fn grp_84_a_write_before_the_store_is_loaded_finds_released_data() {
     while soon(plans.insert(2, v2::Plan::Trial)).await.is_err() {}
     assert!(plans.iter().eq([(1, v2::Plan::Paid), (2, v2::Plan::Trial)]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_data_is_unclaimed_until_its_types_open_it() {
+    let (old, _, nodes) = released().await;
+    let store = <Store>::new(&nodes[1], "shop");
+    soon(store.when().reaches(crate::Version(old.committed()))).await;
+    let unclaimed = |kind| store.group().read(|shelves| shelves.has_unclaimed_data(kind));
+    assert!(store.map::<u32, reordered::Plan>("plans").is_empty());
+    assert!(unclaimed(Kind::Entries) && !unclaimed(Kind::Row));
+    assert_eq!(store.map::<u32, v1::Plan>("plans").len(), 1);
+    assert!(!unclaimed(Kind::Entries));
+}

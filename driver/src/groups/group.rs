@@ -14,6 +14,7 @@ use super::{
     bonds::Bonds,
     cell::GroupCell,
     commands::{UnsentWrite, Until},
+    encoding,
     execute::{ExecuteFuture, ExecuteManyFuture},
     futures::QueryFuture,
     handles::Access,
@@ -160,6 +161,16 @@ impl<M: StateMachine> Group<M> {
     /// [`CommandError`](crate::groups::CommandError) says whether anything changed, or may have.
     pub fn execute(&self, command: M::Command) -> ExecuteFuture<M> {
         self.send(Until::Applied, command)
+    }
+
+    /// Sends a command of a layer above, which may be lost without the application being told.
+    #[doc(hidden)]
+    pub fn execute_in_background(&self, command: &M::Command) {
+        let callers = &self.cell.callers;
+        let encode = |batch: &mut _, long| encoding::write(command, batch, long, &callers.tracer);
+        if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
+            self.cell.out.announce();
+        }
     }
 
     /// Stands for a write that a layer above could not turn into a command.
