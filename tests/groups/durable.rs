@@ -210,6 +210,7 @@ async fn a_member_that_starts_later_joins_the_history_that_is_there() {
         all.push((node, group));
     }
     for (_, group) in &all {
-        assert_eq!(value(group).await, 2);
+        // A local read may precede the other member's write.
+        assert_eq!(soon(group.query((), Strong)).await.expect("served"), 2);
     }
 }
