@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
-    ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
+    ids::{ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     node::Event,
     rng::Rng,
@@ -145,8 +145,8 @@ impl ProducerApp {
 #[derive(Debug)]
 pub(crate) struct ConsumerApp {
     pub(crate) spec: ConsumerSpec,
-    /// Items that wait: subscription and payload bytes of each.
-    waiting: VecDeque<(SubscriptionId, u64)>,
+    /// Items that wait: subscription, payload bytes and, if known, the sender of each.
+    waiting: VecDeque<(SubscriptionId, u64, Option<PeerId>)>,
     taken: BTreeMap<SubscriptionId, (u64, u64)>,
     /// The moment until which the application takes nothing.
     pub(crate) paused_until: Instant,
@@ -164,14 +164,19 @@ impl ConsumerApp {
         }
     }
 
-    pub(crate) fn deliver(&mut self, delivery: &Delivery) {
+    pub(crate) fn deliver(&mut self, delivery: &Delivery, sender: Option<PeerId>) {
         for item in Items::new(delivery.data.clone()).flatten() {
-            self.waiting.push_back((delivery.subscription, item.len() as u64));
+            self.waiting.push_back((delivery.subscription, item.len() as u64, sender));
         }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// True if no waiting item can be from this peer.
+    pub(crate) fn has_consumed(&self, peer: PeerId) -> bool {
+        self.waiting.iter().all(|(.., sender)| sender.is_some_and(|sender| sender != peer))
     }
 
     pub(crate) fn backlog(&self) -> usize {
@@ -181,7 +186,8 @@ impl ConsumerApp {
     /// Takes items and reports it: one event per subscription concerned.
     pub(crate) fn tick(&mut self, consumer: ConsumerId) -> Vec<Event> {
         let mut touched = BTreeMap::new();
-        for (subscription, size) in self.waiting.drain(..self.spec.batch.min(self.waiting.len())) {
+        for (subscription, size, _) in self.waiting.drain(..self.spec.batch.min(self.waiting.len()))
+        {
             let taken = self.taken.entry(subscription).or_default();
             taken.0 += 1;
             taken.1 += size;

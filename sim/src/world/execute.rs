@@ -77,7 +77,10 @@ impl World {
             Action::Deliver(delivery) => {
                 let consumer = delivery.consumer;
                 let Some(app) = running.consumers.get_mut(&consumer) else { return };
-                app.deliver(&delivery);
+                let sender = running
+                    .subscriptions
+                    .get(&(streams::Owner::Consumer(consumer), delivery.subscription));
+                app.deliver(&delivery, sender.map(|(peer, _)| *peer));
                 if !mem::replace(&mut app.ticking, true) {
                     let at = (now + app.spec.every).max(app.paused_until);
                     self.queue.push(at, Task::Consume(process, consumer));

@@ -239,7 +239,8 @@ impl World {
                 let (host, from, of) = (pair.host, pair.from, pair.app.spec.items);
                 return Err(format!("{host} has {got:?} of {from}: {expected:?} of {of}"));
             }
-            if pair.running.consumers.values().all(ConsumerApp::is_idle) {
+            // A hostile host never stops sending, so one of its items may have just arrived.
+            if pair.running.consumers.values().all(|app| app.has_consumed(pair.peer)) {
                 return Ok(());
             }
             Err(format!("{} still consumes", pair.host))

@@ -49,3 +49,9 @@ fn no_faults_at_all_end_well() {
 fn an_invented_clock_is_believed_with_its_entries() {
     sweep(521..522, Faults::new);
 }
+
+/// The last check of this run falls between the arrival of a hostile host's item and its consumption.
+#[test]
+fn items_of_a_hostile_host_are_no_backlog_of_honest_streams() {
+    sweep(371..372, Faults::new);
+}
