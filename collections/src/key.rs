@@ -1,6 +1,11 @@
 //! Keys and values: the types that a collection can hold, and their encodings.
 
-use std::{any::type_name, collections::HashMap, convert::Infallible, hash::Hash};
+use std::{
+    any::{TypeId, type_name},
+    collections::HashMap,
+    convert::Infallible,
+    hash::Hash,
+};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -36,6 +41,9 @@ pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;
 /// Encodes a key that is written. Fails unless it decodes to an equal key.
 pub(crate) fn key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
     let bytes = search_key(key)?;
+    if always_decodes::<K>() {
+        return Ok(bytes);
+    }
     match K::decode_ordered(&bytes) {
         Ok(decoded) if decoded == *key => Ok(bytes),
         Ok(_) => Err("the key decodes to a different key, so it could not be looked up".into()),
@@ -59,10 +67,26 @@ pub(crate) fn key_of<K: Datum>(bytes: &[u8]) -> Option<K> {
 /// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
 pub(crate) fn value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
     let bytes = value.encode()?;
+    if always_decodes::<V>() {
+        return Ok(bytes.into());
+    }
     match V::decode(&bytes) {
         Ok(_) => Ok(bytes.into()),
         Err(error) => Err(format!("the value does not decode: {error}{}", V::ADVICE).into()),
     }
+}
+
+/// True for common types that need no check, which for strings and bytes would copy them.
+fn always_decodes<T: 'static>() -> bool {
+    let known = [
+        TypeId::of::<String>(),
+        TypeId::of::<Bytes>(),
+        TypeId::of::<Vec<u8>>(),
+        TypeId::of::<u32>(),
+        TypeId::of::<u64>(),
+        TypeId::of::<i64>(),
+    ];
+    known.contains(&TypeId::of::<T>())
 }
 
 /// Decodes a value, or logs why not.
