@@ -102,8 +102,8 @@ impl Freezing {
     fn due(&self) -> u64 {
         let held = self.held.as_ref().map_or(0, |held| held.bytes);
         if self.after == limits::SNAPSHOT_AFTER_BYTES && held > self.after {
-            // Geometric growth keeps all snapshots together below twice the final size.
-            return held.saturating_add(held / 4).min(self.log_limit() / 2);
+            // Geometric growth keeps all snapshots together near 5/3 of the final size.
+            return held.saturating_add(held / 2).min(self.log_limit() / 2);
         }
         self.after.min(limits::SNAPSHOT_AFTER_LEAST_BYTES.max(held / 2))
     }
@@ -284,7 +284,7 @@ mod tests {
             bytes += snapshots.due();
             written += bytes;
             assert!(
-                written < 2 * bytes + 4 * limits::SNAPSHOT_AFTER_BYTES,
+                written < bytes / 3 * 5 + 4 * limits::SNAPSHOT_AFTER_BYTES,
                 "{written} for {bytes}"
             );
             snapshots.loaded(
