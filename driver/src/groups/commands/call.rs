@@ -13,21 +13,20 @@ use mosaik_proto::groups::{Index, Outcome, Rejection};
 use super::gap::Gap;
 use crate::{groups::answers::Heard, sync::answer::Answer};
 
-/// The way in which a call ended.
+/// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The commands are in force, from the first place to the last.
+    /// Committed, from the first index to the last.
     Committed(Index, Index),
-    /// The command is in force at this place, and this came of it, if that is known.
+    /// Committed at this index, with the state machine's result if that is known.
     Answered(Box<Heard>),
-    /// The commands are not in force.
+    /// Not committed.
     Rejected(Rejection),
-    /// The commands are not in force: the group takes no more, because it was left, or because its
-    /// machine failed for the reason given.
+    /// Not committed: the group was left, or its state machine failed for the given reason.
     Closed(Option<Arc<str>>),
-    /// Some of the commands may be in force.
+    /// Some of the commands may have been committed.
     Unknown,
-    /// The commands are in force, but this member's machine did not apply them.
+    /// Committed, but not applied by this member's state machine.
     Fenced(Index, Index),
 }
 
@@ -54,14 +53,14 @@ impl Ending {
     }
 }
 
-/// The word of the group that a call waits for.
+/// The event that a call waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
     /// The leader has the command in its log.
     Taken,
     /// The outcome of the command.
     Applied,
-    /// The outcome of the command, and what the machine said of it.
+    /// The outcome of the command and the state machine's result.
     Answered,
 }
 
@@ -124,7 +123,7 @@ impl Drop for Call {
     }
 }
 
-/// The word about commands that ended.
+/// The outcome of a range of commands.
 #[derive(Clone, Debug)]
 pub(crate) struct Word {
     pub(crate) outcome: Outcome,
@@ -135,7 +134,7 @@ pub(crate) struct Word {
 }
 
 impl Word {
-    /// The ending of commands that stand from one place to another, if they are in force.
+    /// The ending of some of the commands; `places` gives their first and last index.
     pub(super) fn ending(&self, places: impl FnOnce(Index) -> (Index, Index)) -> Ending {
         match self.outcome {
             Outcome::Committed { index } => {
