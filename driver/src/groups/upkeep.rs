@@ -34,7 +34,7 @@ impl Here<'_> {
     }
 
     /// Probes a writer, and returns for how long earlier probes have found it silent. Call it every
-    /// [`limits::MEMBER_PROBE`](mosaik_proto::limits::MEMBER_PROBE); a longer pause starts the count anew.
+    /// [`limits::MEMBER_PROBE`](mosaik_proto::limits::MEMBER_PROBE); a longer pause resets the count.
     #[must_use]
     pub fn probe(&self, peer: &PeerId) -> Duration {
         let Site { out, shown, .. } = self.0;

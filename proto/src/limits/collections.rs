@@ -12,7 +12,7 @@ pub const LEASE_AGAIN: Duration = Duration::from_secs(1);
 pub const MEMBER_AWAY: Duration = Duration::from_secs(3);
 /// Time between the leader's probes of a member that has ephemeral entries.
 pub const MEMBER_PROBE: Duration = Duration::from_millis(250);
-/// A longer time between two probes means that the leader stalled, and the silence is counted anew.
+/// A longer time between two probes means that the leader stalled, and the silence is reset.
 pub const MEMBER_PROBE_GAP: Duration = Duration::from_millis(1_500);
 /// Keys that one expiry step examines or removes, in addition to as many as were just written.
 pub const EXPIRY_KEYS: usize = 1_024;

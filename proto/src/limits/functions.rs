@@ -18,7 +18,7 @@ pub const CALLS_PER_PEER: usize = 16 * 1_024;
 pub const CALLS: usize = 64 * 1_024;
 /// Handlers of one function that a caller knows.
 pub const HANDLERS: usize = 256;
-/// Time in which handlers that refuse for good are asked again: what they know of us may be old.
+/// Time for which a permanent refusal is retried, because the handler may have a stale entry of ours.
 pub const CALL_GRACE: Duration = Duration::from_secs(1);
 /// First wait before handlers that all refused are asked again.
 pub const CALL_AGAIN_MIN: Duration = Duration::from_millis(10);

@@ -77,7 +77,7 @@ impl Calling {
         }
     }
 
-    /// Looks at a peer anew: its entry, its tickets or its link changed.
+    /// Re-evaluates a peer: its entry, its tickets or its link changed.
     pub(in crate::functions) fn consider(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         if self.draining.get(peer).is_some_and(|link| *link != cx.link(peer)) {
             self.draining.remove(peer);
@@ -172,7 +172,7 @@ impl Calling {
 
     /// Notes that there is a link with a peer now.
     pub(in crate::functions) fn connected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        // Its entry is looked at anew: it may be that of its next life, which remembers no keys (FUN-06).
+        // Check its entry again: the peer may have restarted and lost its keys (FUN-06).
         self.consider(peer, cx);
     }
 }

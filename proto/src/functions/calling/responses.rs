@@ -110,7 +110,7 @@ impl Calling {
             let sent = !unsent.contains(&number);
             call.key.into_iter().for_each(|key| self.keys.end(key, sent));
             if !sent {
-                // Nobody had it: it goes elsewhere.
+                // The call did not start, so try another handler.
             } else if call.terms.form != Form::PLAIN {
                 // Items may have come or gone, and nobody else can go on behind them.
                 self.end(id, Err(Failure::Lost), cx);
