@@ -1,17 +1,14 @@
-//! Cost of idle nodes: packets, processor, memory.
+//! The traffic, CPU time and memory that idle nodes use.
 //!
 //! `cargo bench --bench idle [-- [--seconds S] [--nodes N] [--more M]]`
 //!
-//! `N` nodes of one network in one process, all linked to all, after they have found each other and
-//! come to rest. Packets are counted by the system in a network namespace of the bench's own
-//! (`/proc/net`): payload of UDP, so without the headers of IP and UDP, all nodes together, and
-//! each packet once. Without the right to make a namespace, the packets of the whole host are
-//! counted. Processor time is that of all threads (`/proc/self/task`). Memory is what is resident
-//! per further node when there are `M` more, which then have more links each.
+//! The nodes run in one process and are fully connected. Traffic is the UDP payload that all nodes
+//! send together, which the kernel counts in a dedicated network namespace. Without the privilege
+//! to create one, the traffic of the whole host is counted. CPU time is that of all threads. Memory
+//! is the growth of resident memory per added node, including the additional connections.
 
 #[path = "../tests/support/memory.rs"]
 mod memory;
-#[path = "../tests/support/mod.rs"]
 mod support;
 
 use std::{
@@ -20,77 +17,64 @@ use std::{
     time::{Duration, Instant},
 };
 
+use clap::Parser;
 use futures::future::join_all;
 use memory::{Counting, Memory};
 use mosaik::{Network, NetworkId, discovery::Config};
-use support::Hosts;
+use mosaik_sim::netns::Hosts;
+use support::{options, runtime::RuntimeKind};
 
 #[global_allocator]
 static HEAP: Counting = Counting;
 
-/// Quiet time before a measurement, for dials that nobody needs any more and first round trips.
-const REST: Duration = Duration::from_secs(8);
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The pause before a measurement, in which leftover dials and first round trips finish.
+const SETTLE: Duration = Duration::from_secs(8);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Limits that the results must keep: bytes of UDP, processor time, memory.
+/// The target for UDP payload, in bytes per second.
 const UDP: f64 = 4_000.0;
+/// The target for CPU time, in milliseconds per second.
 const CPU: f64 = 10.0;
+/// The target for memory, in bytes per node.
 const MEMORY: f64 = 2_000_000.0;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Parser)]
 struct Options {
-    time: Duration,
+    /// Length of the measurement
+    #[arg(long, default_value_t = 30)]
+    seconds: u64,
+    /// Number of nodes whose traffic and CPU time are measured
+    #[arg(long, default_value_t = 8)]
     nodes: usize,
+    /// Number of nodes that are added to measure memory
+    #[arg(long, default_value_t = 16)]
     more: usize,
-    /// Set in the process that runs in the namespace.
+    /// Set for the process that runs inside the network namespace
+    #[arg(long, hide = true)]
     inside: bool,
 }
 
-impl Options {
-    fn parse() -> Option<Self> {
-        let mut options = Self { time: Duration::from_secs(30), nodes: 8, more: 16, inside: false };
-        let mut bench = false;
-        let mut args = std::env::args().skip(1);
-        while let Some(arg) = args.next() {
-            let mut value = || args.next().unwrap_or_default();
-            match arg.as_str() {
-                "--bench" => bench = true,
-                "--inside" => options.inside = true,
-                "--seconds" => {
-                    options.time = Duration::from_secs(value().parse().expect("seconds"));
-                }
-                "--nodes" => options.nodes = value().parse().expect("a number of nodes"),
-                "--more" => options.more = value().parse().expect("a number of nodes"),
-                _ => {}
-            }
-        }
-        // `cargo test` starts this program without `--bench`: there is nothing to do.
-        bench.then_some(options)
-    }
-}
-
 fn main() {
-    let Some(options) = Options::parse() else { return };
+    let Some(options) = options::parse::<Options>() else { return };
     if !options.inside {
         match Hosts::new(1) {
             Ok(host) => return inside(&host),
-            Err(reason) => println!("# packets are those of the whole host: {reason}"),
+            Err(reason) => println!("# counting the traffic of the whole host: {reason}"),
         }
     }
-    let executor = tokio::runtime::Runtime::new().expect("a runtime");
-    executor.block_on(measure(options));
-    executor.shutdown_timeout(Duration::from_secs(3));
+    RuntimeKind::Tokio.block_on(measure(options));
 }
 
 /// Runs this program again in an empty network namespace.
 fn inside(host: &Hosts) {
-    let program = std::env::current_exe().expect("the bench is a file");
+    let program = std::env::current_exe().expect("the path of this program is known");
     let mut command = host.command(0, program);
     command.args(std::env::args().skip(1)).arg("--inside").stdin(Stdio::null());
-    let status = command.status().expect("it runs");
+    let status = command.status().expect("the process starts");
     assert!(status.success(), "{status}");
 }
 
+/// Adds `count` nodes, and waits until all nodes know each other and are idle.
 async fn join(network: NetworkId, all: &mut Vec<Network>, count: usize) {
     let seed = all.first().map(|node| node.local().addr());
     let nodes = (0..count).map(|_| {
@@ -101,14 +85,14 @@ async fn join(network: NetworkId, all: &mut Vec<Network>, count: usize) {
         };
         Network::builder(network).with_discovery(discovery).build()
     });
-    all.extend(join_all(nodes).await.into_iter().map(|node| node.expect("a node")));
+    all.extend(join_all(nodes).await.into_iter().map(|node| node.expect("the node starts")));
     let start = Instant::now();
     let others = all.len() - 1;
     while !all.iter().all(|node| node.discovery().catalog().peers_count() == others) {
-        assert!(start.elapsed() < PATIENCE, "they do not find each other");
+        assert!(start.elapsed() < DISCOVERY_TIMEOUT, "the nodes did not discover each other");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(SETTLE).await;
 }
 
 async fn measure(options: Options) {
@@ -116,11 +100,12 @@ async fn measure(options: Options) {
     let mut all = Vec::new();
     join(network, &mut all, 1).await;
     join(network, &mut all, options.nodes - 1).await;
-    let Options { time, nodes, more, .. } = options;
-    println!("# {nodes} idle nodes in one process, {time:?}; memory: {more} more");
-    let (cpu, sent, start) = (processor(), Sent::now(), Instant::now());
+    let Options { seconds, nodes, more, .. } = options;
+    let time = Duration::from_secs(seconds);
+    println!("# {nodes} idle nodes in one process, {time:?}, then {more} more to measure memory");
+    let (cpu, sent, start) = (precise_cpu_time(), Sent::now(), Instant::now());
     tokio::time::sleep(time).await;
-    let (cpu, now) = (processor() - cpu, Sent::now());
+    let (cpu, now) = (precise_cpu_time() - cpu, Sent::now());
     let seconds = start.elapsed().as_secs_f64();
     let packets = (now.packets - sent.packets) as f64 / seconds;
     let links = nodes * (nodes - 1) / 2;
@@ -144,7 +129,7 @@ fn result(name: &str, ours: f64, bar: f64, unit: &str) {
     println!("RESULT name={name} ours={ours:.2} bar={bar} unit={unit} {verdict}");
 }
 
-/// Packets and payload that left this network namespace.
+/// The UDP packets and payload bytes sent in this network namespace.
 #[derive(Clone, Copy, Debug)]
 struct Sent {
     packets: u64,
@@ -162,12 +147,13 @@ impl Sent {
         };
         let (v4, v6) = (field(&snmp, "Udp:", "OutDatagrams"), six("Udp6OutDatagrams"));
         let bytes = field(&netstat, "IpExt:", "OutOctets") + six("Ip6OutOctets");
-        // IP and UDP headers: 20 and 8, 40 and 8 bytes.
+        // The IP and UDP headers take 28 bytes with IPv4 and 48 with IPv6.
         Self { packets: v4 + v6, payload: bytes.saturating_sub(v4 * 28 + v6 * 48) }
     }
 }
 
-/// Reads a field from a table whose names and values stand in two lines with the same beginning.
+/// Reads a counter from a `/proc/net` table, which has a line of names and a line of values that
+/// both start with `row`.
 fn field(table: &str, row: &str, name: &str) -> u64 {
     let mut lines = table.lines().filter(|line| line.starts_with(row));
     let (Some(names), Some(values)) = (lines.next(), lines.next()) else { return 0 };
@@ -175,8 +161,8 @@ fn field(table: &str, row: &str, name: &str) -> u64 {
     at.and_then(|at| values.split_whitespace().nth(at)?.parse().ok()).unwrap_or(0)
 }
 
-/// Processor time of all threads.
-fn processor() -> Duration {
+/// Returns the CPU time of all running threads, with nanosecond resolution.
+fn precise_cpu_time() -> Duration {
     let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let times = tasks.filter_map(|task| {
         let text = fs::read_to_string(task.path().join("schedstat")).ok()?;

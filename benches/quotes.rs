@@ -1,15 +1,17 @@
-//! Cost of tickets that are TDX quotes: judged for the first time, and again.
+//! The cost of validating a TDX quote, for the first time and from the cache.
 //!
-//! `cargo bench --bench quotes`
+//! `cargo bench --bench quotes [-- REGEX]`
 //!
-//! The hardware is made up (`tee/tests/kit`), but its quotes have as many signatures and certificates as genuine ones.
-//! If `MOSAIK_TDX_FIXTURES` names the folder of samples that `tee/tests/genuine.rs` reads, one of those is measured too:
-//! lists of revoked certificates and of security levels are longer there.
+//! The quote comes from simulated hardware (`tee/tests/kit`), but has as many signatures and
+//! certificates as a real one. If `MOSAIK_TDX_FIXTURES` names a directory with the samples of
+//! `dcap-qvl` in `phala/`, a real quote is measured too. Its revocation and TCB lists are longer.
 
 #[path = "../tee/tests/kit/mod.rs"]
 mod kit;
+#[path = "support/timing.rs"]
+mod timing;
 
-use std::{env, fs, hint::black_box, path::PathBuf, time::Instant};
+use std::{env, fs, hint::black_box, path::PathBuf, process::ExitCode, time::Duration};
 
 use kit::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::{
@@ -20,31 +22,27 @@ use mosaik_proto::{
     time::UnixMillis,
 };
 use mosaik_tee::tdx::{Collateral, MeasurementsCriteria, Policy, Quote, Tdx, TdxTicket, Verifier};
+use timing::Timer;
 
-/// Limits that the results must keep, in microseconds.
+/// The time limits for a new quote and for a cached one, in microseconds.
 const VERIFY: f64 = 600.0;
 const CACHED: f64 = 1.0;
 
-/// The time of a call in microseconds, in the quickest of some rounds of many calls: the work is the same each time, and
-/// what else the machine does only adds to it.
-fn time(calls: u32, mut call: impl FnMut()) -> f64 {
-    let rounds = (0..200).map(|_| {
-        let start = Instant::now();
-        (0..calls).for_each(|_| call());
-        start.elapsed().as_secs_f64() * 1e6 / f64::from(calls)
-    });
-    rounds.fold(f64::INFINITY, f64::min)
-}
-
-fn print(name: &str, ours: f64, limit: f64) -> bool {
-    println!("RESULT name=ticket/tdx/{name} ours={ours:.3} unit=us limit={limit}");
-    ours <= limit
-}
-
-pub(crate) fn main() {
+fn main() -> ExitCode {
+    let (mut timer, mut exit) = (Timer::from_args(100, Duration::from_secs(1)), ExitCode::SUCCESS);
+    let mut time = |name: &str, limit: f64, accept: &dyn Fn() -> bool| {
+        let name = format!("ticket/tdx/{name}");
+        let timing = timer.time(&name, 1, |bencher| bencher.iter(|| assert!(accept())));
+        let Some(timing) = timing else { return };
+        println!("RESULT name={name} ours={:.3} unit=us limit={limit}", timing.median / 1e3);
+        if timing.fastest / 1e3 > limit {
+            println!("# {name}: even the fastest sample exceeds the limit of {limit} us");
+            exit = ExitCode::FAILURE;
+        }
+    };
     let maker = Maker::default();
     let collateral = Collateral::parse(&maker.collateral(&Published::default()));
-    let collateral = collateral.expect("collateral");
+    let collateral = collateral.expect("valid collateral");
     let verifier = Verifier::new(Policy::default(), collateral.into()).trusting_root(maker.root());
 
     let now = UnixMillis(NOW * 1_000);
@@ -54,37 +52,22 @@ pub(crate) fn main() {
     let report_data = TdxTicket::report_data(&peer.id(), peer.network_id(), now, until);
     let machine = Machine { report_data, ..Machine::default() };
     let quote = maker.quote(&machine);
-    let ticket = TdxTicket::new(Quote::parse(&quote).expect("a quote"), now, until);
+    let ticket = TdxTicket::new(Quote::parse(&quote).expect("a well-formed quote"), now, until);
     let ticket = Ticket::from(&ticket);
 
-    let verify = time(10, || {
-        black_box(verifier.verify(black_box(&quote), now)).expect("a good quote");
-    });
+    time("verify", VERIFY, &|| verifier.verify(black_box(&quote), now).is_ok());
     let image = MeasurementsCriteria::new().require_mrtd(machine.mrtd);
     let tdx = Tdx::baseline(image).with_verifier(verifier);
-    let cached = time(2_000, || {
-        black_box(tdx.judge(black_box(&ticket.data), &peer, now)).expect("a good ticket");
-    });
-    let mut good = print("verify", verify, VERIFY);
-    good &= print("cached", cached, CACHED);
-    if let Some(folder) = env::var_os("MOSAIK_TDX_FIXTURES").map(PathBuf::from) {
-        good &= print("verify-genuine", genuine(&folder), VERIFY);
-    }
-    if !good {
-        println!("A limit is exceeded.");
-        std::process::exit(1);
-    }
-}
+    time("cached", CACHED, &|| tdx.judge(black_box(&ticket.data), &peer, now).is_ok());
 
-/// The time for a quote of a real machine.
-fn genuine(folder: &std::path::Path) -> f64 {
-    let read = |name| fs::read(folder.join(name)).expect("a sample");
-    let collateral = String::from_utf8(read("phala/tdx_quote_collateral.json")).expect("a text");
-    let collateral = Collateral::parse(&collateral).expect("collateral");
-    let verifier = Verifier::new(Policy::default(), collateral.into());
-    let quote = read("phala/tdx_quote");
-    let now = UnixMillis(1_751_624_190_000);
-    time(10, || {
-        black_box(verifier.verify(black_box(&quote), now)).expect("a good quote");
-    })
+    if let Some(folder) = env::var_os("MOSAIK_TDX_FIXTURES").map(PathBuf::from) {
+        let collateral = fs::read_to_string(folder.join("phala/tdx_quote_collateral.json"));
+        let collateral = Collateral::parse(&collateral.expect("the sample collateral exists"));
+        let verifier =
+            Verifier::new(Policy::default(), collateral.expect("valid collateral").into());
+        let quote = fs::read(folder.join("phala/tdx_quote")).expect("the sample quote exists");
+        let now = UnixMillis(1_751_624_190_000);
+        time("verify-genuine", VERIFY, &|| verifier.verify(black_box(&quote), now).is_ok());
+    }
+    exit
 }

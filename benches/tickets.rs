@@ -1,20 +1,22 @@
-//! Cost of judging tickets.
+//! The cost of validating JWT tickets. `quotes.rs` measures TDX tickets.
 //!
-//! `cargo bench --bench tickets`
+//! `cargo bench --bench tickets [-- REGEX]`
 //!
-//! A ticket that a node sees for the first time costs a check of its signature (`ticket/jwt/<algorithm>`), and each
-//! further look next to nothing (`ticket/jwt/again`). `ticket/jwt/flood` is what 10,000 different tickets with wrong
-//! signatures cost, all shown by one peer: most are not even checked. `ticket/jwt/floods` is the same from 10,000 peers.
-//! Then come quotes of machines, as `cargo bench --bench quotes` prints them alone.
+//! | row | what is measured |
+//! |---|---|
+//! | `ticket/jwt/ALGORITHM` | verifying the signature of a new ticket |
+//! | `ticket/jwt/again` | validating a ticket that is in the cache |
+//! | `ticket/jwt/flood` | 10,000 distinct forged tickets from one peer; rate limiting rejects most of them unverified |
+//! | `ticket/jwt/floods` | the same from 10,000 peers |
 
-#[path = "quotes.rs"]
-mod quotes;
+#[path = "support/report.rs"]
+mod report;
+#[path = "support/timing.rs"]
+mod timing;
 
-use std::{
-    hint::black_box,
-    time::{Duration, Instant},
-};
+use std::{cell::LazyCell, time::Duration};
 
+use criterion::BatchSize;
 use mosaik::{
     NetworkId, SecretKey,
     discovery::PeerEntry,
@@ -24,15 +26,13 @@ use mosaik::{
         JwtTicketBuilder, Refusal, SigningKey, Ticket, TicketValidator, now,
     },
 };
+use timing::Timer;
 
-/// Tickets in a flood.
+/// The number of tickets in a flood.
 const FLOOD: u32 = 10_000;
 
 fn main() {
-    // Without `--bench` this is `cargo test`, which has nothing to do here.
-    if !std::env::args().any(|arg| arg == "--bench") {
-        return;
-    }
+    let mut timer = Timer::from_args(50, Duration::from_secs(1));
     let keys: [SigningKey; 6] = [
         Hs256::random().into(),
         Hs384::random().into(),
@@ -42,19 +42,22 @@ fn main() {
         EdDsaSigningKey::random().into(),
     ];
     let peer = entry(1);
+    let mut time = |name: &str, accept: &dyn Fn() -> bool| {
+        let name = format!("ticket/jwt/{name}");
+        if let Some(timing) = timer.time(&name, 1, |bencher| bencher.iter(|| assert!(accept()))) {
+            report::result(&name, timing.median / 1e3, "us");
+        }
+    };
     for key in keys {
-        let name = key.algorithm().to_lowercase();
         let (ticket, validator) = (issue(&key, &peer, 0), validator(&key));
-        let first = time(|| validator.verify(ticket.data(), &peer.id(), now()).is_ok());
-        println!("RESULT name=ticket/jwt/{name} ours={first:.2} unit=us");
+        let name = key.algorithm().to_lowercase();
+        time(&name, &|| validator.verify(ticket.data(), &peer.id(), now()).is_ok());
     }
     let key = SigningKey::from(Es256SigningKey::random());
     let (ticket, validator) = (issue(&key, &peer, 0), validator(&key));
-    let again = time(|| validator.judge(ticket.data(), &peer, now()).is_ok());
-    println!("RESULT name=ticket/jwt/again ours={again:.2} unit=us");
-    flood("flood", &vec![peer; FLOOD as usize]);
-    flood("floods", &(0..FLOOD).map(entry).collect::<Vec<_>>());
-    quotes::main();
+    time("again", &|| validator.judge(ticket.data(), &peer, now()).is_ok());
+    flood("ticket/jwt/flood", |_| peer.clone());
+    flood("ticket/jwt/floods", entry);
 }
 
 fn entry(n: u32) -> PeerEntry {
@@ -70,31 +73,30 @@ fn issue(key: &SigningKey, peer: &PeerEntry, n: u32) -> Ticket {
 }
 
 fn validator(key: &SigningKey) -> Jwt {
-    Jwt::with_key(key.verifying_key().expect("it is known").clone()).allow_issuer("issuer")
+    let key = key.verifying_key().expect("the signing key has a verifying key");
+    Jwt::with_key(key.clone()).allow_issuer("issuer")
 }
 
-/// Prints what one ticket with a wrong signature from each of these peers costs in total.
-fn flood(name: &str, peers: &[PeerEntry]) {
+/// Measures the total time to reject a flood, whose `n`th forged ticket comes from `sender(n)`.
+fn flood(name: &str, sender: impl Fn(u32) -> PeerEntry) {
     let wrong = SigningKey::from(Es256SigningKey::random());
-    let tickets: Vec<_> = (0..).zip(peers).map(|(n, peer)| issue(&wrong, peer, n)).collect();
-    let validator = validator(&Es256SigningKey::random().into());
-    let begin = Instant::now();
-    for (ticket, peer) in tickets.iter().zip(peers) {
-        let refusal = validator.judge(ticket.data(), peer, now());
-        assert!(matches!(refusal, Err(Refusal::Forged | Refusal::TooMany)));
-    }
-    let all = begin.elapsed().as_secs_f64() * 1e3;
-    println!("RESULT name=ticket/jwt/{name} ours={all:.1} unit=ms tickets={}", tickets.len());
-}
-
-/// Microseconds that a call takes in the quickest of many short rounds: the work is the same each time, and what else the
-/// machine does only adds to it.
-fn time(mut call: impl FnMut() -> bool) -> f64 {
-    const CALLS: u32 = 5;
-    let rounds = (0..1_000).map(|_| {
-        let begin = Instant::now();
-        assert!((0..CALLS).all(|_| black_box(call())));
-        begin.elapsed().as_secs_f64() * 1e6 / f64::from(CALLS)
+    let forge = |n| {
+        let peer = sender(n);
+        (issue(&wrong, &peer, n), peer)
+    };
+    let tickets = LazyCell::new(|| Vec::from_iter((0..FLOOD).map(forge)));
+    let timing = Timer::from_args(10, Duration::from_secs(2)).time(name, 1, |bencher| {
+        let tickets = &*tickets;
+        let reject_all = |validator: &mut Jwt| {
+            for (ticket, peer) in tickets {
+                let refusal = validator.judge(ticket.data(), peer, now());
+                assert!(matches!(refusal, Err(Refusal::Forged | Refusal::TooMany)));
+            }
+        };
+        let fresh = || validator(&Es256SigningKey::random().into());
+        bencher.iter_batched_ref(fresh, reject_all, BatchSize::PerIteration);
     });
-    rounds.fold(f64::INFINITY, f64::min)
+    if let Some(timing) = timing {
+        report::result(name, timing.median / 1e6, "ms");
+    }
 }

@@ -1,155 +1,122 @@
-//! The write-ahead log beside a bare append and fdatasync of the same bytes.
+//! The write-ahead log compared with a plain append and fdatasync of the same bytes.
 //!
-//! `cargo bench -p mosaik-driver --bench wal [-- filter…]`
+//! `cargo bench --bench wal [-- REGEX]`
 //!
-//! A batch is one write of that many commands in one run, and one sync; the peer appends the run's
-//! bytes to a file, without framing or checksum, and syncs. Both sides begin each round with an
-//! empty file in the same directory. Rounds alternate and the medians are compared, because the
-//! cost of a sync changes with the load of the disk. `wal-thread` does the same through a store's
-//! thread, with one write outstanding.
+//! One iteration writes a batch of commands and syncs it. The baseline appends the batch to a file
+//! without framing or checksums. Every sample starts with an empty file in the same directory.
+//! `wal-thread` goes through a store's thread, with one write in flight.
+
+#[path = "support/report.rs"]
+mod report;
+#[path = "support/timing.rs"]
+mod timing;
 
 use std::{
     fs::{self, File},
     io::Write as _,
-    path::{Path, PathBuf},
+    path::Path,
     sync::mpsc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use criterion::{BatchSize, Bencher};
 use mosaik_driver::storage::{LogStore, Report, StoreThread, Task, Wal};
 use mosaik_proto::{
     raft::{Kind, LogIndex, Origin, Run, Term, Ticket, Write},
     streams::item,
 };
-
-const ROUNDS: usize = 11;
-const ROUND: Duration = Duration::from_millis(250);
-/// Bytes that one round may write to the disk.
-const ROUND_BYTES: usize = 128 * 1024 * 1024;
-
-#[derive(Clone, Copy)]
-struct Row {
-    batch: u32,
-    payload: usize,
-}
-
-impl Row {
-    fn name(self) -> String {
-        let payload = if self.payload < 1024 { "16B" } else { "1KiB" };
-        format!("{}/{payload}", self.batch)
-    }
-
-    fn run(self, first: u64) -> Run {
-        let mut data = Vec::with_capacity((self.payload + item::SHORT) * self.batch as usize);
-        for n in 0..self.batch {
-            data.extend(item::short(self.payload).expect("it is short"));
-            data.resize(data.len() + self.payload, n as u8 ^ first as u8);
-        }
-        let (term, first, count) = (Term(1), LogIndex(first), self.batch);
-        Run {
-            term,
-            first,
-            count,
-            kind: Kind::Commands,
-            origin: Origin::default(),
-            data: data.into(),
-        }
-    }
-
-    /// Entries per second, if `sync` makes one batch durable.
-    fn round(self, mut sync: impl FnMut(Write)) -> f64 {
-        let batches = (ROUND_BYTES / (self.payload * self.batch as usize)).max(1);
-        let write = |batch: u64| {
-            let runs = vec![self.run(1 + batch * u64::from(self.batch))];
-            Write { runs, ..Write::default() }
-        };
-        sync(write(0));
-        let mut spent = Duration::ZERO;
-        let mut done = 0;
-        while spent < ROUND && done < batches {
-            done += 1;
-            let next = write(done as u64);
-            let start = Instant::now();
-            sync(next);
-            spent += start.elapsed();
-        }
-        done as f64 * f64::from(self.batch) / spent.as_secs_f64()
-    }
-
-    fn ours(self, place: &Path) -> f64 {
-        let mut store = Wal::new(place);
-        store.load().expect("it loads");
-        self.round(|write| {
-            store.write(&write).expect("it writes");
-            store.sync().expect("it syncs");
-        })
-    }
-
-    fn thread(self, place: &Path) -> f64 {
-        let (report, reports) = mpsc::channel();
-        let report = move |it| drop(report.send(it));
-        let thread = StoreThread::start(Box::new(Wal::new(place)), report).expect("it starts");
-        reports.recv().expect("it loads");
-        let mut ticket = Ticket(0);
-        self.round(|write| {
-            ticket.0 += 1;
-            thread.submit(Task::Write(ticket, write)).expect("it is idle");
-            let report = reports.recv().expect("it lives");
-            assert!(matches!(report, Report::Persisted(done) if done == ticket), "{report:?}");
-        })
-    }
-
-    fn theirs(self, place: &Path) -> f64 {
-        fs::create_dir_all(place).expect("a directory");
-        let mut file = File::create(place.join("log")).expect("a file");
-        self.round(|write| {
-            file.write_all(&write.runs[0].data).expect("it writes");
-            file.sync_data().expect("it syncs");
-        })
-    }
-}
+use timing::Timer;
 
 fn main() {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    // `cargo test` starts this program without `--bench`: there is nothing to do.
-    if !args.iter().any(|arg| arg == "--bench") {
-        return;
-    }
-    let filters: Vec<_> = args.iter().filter(|arg| !arg.starts_with("--")).collect();
-    for kind in ["wal", "wal-thread"] {
-        for payload in [16, 1024] {
-            for batch in [1, 64, 1024] {
-                let row = Row { batch, payload };
-                let name = format!("{kind}/{}", row.name());
-                if filters.is_empty() || filters.iter().any(|filter| name.contains(*filter)) {
-                    compare(row, &name, kind == "wal-thread");
+    let mut timer = Timer::from_args(10, Duration::from_secs(2));
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("wal-{}", std::process::id()));
+    for (size, payload) in [("16B", 16), ("1KiB", 1024)] {
+        for commands in [1, 64, 1024] {
+            let batch = Batch { commands, payload };
+            let mut rate = |kind: &str, sample: fn(Batch, &Path, &mut Bencher<'_>)| {
+                let name = format!("{kind}/{commands}/{size}");
+                let timing = timer.time(&name, commands as usize, |bencher| {
+                    sample(batch, &dir, bencher);
+                    fs::remove_dir_all(&dir).expect("the directory can be removed");
+                });
+                timing.map(|timing| (name, 1e9 / timing.median))
+            };
+            // The baseline runs between the other two, because the cost of a sync drifts.
+            let direct = rate("wal", Batch::wal);
+            let baseline = rate("append-fdatasync", Batch::append);
+            for (name, ours) in direct.into_iter().chain(rate("wal-thread", Batch::wal_thread)) {
+                match baseline {
+                    Some((_, theirs)) => {
+                        report::comparison(&name, ours, "append-fdatasync", theirs, "entries/s");
+                    }
+                    None => report::result(&name, ours, "entries/s"),
                 }
             }
         }
     }
 }
 
-fn compare(row: Row, name: &str, threaded: bool) {
-    let place: PathBuf =
-        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("wal-bench-{}", std::process::id()));
-    let clean = || drop(fs::remove_dir_all(&place));
-    let mut ours = Vec::new();
-    let mut theirs = Vec::new();
-    for _ in 0..ROUNDS {
-        clean();
-        ours.push(if threaded { row.thread(&place) } else { row.ours(&place) });
-        clean();
-        theirs.push(row.theirs(&place));
-    }
-    clean();
-    let (ours, theirs) = (median(ours), median(theirs));
-    println!(
-        "RESULT name={name} ours={ours:.0} peer=append-fdatasync theirs={theirs:.0} ratio={:.3} unit=entries/s",
-        ours / theirs
-    );
+/// The size of each write.
+#[derive(Clone, Copy)]
+struct Batch {
+    commands: u32,
+    /// Bytes per command.
+    payload: usize,
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+impl Batch {
+    fn wal(self, dir: &Path, bencher: &mut Bencher<'_>) {
+        let mut store = Wal::new(dir);
+        store.load().expect("the log opens");
+        self.iterate(bencher, |write| {
+            store.write(&write).expect("the write succeeds");
+            store.sync().expect("the sync succeeds");
+        });
+    }
+
+    fn wal_thread(self, dir: &Path, bencher: &mut Bencher<'_>) {
+        let (report, reports) = mpsc::channel();
+        let report = move |it| drop(report.send(it));
+        let thread = StoreThread::start(Box::new(Wal::new(dir)), report).expect("a thread starts");
+        reports.recv().expect("the log opens");
+        let mut ticket = Ticket(0);
+        self.iterate(bencher, |write| {
+            ticket.0 += 1;
+            thread.submit(Task::Write(ticket, write)).expect("the queue is empty");
+            let report = reports.recv().expect("the thread is running");
+            assert!(matches!(report, Report::Persisted(done) if done == ticket), "{report:?}");
+        });
+        // The report channel closes when the thread has released its files.
+        drop(thread);
+        reports.iter().for_each(drop);
+    }
+
+    fn append(self, dir: &Path, bencher: &mut Bencher<'_>) {
+        fs::create_dir_all(dir).expect("the directory can be created");
+        let mut file = File::create(dir.join("log")).expect("the file can be created");
+        self.iterate(bencher, |write| {
+            file.write_all(&write.runs[0].data).expect("the write succeeds");
+            file.sync_data().expect("the sync succeeds");
+        });
+    }
+
+    /// Times `persist` on consecutive batches. The first one creates the file and is not timed.
+    fn iterate(self, bencher: &mut Bencher<'_>, mut persist: impl FnMut(Write)) {
+        let mut writes = (1..).step_by(self.commands as usize).map(|first| self.write(first));
+        let mut next = || writes.next().expect("the range is unbounded");
+        persist(next());
+        bencher.iter_batched(next, persist, BatchSize::PerIteration);
+    }
+
+    /// Builds the batch that starts at log index `first`.
+    fn write(self, first: u64) -> Write {
+        let mut data = Vec::with_capacity((self.payload + item::SHORT) * self.commands as usize);
+        for n in 0..self.commands {
+            data.extend(item::short(self.payload).expect("the length fits a short prefix"));
+            data.resize(data.len() + self.payload, n as u8 ^ first as u8);
+        }
+        let (term, first, count) = (Term(1), LogIndex(first), self.commands);
+        let (kind, origin, data) = (Kind::Commands, Origin::default(), data.into());
+        Write { runs: vec![Run { term, first, count, kind, origin, data }], ..Write::default() }
+    }
 }

@@ -1,11 +1,12 @@
-//! A meeting point, and nodes that know nothing but its host and port. `mosaik node` is such a meeting point, ready made.
+//! A seed node, and nodes that join through its host and port. `mosaik node` is a ready-made seed
+//! node.
 //!
 //! ```text
-//! cargo run --example bootstrap                            # the meeting point, at UDP port 4400
+//! cargo run --example bootstrap                            # the seed, on UDP port 4400
 //! cargo run --example bootstrap -- --join localhost:4400   # in other terminals, or on other hosts
 //! ```
 //!
-//! Nodes that have met go on without the meeting point; only newcomers need it.
+//! Only joining nodes need the seed. Connected nodes keep working without it.
 
 use std::{net::SocketAddr, path::PathBuf, pin::pin};
 
@@ -15,19 +16,19 @@ use mosaik::{
     *,
 };
 
-/// Runs a meeting point, or a node that begins with one.
+/// Runs a seed node, or a node that joins through one.
 #[derive(Parser)]
 struct Args {
-    /// The meeting point to begin with; without it this node is one
+    /// The seed node to join through; if omitted, this node is the seed
     #[arg(long, value_name = "HOST:PORT")]
     join: Option<String>,
-    /// Only nodes in the same network meet
+    /// The name of the network to join
     #[arg(long, default_value = "bootstrap")]
     network: String,
-    /// The address at which the meeting point listens
+    /// The address on which the seed node listens
     #[arg(long, default_value = "0.0.0.0:4400")]
     listen: SocketAddr,
-    /// The directory that keeps the meeting point's key, and so its id
+    /// The directory that stores the seed node's key, which determines its id
     #[arg(long, default_value = "data/bootstrap")]
     data_dir: PathBuf,
 }
@@ -38,20 +39,25 @@ async fn main() -> anyhow::Result<()> {
     let builder = Network::builder(&args.network);
     let builder = match &args.join {
         Some(point) => builder.with_bootstrap(point),
-        // Any node is a meeting point if others know its port.
+        // Any node with a well-known port can be a seed.
         None => builder.with_addresses(args.listen).with_data_dir(args.data_dir),
     };
     let network = builder.build().await?;
     let mut events = network.discovery().events();
     println!("this is {}", network.local().id());
-    network.local().addr().addrs.iter().for_each(|addr| println!("others may --join {addr}"));
+    network
+        .local()
+        .addr()
+        .addrs
+        .iter()
+        .for_each(|addr| println!("other nodes can pass --join {addr}"));
 
     let mut stop = pin!(tokio::signal::ctrl_c());
     loop {
         tokio::select! {
             _ = &mut stop => break,
             event = events.recv() => match event {
-                Ok(Event::PeerDiscovered(peer)) => println!("met {}", peer.id()),
+                Ok(Event::PeerDiscovered(peer)) => println!("discovered {}", peer.id()),
                 Ok(Event::PeerDeparted(peer)) => println!("{peer} has left"),
                 Err(RecvError::Closed) => break,
                 _ => {}

@@ -1,9 +1,9 @@
-//! A calculator on as many computers as you like.
+//! An RPC example: any number of servers add numbers, and calls are load balanced across them.
 //!
 //! ```text
 //! cargo run --example calculator -- serve          # in several terminals
 //! cargo run --example calculator -- sum 3 4 5
-//! cargo run --example calculator -- ask 100000     # many sums at once; end some of the servers meanwhile
+//! cargo run --example calculator -- ask 100000     # concurrent calls; kill some servers meanwhile
 //! ```
 
 use std::{error::Error, time::Instant};
@@ -13,18 +13,18 @@ use futures::{StreamExt as _, stream};
 use mosaik::{declare::function, discovery::Config, functions::CallError, *};
 
 function!(
-    /// The sum of some numbers.
+    /// A function that returns the sum of a list of numbers.
     pub Sum = Vec<i64> -> Result<i64, String>, "sum"
 );
 
-/// Serves sums, or asks for them.
+/// Serves or calls a function that adds numbers.
 #[derive(Parser)]
 enum Args {
-    /// Add numbers for others until this is ended
+    /// Serve requests until stopped
     Serve,
     /// Ask for the sum of these numbers
     Sum { numbers: Vec<i64> },
-    /// Ask for so many sums, 64 at a time, and check them
+    /// Request this many sums, 64 at a time, and check the results
     Ask { count: i64 },
 }
 
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Asks for many sums, and says how many came back right.
+/// Makes `count` concurrent calls and prints how many results were correct.
 async fn ask(sum: &CallerOf<Sum>, count: i64) -> Result<(), CallError<String>> {
     let begun = Instant::now();
     let mut answers = stream::iter(0..count)
@@ -66,7 +66,7 @@ async fn ask(sum: &CallerOf<Sum>, count: i64) -> Result<(), CallError<String>> {
         }
     }
     println!(
-        "{right} of {count} right, {:.0} a second",
+        "{right} of {count} correct, {:.0} per second",
         right as f64 / begun.elapsed().as_secs_f64()
     );
     Ok(())

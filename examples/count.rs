@@ -1,4 +1,4 @@
-//! The counter of the README: the value is kept from one run to the next.
+//! The replicated counter from the groups guide. Its value persists across runs.
 
 use mosaik::{
     groups::{ApplyContext, Image, SnapshotMachine, SnapshotSync, StateMachine},

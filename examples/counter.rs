@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo run --example counter -- --data-dir data/one          # then type numbers
-//! cargo run --example counter -- --data-dir data/two          # a second member, if you like a third
+//! cargo run --example counter -- --data-dir data/two          # a second member; add more in the same way
 //! ```
 //!
 //! Each line is added to the counter. When `= 42, kept by 3 voters` is printed, the new value is on
@@ -17,7 +17,7 @@ use std::{
 };
 
 use mosaik::{
-    groups::{ApplyContext, LogReplaySync, StateMachine},
+    groups::{ApplyContext, CommandError, LogReplaySync, QueryError, StateMachine},
     *,
 };
 use tokio::time::timeout;
@@ -48,20 +48,39 @@ impl StateMachine for Counter {
     }
 }
 
-/// The directory with this member's key and its part of the log: `--data-dir <path>`.
+/// Returns the value of `--data-dir`: the directory for this member's key and log.
 fn data_dir() -> Result<PathBuf, String> {
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         if arg == "--data-dir" {
-            return args.next().map(PathBuf::from).ok_or_else(|| "--data-dir wants a path".into());
+            return args
+                .next()
+                .map(PathBuf::from)
+                .ok_or_else(|| "--data-dir requires a path".into());
         }
     }
     Err("usage: counter --data-dir <path>".into())
 }
 
-/// Prints the latest value in the whole group.
+/// Adds to the counter. A command that is refused as offline was not submitted, so it is safe to retry.
+async fn add(group: &Group<Counter>, by: i64) -> Result<(), Box<dyn Error + Send + Sync>> {
+    loop {
+        match group.execute(by).await {
+            Err(CommandError::Offline(_)) => group.when().online().await,
+            result => return Ok(result.map(drop)?),
+        }
+    }
+}
+
+/// Prints the counter's value after a linearizable read.
 async fn show(group: &Group<Counter>) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let value = group.query((), Strong).await?;
+    let value = loop {
+        match group.query((), Strong).await {
+            // No leader answered in time, for example during an election.
+            Err(QueryError::Offline(())) => group.when().online().await,
+            result => break result?,
+        }
+    };
     println!("= {value}, kept by {} voters", group.status().voters.len());
     Ok(())
 }
@@ -85,8 +104,8 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         let line = line?;
         if !line.trim().is_empty() {
             match line.trim().parse() {
-                Ok(by) => drop(group.execute(by).await?),
-                Err(_) => eprintln!("{line:?} is no number"),
+                Ok(by) => add(&group, by).await?,
+                Err(_) => eprintln!("{line:?} is not a number"),
             }
         }
         show(&group).await?;

@@ -1,14 +1,14 @@
-//! A complete driver without async: two nodes, each in a thread with an event loop of its own, over
-//! non-blocking TCP. Follow it with `docs/write-your-own-driver.md` at hand.
+//! A complete driver without async. Two nodes, each with its own thread and event loop, stream over
+//! non-blocking TCP. `docs/guides/write-your-own-driver.md` explains the code.
 //!
 //! ```text
 //! cargo run --example custom_driver
 //! ```
 //!
-//! Three parts, of which the first is the one to learn from:
+//! The example has three files. Start with this one:
 //!
 //! - this file: the loop, every action of a node, and an application on top;
-//! - `custom_driver/tcp.rs`: links over TCP. **It proves no keys and encrypts nothing**;
+//! - `custom_driver/tcp.rs`: links over TCP. **It has no authentication or encryption**;
 //! - `custom_driver/mux.rs`: channels over one connection.
 
 #[path = "custom_driver/mux.rs"]
@@ -34,10 +34,10 @@ use mosaik_proto::{
     time::{Instant, Now, UnixMillis},
 };
 
-/// Numbers from 0, eight bytes each: many times what may be under way at once.
+/// The number of 8-byte items to send. It is much larger than the flow-control window.
 const ITEMS: u64 = 200_000;
 const SIZE: u64 = 8;
-/// Items offered at once.
+/// The maximum number of items in one `Offer` event.
 const BATCH: u64 = 4_000;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -56,16 +56,16 @@ fn main() -> Result<(), Failure> {
     if arrived == ITEMS { Ok(()) } else { Err("items are missing".into()) }
 }
 
-/// Both clocks: the monotonic one drives everything, wall time only dates what is signed.
+/// Reads both clocks. Timers use the monotonic clock; wall time only dates signed entries.
 fn clocks(start: StdInstant) -> Now {
     let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     Now { mono: Instant::ZERO + start.elapsed(), wall: UnixMillis(wall.as_millis() as u64) }
 }
 
-/// One node, and everything that it needs of its host.
+/// A node together with its sockets, clock and event queue.
 struct Driver {
     node: Node,
-    /// Our own entry, and the key that signs it: nodes know no secret.
+    /// The local peer entry and its signing key. The `Node` never sees the key.
     entry: LocalEntry,
     start: StdInstant,
     tcp: tcp::Tcp,
@@ -81,7 +81,7 @@ struct Driver {
 struct App {
     online: bool,
     window: u64,
-    /// Number of items that were offered, or taken.
+    /// The number of items that the producer has offered, or that the consumer has received.
     items: u64,
 }
 
@@ -116,7 +116,7 @@ impl Driver {
         clocks(self.start)
     }
 
-    /// The loop: a wait for a socket or for the one deadline, then a turn of bounded work.
+    /// Runs the event loop: waits for a socket or the node's deadline, then does bounded work.
     fn run(mut self) -> Result<u64, Failure> {
         while !self.stopped || !self.tcp.is_idle() {
             // Any step may move the deadline, so ask for it each time. Events that the last turn
@@ -136,8 +136,8 @@ impl Driver {
         Ok(self.app.items)
     }
 
-    /// Gives the node all events, one after the other. The actions of a step are carried out, in
-    /// order, before the next event.
+    /// Feeds the queued events to the node. The actions of each step are executed in order, before
+    /// the next event.
     fn settle(&mut self) {
         let mut out = Outbox::new();
         while let Some(event) = self.events.pop_front() {
@@ -146,12 +146,13 @@ impl Driver {
         }
     }
 
-    /// Carries out any action. There is no `_` arm, so that a new action does not compile before it
-    /// has its place here. Answers are events, and wait their turn.
+    /// Executes an action. The match has no `_` arm, so a new action causes a compile error here.
+    /// Results are queued as events.
     fn execute(&mut self, action: Action) {
         let Now { mono, wall } = self.now();
         match action {
-            // To the transport. A `Dial` must be answered, sooner or later, or nobody dials again.
+            // Transport actions. Every `Dial` needs a result, or the node never dials that peer
+            // again.
             Action::Dial { peer, addrs } => {
                 if let Err(reason) = self.tcp.dial(mono, peer, &addrs) {
                     self.events.push_back(Event::DialFailed { peer, reason });
@@ -167,16 +168,16 @@ impl Driver {
             Action::CloseChannel { channel, code } => self.tcp.close_channel(channel, code),
             Action::CloseLink { link, code } => self.tcp.close_link(mono, link, code),
 
-            // To the host.
+            // Actions for the host environment.
             Action::Raise { above } => {
                 self.entry.raise(wall, above);
                 self.events.push_back(Event::LocalEntry(self.entry.signed().clone()));
             }
-            // An address book would answer with `Found`. We have none: bootstrap is all we know.
+            // An address source would respond with `Found`. This driver only has bootstrap peers.
             Action::Seek => {}
             Action::Stopped => self.stopped = true,
 
-            // To the application.
+            // Actions for the application.
             Action::Window { producer, items, bytes } => {
                 self.app.window = items.min(bytes / SIZE).min(ITEMS);
                 self.offer(producer);
@@ -187,11 +188,12 @@ impl Driver {
             }
             Action::Deliver(delivery) => self.take(delivery),
             Action::Catalog(discovery::Change::Gone { departed: true, .. }) => self.leave(),
-            // Only sent if the producer's configuration asks for items that nobody got.
+            // Emitted only if the producer is configured to report undelivered items.
             Action::Undelivered { .. } => {}
-            // The last action about a producer that was closed: a library forgets it now.
+            // The last action for a closed producer. A library would free its state here.
             Action::Finished(_) => {}
-            // Views that a library would show to its users. We asked nothing, so there is no reply.
+            // State that a library would expose. This driver sends no requests, so it gets no
+            // replies.
             Action::Reply { .. }
             | Action::Catalog(_)
             | Action::Streams(_)
@@ -200,13 +202,13 @@ impl Driver {
             | Action::CountDiscovery(_)
             | Action::CountStreams(_)
             | Action::CountGroups(_) => {}
-            // We take part in no group. A library has a machine and a store for each.
+            // This driver joins no groups. Each would need a state machine and a log store.
             Action::Group { .. } => {}
         }
     }
 
-    /// Offers as many items as the window allows, once a consumer is there. The window opens as
-    /// consumers take items, so nothing piles up in between. (A consumer's window stays 0.)
+    /// Offers as many items as the window allows, once a consumer has subscribed. The window grows
+    /// as consumers take items, which bounds the queue. On the consumer's node it stays 0.
     fn offer(&mut self, producer: ProducerId) {
         while self.app.online && self.app.items < self.app.window {
             let (first, mut data) = (self.app.items, BytesMut::new());
@@ -220,8 +222,8 @@ impl Driver {
         }
     }
 
-    /// Takes items. `Consumed` reports what the application has finished with, in totals per
-    /// subscription (we have one, of one producer); without it the producer stops after a window.
+    /// Receives items and reports the subscription's running total with `Consumed`. Without that
+    /// report, the producer stops after one window.
     fn take(&mut self, Delivery { consumer, subscription, data, .. }: Delivery) {
         for mut payload in item::Items::new(data).flatten() {
             assert_eq!(payload.get_u64(), self.app.items, "lossless and in order");
@@ -234,8 +236,8 @@ impl Driver {
         }
     }
 
-    /// Ends in good order: the farewell is signed, spread, and keeps others from dialling us. The
-    /// node goes on to act until `Stopped`.
+    /// Starts a graceful shutdown with a signed leave message, which stops peers from redialling.
+    /// The node keeps emitting actions until `Stopped`.
     fn leave(&mut self) {
         let farewell = self.entry.depart(self.now().wall);
         self.events.push_back(Event::Shutdown(farewell));

@@ -1,14 +1,15 @@
-//! Jobs for several workers, each done though workers die.
+//! A job queue that completes every job even if workers crash.
 //!
-//! Start workers in several terminals, end some of them in the middle, and add jobs from another:
+//! Start workers in several terminals, kill some of them mid-job, and add jobs from another:
 //!
 //! ```text
 //! cargo run --example jobs -- work
 //! cargo run --example jobs -- add 20
 //! ```
 //!
-//! A job is an item of a stream that the workers share. One that its worker did not confirm goes to another, so a result may
-//! come twice: who adds jobs counts each once. A job that fails three times is given up as a dead letter.
+//! A job is an item of a stream that the workers share. A job that is not acknowledged goes to
+//! another worker, so a result may arrive twice, and the submitter ignores duplicates. A job that
+//! fails three times becomes a dead letter.
 
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
@@ -16,16 +17,16 @@ use clap::Parser;
 use mosaik::{discovery::Config, streams::DeadLetter, *};
 use serde::{Deserialize, Serialize};
 
-/// Adds jobs, or does them.
+/// Submits jobs, or runs a worker.
 #[derive(Parser)]
 enum Args {
     /// Add this many jobs, and wait until all are done
     Add { count: u64 },
-    /// Do jobs until this is ended
+    /// Process jobs until stopped
     Work,
 }
 
-/// A text to be reversed.
+/// A job, which asks a worker to reverse a string.
 #[derive(Serialize, Deserialize)]
 struct Job {
     number: u64,
@@ -34,7 +35,7 @@ struct Job {
 
 #[derive(Serialize, Deserialize)]
 struct Done {
-    /// Whose job it was.
+    /// The peer that submitted the job.
     owner: PeerId,
     number: u64,
     result: String,
@@ -79,27 +80,27 @@ async fn add(network: &Network, count: u64) -> Result<(), Box<dyn Error>> {
             Some(letter) = dead_letters.recv() => {
                 let number = letter.item()?.number;
                 left.remove(&number);
-                println!("job {number}: given up, {}", letter.reason());
+                println!("job {number}: dead-lettered, {}", letter.reason());
             }
         }
     }
-    // Every job is confirmed or given up as well.
+    // Wait until every job is acknowledged or dead-lettered.
     jobs.flush().await?;
     Ok(())
 }
 
 async fn work(network: &Network) -> Result<(), Box<dyn Error>> {
     let results = network.streams().produce::<Done>();
-    // One at a time: what this worker has not begun, another can do.
+    // Prefetch only one job, so that the others stay available to idle workers.
     let jobs = network.streams().consumer::<Job>().with_window(1, 1 << 20);
     let mut jobs = jobs.shared("workers").with_ack_timeout(Duration::from_secs(10)).build();
     while let Some(job) = jobs.next().await {
         if job.repeated() {
-            println!("job {}: another began it", job.number);
+            println!("job {}: redelivered; another worker may have started it", job.number);
         }
-        // The work.
+        // Simulate the work.
         tokio::time::sleep(Duration::from_millis(500)).await;
-        // Progress buys more time. If it is too late, another worker has the job.
+        // Extend the deadline. If it has already passed, the job was given to another worker.
         if job.extend_deadline(Duration::from_secs(10)).is_err() {
             continue;
         }

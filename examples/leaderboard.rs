@@ -1,13 +1,13 @@
-//! The ten best players, kept by everybody who plays.
+//! A replicated leaderboard that keeps the ten highest scores.
 //!
-//! Three nodes in one process play; each has the same board in the end.
+//! Three nodes in one process submit scores, and all end up with the same leaderboard.
 
 use mosaik::{
     collections::{BoundedPriorityQueue, Version},
     *,
 };
 
-/// Points, names, and nothing else; of more than ten the lowest leave.
+/// Player names ranked by points. Only the ten highest scores are kept.
 type Board = BoundedPriorityQueue<u64, String, (), 10>;
 
 #[tokio::main]
@@ -18,9 +18,11 @@ async fn main() -> anyhow::Result<()> {
     nodes[0].discovery().sync_with(nodes[1].local().addr()).await?;
     nodes[0].discovery().sync_with(nodes[2].local().addr()).await?;
     let boards = nodes.each_ref().map(|node| Board::new(node, "best players"));
-    boards[0].when().online().await;
+    for board in &boards {
+        board.when().online().await;
+    }
 
-    // A hundred players at once, on any node. Their points are what chance gave them.
+    // Submit a hundred pseudorandom scores concurrently, spread over the nodes.
     let mut games = tokio::task::JoinSet::new();
     for player in 0..100 {
         let points = u64::from(UniqueId::from(format!("player {player}")).as_bytes()[0]);

@@ -1,4 +1,4 @@
-//! The first program of the README: sends one reading to whoever consumes it.
+//! The publisher from the README. It waits for a consumer and sends one reading.
 
 use mosaik::*;
 

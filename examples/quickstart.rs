@@ -1,7 +1,7 @@
 //! Two nodes in one process find each other and stream one reading. Needs no network.
 //!
 //! ```text
-//! cargo run --example quickstart
+//! cargo run -p quickstart
 //! ```
 
 use mosaik::{discovery::Config, *};
@@ -14,8 +14,8 @@ struct SensorReading {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // The network's name is all that the two have in common. They look for each other at once;
-    // without `with_local_discovery` they would do so after being alone for 8 seconds.
+    // The nodes share only the network's name. With `with_local_discovery` they search for peers
+    // immediately, instead of waiting until they need one.
     let network_id = NetworkId::from("my-app");
     let at_once = || Config::builder().with_local_discovery(true);
 
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let display = async {
         let n1 = Network::builder(network_id).with_discovery(at_once()).build().await?;
         let mut consumer = n1.streams().consume::<SensorReading>();
-        let reading = consumer.next().await.ok_or("the network ended")?;
+        let reading = consumer.next().await.ok_or("the network has shut down")?;
         println!("{:.1}", reading.temp);
         Ok::<_, Box<dyn std::error::Error>>(n1)
     };

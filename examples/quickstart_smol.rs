@@ -22,8 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn run() -> Result<(), Box<dyn std::error::Error>> {
-    // The network's name is all that the two have in common. They look for each other at once;
-    // without `with_local_discovery` they would do so after being alone for 8 seconds.
+    // The nodes share only the network's name. With `with_local_discovery` they search for peers
+    // immediately, instead of waiting until they need one.
     let network_id = NetworkId::from("my-app");
     let at_once = || Config::builder().with_local_discovery(true);
 
@@ -37,7 +37,7 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let display = async {
         let n1 = Network::builder(network_id).with_discovery(at_once()).build().await?;
         let mut consumer = n1.streams().consume::<SensorReading>();
-        let reading = consumer.next().await.ok_or("the network ended")?;
+        let reading = consumer.next().await.ok_or("the network has shut down")?;
         println!("{:.1}", reading.temp);
         Ok::<_, Box<dyn std::error::Error>>(n1)
     };

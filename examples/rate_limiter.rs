@@ -1,4 +1,4 @@
-//! One budget for all instances of a service: so many requests a second, however many instances there are.
+//! A distributed rate limiter: all instances of a service share one budget of requests per second.
 //!
 //! The budget is a map entry with a TTL of one second. Instances reserve parts of it in advance, so most requests need no
 //! round trip. Each busy instance may reserve an equal share; otherwise the leader, which writes fastest, would get it all.
@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tower::{Layer, Service};
 
-/// Requests a second, of all instances together.
+/// The number of requests per second that all instances may serve together.
 const BUDGET: u64 = 500;
-/// Requests that an instance reserves at once.
+/// The number of requests that an instance reserves at a time.
 const BATCH: u64 = 25;
 /// Time for which an instance counts as busy after its first request in a window.
 const BUSY: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const BUSY: Duration = Duration::from_secs(2);
 /// A window of one second, and how much of its budget is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Window {
-    /// Chosen by the instance that opened it.
+    /// A unique id, chosen by the instance that opened the window.
     id: Digest,
     reserved: u64,
 }
@@ -96,7 +96,7 @@ impl Limiter {
                     share.reserved += count;
                     share.window = Some(id);
                 }
-                // Another instance was first: read again.
+                // Another instance won the race, so read again.
                 Ok(_) => {}
                 // Without a quorum the remaining budget is unknown.
                 Err(_) => return false,
@@ -113,14 +113,14 @@ impl<S> Layer<S> for Limiter {
     }
 }
 
-/// A service behind the limiter.
+/// A service that passes requests on only if the rate limiter admits them.
 #[derive(Clone)]
 struct Limited<S> {
     limiter: Limiter,
     inner: S,
 }
 
-/// The answer to a request beyond the budget.
+/// The error for a request that exceeds the rate limit.
 #[derive(Debug)]
 struct TooMany;
 
@@ -137,7 +137,7 @@ where
     }
 
     fn call(&mut self, request: R) -> Self::Future {
-        // The one that said it is ready serves this request, a copy the next.
+        // Call the service instance that was polled as ready, and keep the clone for the next call.
         let copy = self.inner.clone();
         let (limiter, mut inner) = (self.limiter.clone(), std::mem::replace(&mut self.inner, copy));
         Box::pin(async move {

@@ -1,4 +1,4 @@
-//! The other half of `measure`: shows every reading.
+//! The subscriber from the README. It prints every reading that `measure` sends.
 
 use mosaik::*;
 

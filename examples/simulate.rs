@@ -1,6 +1,6 @@
-//! Your own handlers under faults: sensors stream readings to a monitor, while the network loses
-//! packets, falls apart and comes together again, and sensors crash. Virtual time, no sockets: half a
-//! minute of twenty worlds takes a second or two.
+//! Tests application code in the simulator. Sensors stream readings to a monitor under packet loss,
+//! partitions and crashes. Time is virtual and there are no sockets, so twenty runs of half a
+//! minute take a second or two.
 //!
 //! `cargo run --example simulate` runs seeds 1 to 20, `cargo run --example simulate 7` seed 7
 //! alone. A seed always gives the same run.
@@ -17,17 +17,17 @@ use mosaik_sim::{
     level2::{Host, World},
 };
 
-/// A reading: the sensor, the life of its process, and the reading's number.
+/// A reading: the sensor's id, its restart count and a sequence number.
 type Reading = (PeerId, u32, u64);
 /// The latest reading of every sensor.
 type Board = Arc<Mutex<BTreeMap<PeerId, (u32, u64)>>>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The handler of a sensor: ten readings a second for all monitors.
+/// Runs a sensor, which publishes ten readings per second.
 async fn sensor(host: Host, lives: Arc<Mutex<u32>>) {
     let life = {
-        let mut lives = lives.lock().expect("nobody panicked");
+        let mut lives = lives.lock().expect("the lock is not poisoned");
         *lives += 1;
         *lives
     };
@@ -42,18 +42,18 @@ async fn sensor(host: Host, lives: Arc<Mutex<u32>>) {
     }
 }
 
-/// The handler under test: keeps the board, and must never see a sensor go back.
+/// The program under test. It records the latest readings and checks that none is out of order.
 async fn monitor(host: Host, board: Board) {
     let network = host.network("weather").build().await.expect("a node");
     let mut readings = network.streams().consume::<Reading>();
     while let Some((sensor, life, number)) = readings.next().await {
         let now = (life, number);
-        let before = board.lock().expect("nobody panicked").insert(sensor, now);
+        let before = board.lock().expect("the lock is not poisoned").insert(sensor, now);
         assert!(before < Some(now), "{sensor} went from {before:?} back to {now:?}");
     }
 }
 
-/// Runs one world: faults for twenty seconds, then calm, then the board must be up to date.
+/// Injects faults for twenty seconds, then checks that the monitor catches up.
 fn run(seed: u64) -> Result<String, Failure> {
     let mut world = World::new(seed);
     let board = Board::default();
@@ -89,18 +89,26 @@ fn run(seed: u64) -> Result<String, Failure> {
     world.run_for(20 * SECOND)?;
     world.inject(Fault::Calm);
     world.run_for(10 * SECOND)?;
-    // Every sensor must be heard again: each shows newer readings two seconds later.
-    let before = board.lock().expect("nobody panicked").clone();
+    // Every sensor must deliver a newer reading within two seconds.
+    let before = board.lock().expect("the lock is not poisoned").clone();
     let well = |_: &World| {
-        let board = board.lock().expect("nobody panicked");
+        let board = board.lock().expect("the lock is not poisoned");
         let moves = |sensor: &PeerId| board.get(sensor) > before.get(sensor);
         let moving = board.keys().filter(|sensor| moves(sensor)).count();
-        if moving == 3 { Ok(()) } else { Err(format!("{moving} of 3 sensors are heard")) }
+        if moving == 3 {
+            Ok(())
+        } else {
+            Err(format!("{moving} of 3 sensors deliver new readings"))
+        }
     };
     world.run_until_holds(world.now() + 2 * SECOND, well)?;
-    let board = board.lock().expect("nobody panicked");
+    let board = board.lock().expect("the lock is not poisoned");
     let lives: u32 = board.values().map(|(life, _)| life).sum();
-    Ok(format!("well, after {lives} lives of {} sensors; {}", board.len(), world.trace_hash()))
+    Ok(format!(
+        "passed, with {lives} starts of {} sensors; trace {}",
+        board.len(),
+        world.trace_hash()
+    ))
 }
 
 fn main() -> Result<(), Failure> {

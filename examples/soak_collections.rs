@@ -1,7 +1,8 @@
-//! A member with a collection of every kind, as the soak of collections uses it:
+//! The child process of the collections soak test, which opens one collection of every kind:
 //! `cargo run --release -p mosaik-sim -- soak --collections`.
 //!
-//! It speaks the lines of `mosaik_sim::collections::soak` until it is killed or its input ends.
+//! It follows the line protocol of `mosaik_sim::collections::soak` until it is killed or its
+//! standard input is closed.
 
 use std::{
     io::Write,
@@ -32,18 +33,18 @@ struct Options {
     /// The directory for the member's data
     #[arg(long)]
     dir: PathBuf,
-    /// The seed of what this process writes; without one it only reads
+    /// The random seed for this process's writes; without one it only reads
     #[arg(long)]
     writes: Option<u64>,
 }
 
-/// A collection of this process.
-struct Desk {
+/// The environment in which the workload of one collection runs.
+struct Environment {
     kind: Kind,
     over: Arc<AtomicBool>,
 }
 
-impl Site for Desk {
+impl Site for Environment {
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send {
         tokio::time::sleep(time)
     }
@@ -64,7 +65,7 @@ impl Site for Desk {
 
 fn say(line: &str) {
     let mut out = std::io::stdout().lock();
-    // An error means that nobody reads; the end of the input will show that too.
+    // A write error means that the parent has exited, which also closes stdin.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
 }
 
@@ -86,7 +87,7 @@ async fn main() -> anyhow::Result<()> {
     let over = Arc::new(AtomicBool::new(false));
     let (begin, begun) = channel(false);
     let online = Kind::ALL.map(|kind| {
-        let desk = Desk { kind, over: Arc::clone(&over) };
+        let desk = Environment { kind, over: Arc::clone(&over) };
         match options.writes {
             Some(seed) => write_and_watch(&network, desk, seed, begun.clone()),
             None => {
@@ -117,14 +118,14 @@ async fn main() -> anyhow::Result<()> {
         }
     };
     tokio::task::spawn_blocking(heard).await?;
-    // Background tasks may still run; they must not hold the process.
+    // Exit without waiting for background tasks.
     std::process::exit(0)
 }
 
-/// Opens a collection, and writes to it as soon as that may begin. Resolves when it is online.
+/// Opens a collection and starts its write workload. Resolves when the collection is online.
 fn write_and_watch(
     network: &Network,
-    desk: Desk,
+    desk: Environment,
     seed: u64,
     mut begun: Receiver<bool>,
 ) -> groups::GroupFuture<()> {

@@ -1,6 +1,6 @@
-//! A durable member of a group, as the soak run uses it: `cargo run --release -p mosaik-sim -- soak`.
+//! A durable group member, which `cargo run --release -p mosaik-sim -- soak` runs as a child process.
 //!
-//! It reads questions from standard input and writes answers to standard output, a line each
+//! It reads requests from standard input and writes responses to standard output, one per line
 //! (`mosaik_sim::soak::protocol`), until it is killed or its input ends.
 
 use std::{
@@ -27,10 +27,10 @@ use mosaik_sim::soak::{
 /// A member of the group that the soak run uses.
 #[derive(Parser, Debug)]
 struct Options {
-    /// The name of the network, from which the group's key is made too
+    /// The name of the network, from which the group's key is also derived
     #[arg(long)]
     network: String,
-    /// The text from which this member's key is made; the same text gives the same peer again
+    /// The text from which this member's key is derived; the same text gives the same peer id
     #[arg(long)]
     secret: String,
     /// The address to listen at
@@ -39,16 +39,16 @@ struct Options {
     /// The directory for the member's store
     #[arg(long)]
     dir: PathBuf,
-    /// Members that must be there before the first command.
+    /// The minimum number of members needed to bootstrap the group.
     #[arg(long)]
     founders: usize,
 }
 
-/// The store of the soak run as a replicated machine. Commands travel as they are printed.
+/// The replicated state machine of the soak test. Commands are replicated as text.
 #[derive(Debug, Default)]
 struct Machine(Store);
 
-/// A query of the machine.
+/// A query to the state machine.
 #[derive(Debug)]
 enum Question {
     Value(u64),
@@ -58,7 +58,7 @@ enum Question {
 
 /// The result of a query.
 #[derive(Debug)]
-enum Said {
+enum QueryResponse {
     Value(Option<u64>),
     Swapped(Option<bool>),
     All(Box<Store>),
@@ -67,7 +67,7 @@ enum Said {
 impl StateMachine for Machine {
     type Command = String;
     type Query = Question;
-    type QueryResult = Said;
+    type QueryResult = QueryResponse;
     type StateSync = SnapshotSync<Self>;
 
     fn signature(&self) -> UniqueId {
@@ -78,11 +78,13 @@ impl StateMachine for Machine {
         self.0.apply(&command.parse().expect("a command of ours"));
     }
 
-    fn query(&self, question: Question) -> Said {
+    fn query(&self, question: Question) -> QueryResponse {
         match question {
-            Question::Value(key) => Said::Value(self.0.value(key)),
-            Question::Swapped { client, number } => Said::Swapped(self.0.swapped(client, number)),
-            Question::All => Said::All(Box::new(self.0.clone())),
+            Question::Value(key) => QueryResponse::Value(self.0.value(key)),
+            Question::Swapped { client, number } => {
+                QueryResponse::Swapped(self.0.swapped(client, number))
+            }
+            Question::All => QueryResponse::All(Box::new(self.0.clone())),
         }
     }
 
@@ -99,7 +101,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// The store's text is its snapshot.
+/// The snapshot is the text form of the key-value store.
 impl SnapshotMachine for Machine {
     fn freeze(&self) -> Image {
         let store = self.0.clone();
@@ -145,24 +147,29 @@ async fn main() -> anyhow::Result<()> {
     let asked = tokio::task::spawn_blocking(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             match line.parse() {
-                Ok(ask) => on(ask, &network, &group, &runtime),
+                Ok(ask) => handle_request(ask, &network, &group, &runtime),
                 Err(error) => eprintln!("{error}"),
             }
         }
     });
     asked.await?;
-    // Background tasks may still run; they must not hold the process.
+    // Exit without waiting for background tasks.
     std::process::exit(0)
 }
 
 fn say(answer: &Answer) {
     let mut out = std::io::stdout().lock();
-    // An error means that nobody reads; the end of the input will show that too.
+    // A write error means that the parent has exited, which also closes stdin.
     let _ = writeln!(out, "{answer}").and_then(|()| out.flush());
 }
 
-/// Begins to answer. Commands have been handed to the group when this returns.
-fn on(ask: Ask, network: &Network, group: &Arc<Group<Machine>>, runtime: &tokio::runtime::Handle) {
+/// Starts handling a request. A command has been submitted to the group when this returns.
+fn handle_request(
+    ask: Ask,
+    network: &Network,
+    group: &Arc<Group<Machine>>,
+    runtime: &tokio::runtime::Handle,
+) {
     match ask {
         Ask::Known(address) => match address.parse::<EndpointAddr>() {
             Ok(address) => {
@@ -185,7 +192,7 @@ fn on(ask: Ask, network: &Network, group: &Arc<Group<Machine>>, runtime: &tokio:
             let asked = group.query(Question::Value(key), Strong);
             runtime.spawn(async move {
                 say(&match asked.await.map(|answer| answer.into()) {
-                    Ok(Said::Value(value)) => Answer::Value(id, value),
+                    Ok(QueryResponse::Value(value)) => Answer::Value(id, value),
                     Ok(other) => Answer::Refused(id, format!("{other:?}")),
                     Err(error) => Answer::Refused(id, error.to_string()),
                 });
@@ -195,7 +202,7 @@ fn on(ask: Ask, network: &Network, group: &Arc<Group<Machine>>, runtime: &tokio:
             let asked = group.query(Question::All, Strong);
             runtime.spawn(async move {
                 say(&match asked.await.map(|answer| answer.into()) {
-                    Ok(Said::All(store)) => Answer::Dump(id, store),
+                    Ok(QueryResponse::All(store)) => Answer::Dump(id, store),
                     Ok(other) => Answer::Refused(id, format!("{other:?}")),
                     Err(error) => Answer::Refused(id, error.to_string()),
                 });
@@ -210,15 +217,15 @@ fn on(ask: Ask, network: &Network, group: &Arc<Group<Machine>>, runtime: &tokio:
     }
 }
 
-/// Whether a swap took place, asked of this member, which has just applied it.
+/// Queries the local state machine for the result of a swap that it has just applied.
 async fn swapped(group: &Group<Machine>, command: &Command) -> Option<bool> {
     let Command { client, number, update, .. } = *command;
     if matches!(update, Update::Put(_)) {
         return None;
     }
     match group.query(Question::Swapped { client, number }, Weak).await.ok()?.into() {
-        Said::Swapped(swapped) => swapped,
-        Said::Value(_) | Said::All(_) => None,
+        QueryResponse::Swapped(swapped) => swapped,
+        QueryResponse::Value(_) | QueryResponse::All(_) => None,
     }
 }
 
@@ -234,7 +241,7 @@ fn failed(id: u64, error: &CommandError<Machine>) -> Answer {
         CommandError::Unknown(_) | CommandError::GroupTerminated => {
             Answer::Unknown(id, error.to_string())
         }
-        // The command is in force, though this member's machine cannot tell its effect.
+        // The command committed, but its result is unavailable on this member.
         CommandError::Fenced(_) => Answer::Done(id, None),
     }
 }

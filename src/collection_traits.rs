@@ -1,16 +1,16 @@
-//! Collections as types: what `collection!` implements.
+//! The traits that `collection!` implements.
 
 use mosaik_driver::Network;
 
 /// A declared collection that this program can read.
 pub trait CollectionReader {
-    /// The collection to read.
+    /// The read-only handle type.
     type Reader;
 
-    /// Opens the collection to read.
+    /// Opens the collection for reading.
     fn reader(network: &Network) -> Self::Reader;
 
-    /// The same, once it is online.
+    /// Opens the collection for reading, and resolves once it is online.
     fn online_reader(
         network: &Network,
     ) -> impl Future<Output = Self::Reader> + Send + Sync + 'static;
@@ -18,19 +18,19 @@ pub trait CollectionReader {
 
 /// A declared collection that this program can write.
 pub trait CollectionWriter {
-    /// The collection to read and write.
+    /// The read-write handle type.
     type Writer;
 
-    /// Opens the collection to read and write.
+    /// Opens the collection for reading and writing.
     fn writer(network: &Network) -> Self::Writer;
 
-    /// The same, once it is online.
+    /// Opens the collection for reading and writing, and resolves once it is online.
     fn online_writer(
         network: &Network,
     ) -> impl Future<Output = Self::Writer> + Send + Sync + 'static;
 }
 
-/// What reads a declared collection.
+/// The read-only handle type of a declared collection.
 pub type ReaderOf<C> = <C as CollectionReader>::Reader;
-/// What writes a declared collection.
+/// The read-write handle type of a declared collection.
 pub type WriterOf<C> = <C as CollectionWriter>::Writer;

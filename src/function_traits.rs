@@ -1,4 +1,4 @@
-//! Functions as types: what `function!` implements.
+//! The traits that `function!` implements.
 
 use futures::Stream;
 #[cfg(doc)]
@@ -13,14 +13,14 @@ use mosaik_driver::{
 
 /// A declared function that this program can serve.
 pub trait FunctionHandler {
-    /// The argument.
+    /// The request type.
     type Req: Datum;
-    /// The result.
+    /// The response type.
     type Res: Datum;
-    /// The function's own error.
+    /// The application error type.
     type Err: Datum;
 
-    /// A handler of the function, to be configured further.
+    /// Returns a handler builder with the declared settings.
     fn handler_builder(network: &Network) -> handler::Builder<'_, Self::Req, Self::Res, Self::Err>;
 
     /// Serves the function with this closure.
@@ -35,7 +35,8 @@ pub trait FunctionHandler {
         Self::handler_builder(network).serve(function)
     }
 
-    /// Serves the function with a closure whose answer is a stream, for [`Caller::stream`].
+    /// Serves the function with a closure that returns a stream of responses, for
+    /// [`Caller::stream`].
     ///
     /// # Errors
     /// [`BuilderError`] if the node serves the function already.
@@ -65,22 +66,22 @@ pub trait FunctionHandler {
 
 /// A declared function that this program can call.
 pub trait FunctionCaller {
-    /// What calls the function.
+    /// The type that calls the function.
     type Caller;
 
-    /// A caller of the function.
+    /// Creates a caller with the declared settings.
     fn caller(network: &Network) -> Self::Caller;
 
-    /// The same, once there is somebody who serves it.
+    /// Creates a caller, and resolves once a handler is available.
     fn online_caller(
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;
 }
 
-/// What serves a declared function.
+/// The handler type of a declared function.
 pub type HandlerOf<F> =
     Handler<<F as FunctionHandler>::Req, <F as FunctionHandler>::Res, <F as FunctionHandler>::Err>;
-/// What calls a declared function.
+/// The caller type of a declared function.
 pub type CallerOf<F> = <F as FunctionCaller>::Caller;
 
 /// The id of a function that is declared without one.

@@ -1,9 +1,10 @@
-//! mosaik: a runtime for self-organizing, leaderless distributed systems.
+//! Self-organizing distributed systems: typed pub/sub, RPC and replicated state without a broker.
 //!
-//! A node starts with a network name and perhaps one known peer. From then on nodes discover each
-//! other and stream typed data, over QUIC, admitted by their keys and tickets.
+//! A node starts with a network name and, optionally, the address of a seed. Nodes discover each
+//! other and connect over QUIC, authenticated by their keys. The [`manual`] has a tutorial and a
+//! guide for each feature.
 //!
-//! ```
+//! ```no_run
 //! use mosaik::*;
 //! use serde::{Deserialize, Serialize};
 //!
@@ -14,37 +15,49 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let network_id = NetworkId::from("my-app");
-//! let n0 = Network::new(network_id).await?;
-//! let n1 = Network::new(network_id).await?;
-//! n1.discovery().dial(n0.local().addr()).await; // or wait until they find each other
+//! let sensor = Network::new("my-app").await?;
+//! let display = Network::new("my-app").await?;
 //!
-//! let producer = n0.streams().produce::<SensorReading>();
-//! let mut consumer = n1.streams().consume::<SensorReading>();
-//! producer.when().subscribed().minimum_of(1).await;
-//! producer.send(SensorReading { temp: 21.5 }).await?;
+//! let producer = sensor.streams().produce::<SensorReading>();
+//! let mut consumer = display.streams().consume::<SensorReading>();
+//! producer.send(SensorReading { temp: 21.5 }).await?; // waits for a consumer
 //! assert_eq!(consumer.next().await.unwrap().temp, 21.5);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # Where things are
+//! # Overview
 //!
-//! - [`Network`]: a running node, on tokio (feature `tokio`, on by default). Its methods are those
-//!   of [`driver::Network`], which is also what functions for nodes of any runtime take.
-//! - `smol::Network`: the same on smol, with the feature `smol`. Both may be on; nodes of either
-//!   kind speak the same protocol. Without `tokio` the root has no `Network`: a feature adds names
-//!   and never changes what one means.
-//! - [`discovery`]: finding peers, and our own entry. [`streams`]: typed data. [`functions`]: typed calls.
-//!   [`groups`] and [`collections`]: what nodes agree on. [`tickets`]: credentials.
-//! - [`declare`]: macros that declare streams, functions and collections once for all ends.
-//! - [`proto`]: the protocol cores without I/O, for your own event loop or a simulator.
+//! - [`Network`] is a running node on tokio. Its methods are documented on [`driver::Network`],
+//!   which is independent of the runtime.
+//! - [`streams`]: pub/sub and job queues.
+//! - [`functions`]: remote procedure calls (RPC).
+//! - [`collections`]: replicated maps, sets, queues and counters.
+//! - [`groups`]: Raft for your own state machine.
+//! - [`discovery`] finds peers, and [`tickets`] authorize them.
+//! - [`declare`]: macros that declare a stream, function or collection once for all nodes.
+//! - [`proto`]: the sans-I/O protocol cores, for your own event loop.
+//!
+//! # Feature flags
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `tokio` (default) | [`Network`] |
+//! | `smol` | `smol::Network`; may be combined with `tokio` |
+//! | `prometheus` | an HTTP endpoint for metrics |
+//! | `otel` | OpenTelemetry trace propagation |
+//! | `dht` | discovery through the Mainline DHT |
+//! | `upnp` | port mapping by UPnP |
+//! | `tdx`, `libtdx-attest` | Intel TDX attestation, optionally through Intel's library |
 
 mod collection_traits;
 mod function_traits;
+#[cfg(any(doc, doctest))]
+pub mod manual;
 mod stream_traits;
 #[cfg(feature = "tdx")]
 pub mod tee;
+mod watched_file;
 
 #[doc(hidden)]
 pub use mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl};
@@ -87,12 +100,14 @@ pub use stream_traits::{ConsumerOf, ProducerOf, StreamConsumer, StreamProducer, 
 #[cfg(feature = "tdx")]
 pub use tee::tdx;
 
-/// Nodes: their configuration and what can go wrong with it.
+/// Node configuration, reachability, diagnostics and errors.
 pub mod network {
-    pub use mosaik_driver::{Addresses, Admission, Config as NetworkConfig, Error, LocalNode};
+    pub use mosaik_driver::{
+        Addresses, Admission, Config as NetworkConfig, Error, LocalNode, quic::CongestionControl,
+    };
     pub use mosaik_proto::{
         crypto::ParseSecretKeyError,
-        links::{LimitsError, LinkLimits},
+        links::{LimitsError, LinkLimits, SecretError, Secrets},
         reach::{ParseRelayModeError, Reachability, RelayMode, Way},
         refusals::{By, Refusal},
         why::{Finding, Reason, Topic, What, Why},
@@ -107,9 +122,9 @@ pub mod network {
 
 /// Nodes on smol.
 ///
-/// A program that has `use mosaik::*` and uses the crate `smol` too names that crate `::smol`.
+/// After `use mosaik::*`, refer to the `smol` crate as `::smol`.
 ///
-/// ```
+/// ```no_run
 /// use mosaik::smol::{Network, block_on};
 ///
 /// block_on(async {
@@ -124,7 +139,7 @@ pub mod smol {
     pub use mosaik_driver_smol::{Executor, Network, NetworkBuilder, Smol, block_on};
 }
 
-/// Discovery of peers: the catalog, its events, and our own entry.
+/// Peer discovery: the catalog of known peers, its events, and the local node's entry.
 pub mod discovery {
     pub use mosaik_driver::discovery::{
         Catalog, ConfigBuilder, ConfigError, Discovery, Error, Event, Events, Lagged, RecvError,
@@ -147,7 +162,7 @@ pub mod discovery {
     }
 }
 
-/// Typed data from producers to consumers.
+/// Typed pub/sub streams and job queues.
 pub mod streams {
     pub use mosaik_driver::streams::*;
 
@@ -160,7 +175,7 @@ pub mod streams {
     pub use worker::{Job, JobExpired, Worker};
 }
 
-/// Functions: typed calls to whoever serves them, without an address.
+/// Typed RPC, addressed by function name and load balanced across the nodes that serve it.
 ///
 /// ```no_run
 /// use mosaik::{declare::function, *};
@@ -169,9 +184,9 @@ pub mod streams {
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let (here, there) = (Network::new("my-app").await?, Network::new("my-app").await?);
-/// let handler = Double::handler(&here, |n, _| async move { Ok(2 * n) })?;
-/// assert_eq!(Double::caller(&there).call(21).await?, 42);
+/// # let (server, client) = (Network::new("my-app").await?, Network::new("my-app").await?);
+/// let handler = Double::handler(&server, |n, _| async move { Ok(2 * n) })?;
+/// assert_eq!(Double::caller(&client).call(21).await?, 42);
 /// # drop(handler);
 /// # Ok(())
 /// # }
@@ -184,9 +199,9 @@ pub mod functions {
     };
 }
 
-/// Groups: members that agree on one order of commands (Raft).
+/// Raft groups that replicate your own state machine.
 ///
-/// ```
+/// ```no_run
 /// use mosaik::{groups::{ApplyContext, LogReplaySync, StateMachine}, *};
 ///
 /// #[derive(Default)]
@@ -217,11 +232,9 @@ pub mod functions {
 /// let network = Network::new("my-app").await?;
 /// let key = GroupKey::from_secret("the counter of my app");
 /// let group = network.groups().with_key(key).with_state_machine(Counter::default()).join();
-/// # if false { // a doc test must not join other processes on this host
 /// group.when().online().await;
 /// group.execute(42).await?;
 /// assert_eq!(group.query((), Strong).await?, 42);
-/// # }
 /// # Ok(())
 /// # }
 /// ```
@@ -229,8 +242,7 @@ pub mod groups {
     pub use mosaik_driver::groups::*;
 }
 
-/// Collections that many nodes share: like those of the standard library, with the same content on all nodes that
-/// open one under the same name.
+/// Replicated collections, with the same content on all nodes that open them under the same name.
 ///
 /// ```no_run
 /// use mosaik::{collections::Map, *};
@@ -251,7 +263,7 @@ pub mod collections {
     pub use crate::collection_traits::{CollectionReader, CollectionWriter, ReaderOf, WriterOf};
 }
 
-/// Credentials in a peer's entry, and the validators that judge them.
+/// Signed credentials that authorize peers, and the validators that verify them.
 pub mod tickets {
     pub use mosaik_proto::{
         ids::TicketClass,
@@ -264,11 +276,13 @@ pub mod tickets {
     pub use mosaik_tee::tdx::Tdx;
     pub use mosaik_tickets::*;
 
-    /// Signed durations, as [`Expiration::after`] takes them.
+    pub use crate::watched_file::{FileError, WatchedFile};
+
+    /// The signed duration type that [`Expiration::after`] takes.
     pub use chrono::{Duration, Duration as ChronoDuration};
 }
 
-/// Ids, encodings, and ways to show them.
+/// Ids, encodings and formatting helpers.
 pub mod primitives {
     pub use bytes::{self, Bytes, BytesMut};
     pub use mosaik_driver::{Datum, OneOrMany as IntoIterOrSingle, Variant};
@@ -289,10 +303,10 @@ pub mod __private {
     pub use mosaik_driver::Network as NetworkHandle;
 }
 
-/// The [`UniqueId`] of a text, computed at compile time; the argument is one string literal.
+/// Computes the [`UniqueId`] of a string literal at compile time.
 ///
-/// The same as `UniqueId::from(text)`: exactly 64 hexadecimal digits are the id itself, any other
-/// text is hashed. [`id!`] is a shorter name for it.
+/// Equivalent to `UniqueId::from(text)`: exactly 64 hex digits are parsed as the id, and any other
+/// text is hashed. [`id!`] is an alias.
 ///
 /// ```
 /// use mosaik::{StreamId, unique_id};
@@ -325,8 +339,9 @@ macro_rules! id {
 /// stream!( attributes visibility [producer | consumer] Name = Datum [, id] [, key: value]* );
 /// ```
 ///
-/// The result is a type `Name` that implements [`StreamProducer`], [`StreamConsumer`] and [`StreamWorker`], or only
-/// those of the side named before it. The name may have generics and a where-clause.
+/// Defines a type `Name` that implements [`StreamProducer`], [`StreamConsumer`] and [`StreamWorker`].
+/// With `producer` or `consumer` before the name, it implements only that side. The name may have
+/// generics and a where-clause.
 ///
 /// ```
 /// use mosaik::{declare::stream, *};
@@ -346,28 +361,27 @@ macro_rules! id {
 /// }
 /// ```
 ///
-/// - **Id.** A string literal is made an id at compile time, as by [`unique_id!`]; any other
-///   expression is something that is `Into<StreamId>`. Without one, the datum type names the
-///   stream.
-/// - **Keys.** Each is a call on the builder, in order. Keys may repeat, values are evaluated at
-///   each call of `producer` or `consumer`.
+/// - **Id.** A string literal is hashed at compile time, as by [`unique_id!`]. Any other expression
+///   must be `Into<StreamId>`. Without an id, the stream is identified by its item type.
+/// - **Keys.** Each key configures the builder, in order, and may be repeated.
+///   Values are evaluated each time the stream is opened.
 ///
 /// | key | without prefix | `producer key` | `consumer key` |
 /// |---|---|---|---|
-/// | `require`, `require_ticket` | each side demands it of the other | producers must satisfy it | consumers must satisfy it |
+/// | `require`, `require_ticket` | each side requires it of the other | producers must satisfy it | consumers must satisfy it |
 /// | `online_when` | both | the producer | the consumer |
 /// | `max_consumers`, `buffer_size`, `disconnect_lagging`, `kind` | the producer | the producer | – |
 /// | `criteria`, `backoff`, `replay` | the consumer | – | the consumer |
 ///
-/// A declaration for one side ignores what is for the other.
+/// A declaration for one side ignores the other side's keys.
 ///
 /// ```
 /// use mosaik::declare::stream;
 ///
-/// // Only consumers, which are online while at least two producers are.
+/// // Consumers only; they are online while connected to at least two producers.
 /// stream!(pub consumer Quotes = String, "quotes", online_when: |c| c.minimum_of(2));
 ///
-/// // The latest pictures: nobody is waited for, and who joins late begins with the last one.
+/// // A lossy stream: the producer never waits, and late subscribers start with the last item.
 /// use mosaik::streams::{Replay, StreamKind};
 /// stream!(pub Pictures = Vec<u8>, "pictures", kind: StreamKind::Lossy, replay: Replay::Last(1));
 ///
@@ -387,14 +401,15 @@ macro_rules! stream {
 /// function!( attributes visibility [handler | caller] Name = Request -> Result [, id] [, key: value]* );
 /// ```
 ///
-/// The result is a type `Name` that implements [`FunctionHandler`] and [`FunctionCaller`], or only the one named before it.
-/// `Result<T, E>` gives the function an error of its own. Without an id the types name the function.
+/// Defines a type `Name` that implements [`FunctionHandler`] and [`FunctionCaller`]. With `handler`
+/// or `caller` before the name, it implements only that side. A return type of `Result<T, E>` makes
+/// `E` the application error. Without an id, the function is identified by its types.
 ///
 /// ```
 /// use mosaik::{declare::function, *};
 ///
 /// function!(
-///     /// What an order costs.
+///     /// The price of an order.
 ///     pub Price = Vec<u32> -> Result<u64, String>, "price",
 ///     timeout: std::time::Duration::from_secs(5),
 ///     max_concurrent: 100,
@@ -408,7 +423,7 @@ macro_rules! stream {
 ///
 /// | key | without prefix | `handler key` | `caller key` |
 /// |---|---|---|---|
-/// | `require`, `require_ticket` | each side demands it of the other | handlers must satisfy it | callers must satisfy it |
+/// | `require`, `require_ticket` | each side requires it of the other | handlers must satisfy it | callers must satisfy it |
 /// | `timeout`, `online_when` | the caller | – | the caller |
 /// | `own` | the caller | – | the caller |
 /// | `max_concurrent`, `keyed_timeout` | the handler | the handler | – |
@@ -433,8 +448,9 @@ macro_rules! function {
 /// | `renamed_type` | `Type = "FormerName"` | [`CollectionConfig::with_renamed_type`] |
 /// | `name` | a string; defaults to the id if that is a string | [`CollectionConfig::with_name`] |
 ///
-/// The result is a type `Name` that implements [`CollectionReader`] and [`CollectionWriter`]. With `reader` or
-/// `writer` before the name only that one is for other crates; the functions of the other are `pub(crate)`.
+/// Defines a type `Name` that implements [`CollectionReader`] and [`CollectionWriter`]. With `reader`
+/// or `writer` before the name, only that side is public, and the other side's functions are
+/// `pub(crate)`.
 ///
 /// ```
 /// use mosaik::{collections::Map, declare::collection, *};
@@ -454,36 +470,4 @@ macro_rules! collection {
     ($($t:tt)*) => {
         $crate::__collection_impl! { @$crate; $($t)* }
     };
-}
-
-/// Compiles and runs what `docs/write-your-own-driver.md` shows.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/write-your-own-driver.md")]
-#[derive(Debug)]
-pub struct WriteYourOwnDriver;
-
-/// The programs of `README.md` and of the manual compile; one of them is for smol.
-#[cfg(all(doctest, feature = "tokio", feature = "smol"))]
-mod manual {
-    #[doc = include_str!("../README.md")]
-    struct Readme;
-    #[cfg(feature = "tdx")]
-    #[doc = include_str!("../docs/attestation.md")]
-    struct Attestation;
-    #[doc = include_str!("../docs/changing-types.md")]
-    struct ChangingTypes;
-    #[doc = include_str!("../docs/collections.md")]
-    struct Collections;
-    #[doc = include_str!("../docs/functions.md")]
-    struct Functions;
-    #[doc = include_str!("../docs/reach.md")]
-    struct Reach;
-    #[doc = include_str!("../docs/running-a-node.md")]
-    struct RunningANode;
-    #[doc = include_str!("../docs/runtimes.md")]
-    struct Runtimes;
-    #[doc = include_str!("../docs/streams.md")]
-    struct Streams;
-    #[doc = include_str!("../docs/tickets.md")]
-    struct Tickets;
 }

@@ -1,4 +1,4 @@
-//! Streams as types: the traits that `stream!` implements.
+//! The traits that `stream!` implements.
 
 use mosaik_driver::{
     Datum, Network,
@@ -7,13 +7,13 @@ use mosaik_driver::{
 
 /// A declared stream that this program can produce.
 pub trait StreamProducer {
-    /// The producer of this stream.
+    /// The producer type of this stream.
     type Producer;
 
-    /// The node's producer of this stream; a further handle if it is open already.
+    /// Opens the node's producer of this stream, or returns another handle to it.
     fn producer(network: &Network) -> Self::Producer;
 
-    /// The node's producer of this stream, once it is online.
+    /// Opens the producer, and resolves once it is online.
     fn online_producer(
         network: &Network,
     ) -> impl Future<Output = Self::Producer> + Send + Sync + 'static;
@@ -21,62 +21,62 @@ pub trait StreamProducer {
 
 /// A declared stream that this program can consume.
 pub trait StreamConsumer {
-    /// The consumer of this stream.
+    /// The consumer type of this stream.
     type Consumer;
 
-    /// A new consumer of this stream.
+    /// Opens a new consumer of this stream.
     fn consumer(network: &Network) -> Self::Consumer;
 
-    /// A new consumer of this stream, once it is online.
+    /// Opens a new consumer, and resolves once it is online.
     fn online_consumer(
         network: &Network,
     ) -> impl Future<Output = Self::Consumer> + Send + Sync + 'static;
 }
 
-/// A declared stream whose items this program can share with others.
+/// A declared stream that this program can consume as a job queue.
 pub trait StreamWorker {
-    /// The worker of this stream.
+    /// The worker type of this stream.
     type Worker;
 
-    /// A new consumer of this stream that shares the items with all that say the same name: each item of each producer goes
-    /// to one of them ([`shared`](consumer::Builder::shared)).
+    /// Joins the consumer group `name`. Each item goes to one worker of the group; see
+    /// [`shared`](consumer::Builder::shared).
     fn worker(network: &Network, name: &str) -> Self::Worker;
 }
 
-/// The producer of a declared stream.
+/// The producer type of a declared stream.
 pub type ProducerOf<S> = <S as StreamProducer>::Producer;
-/// The consumer of a declared stream.
+/// The consumer type of a declared stream.
 pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;
 
-/// A stream to be produced, by id or by the datum type's own.
+/// The id and item type of a stream, from which producers are opened.
 #[derive(Debug)]
 pub struct ProducerDef<D>(StreamDef<D>);
 
 impl<D: Datum> ProducerDef<D> {
-    /// The stream with this id, or the one that the datum type names itself.
+    /// Defines the stream with this id. `None` derives the id from the item type.
     #[must_use]
     pub const fn new(stream_id: Option<StreamId>) -> Self {
         Self(definition(stream_id))
     }
 
-    /// Configures the producer on a node.
+    /// Returns a builder for the producer on `network`.
     pub fn open<'a>(&self, network: &'a Network) -> producer::Builder<'a, D> {
         network.streams().producer_of(self.0)
     }
 }
 
-/// A stream to be consumed, by id or by the datum type's own.
+/// The id and item type of a stream, from which consumers are opened.
 #[derive(Debug)]
 pub struct ConsumerDef<D>(StreamDef<D>);
 
 impl<D: Datum> ConsumerDef<D> {
-    /// The stream with this id, or the one that the datum type names itself.
+    /// Defines the stream with this id. `None` derives the id from the item type.
     #[must_use]
     pub const fn new(stream_id: Option<StreamId>) -> Self {
         Self(definition(stream_id))
     }
 
-    /// Configures a consumer on a node.
+    /// Returns a builder for a consumer on `network`.
     pub fn open<'a>(&self, network: &'a Network) -> consumer::Builder<'a, D> {
         network.streams().consumer_of(self.0)
     }

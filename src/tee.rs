@@ -1,4 +1,4 @@
-//! Hardware attestation: tickets that prove what a node runs (feature `tdx`).
+//! Hardware attestation: tickets that prove which software a node runs (feature `tdx`).
 
 use std::{
     fmt,
@@ -16,7 +16,7 @@ use mosaik_proto::{
 };
 use mosaik_tee::tdx::{Measurements, ProviderError, QuoteProvider, TdxTicket, local};
 
-/// Intel TDX.
+/// Remote attestation with Intel TDX.
 pub mod tdx {
     #[cfg(feature = "libtdx-attest")]
     pub use mosaik_tee::tdx_attest;
@@ -26,16 +26,17 @@ pub mod tdx {
     pub use super::{NetworkTdxError, NetworkTdxExt, NetworkTdxOps};
 }
 
-/// How long a ticket lasts unless told otherwise.
+/// The default lifetime of a TDX ticket.
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
-/// How long before its making a ticket begins, for peers whose clock is behind ours.
-const EARLIER: Duration = Duration::from_secs(60);
-/// The wait after a quote that could not be made.
-const AGAIN: Duration = Duration::from_secs(60);
+/// How far the start of a ticket is backdated, to allow for peers whose clocks are behind.
+const BACKDATE: Duration = Duration::from_secs(60);
+/// The delay before retrying a failed quote. It doubles up to [`MAX_RETRY_DELAY`].
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// Attestation for nodes on any runtime.
+/// Adds TDX attestation to a [`Network`] on any runtime.
 pub trait NetworkTdxExt {
-    /// Quotes of this machine, made for this node.
+    /// Returns a handle that generates TDX quotes and tickets for this node.
     fn tdx(&self) -> NetworkTdxOps;
 }
 
@@ -50,10 +51,11 @@ impl NetworkTdxExt for Network {
     }
 }
 
-/// Makes quotes for a node. Get it from [`network.tdx()`](NetworkTdxExt::tdx).
+/// Generates TDX quotes and tickets for a node. Returned by [`network.tdx()`](NetworkTdxExt::tdx).
 ///
-/// All but [`keep_ticket`](Self::keep_ticket) ask the hardware before they return, and block for a few milliseconds,
-/// or for seconds if it is busy. In a task, run them through [`LocalNode::blocking`].
+/// All methods that generate a quote, except [`keep_ticket`](Self::keep_ticket), block for a few
+/// milliseconds, or for seconds if the hardware is busy. In async code, call them through
+/// [`LocalNode::blocking`].
 #[derive(Clone)]
 #[must_use]
 pub struct NetworkTdxOps {
@@ -64,88 +66,115 @@ pub struct NetworkTdxOps {
 }
 
 impl NetworkTdxOps {
-    /// Asks this provider, not the hardware of this machine.
+    /// Uses `provider` to generate quotes instead of this machine's hardware.
     pub fn with_provider(mut self, provider: impl QuoteProvider + 'static) -> Self {
         self.provider = Some(Arc::new(provider));
         self
     }
 
-    /// Makes tickets that last this long; a day unless told otherwise.
+    /// Sets the lifetime of new tickets. The default is one day.
     pub const fn with_lifetime(mut self, lifetime: Duration) -> Self {
         self.lifetime = lifetime;
         self
     }
 
-    /// True if quotes can be made here. Makes one.
+    /// Returns true if this machine can generate quotes. Generates one to find out.
     #[must_use]
     pub fn available(&self) -> bool {
         self.measurements().is_ok()
     }
 
-    /// The registers of this machine.
+    /// Returns this machine's measurement registers.
     ///
     /// # Errors
-    /// [`ProviderError`] if there is no hardware, or it gives no quote.
+    /// Returns [`ProviderError`] if there is no TDX hardware or quote generation fails.
     pub fn measurements(&self) -> Result<Measurements, ProviderError> {
-        self.asking(|provider| provider.measurements())
+        self.with_quote_provider(|provider| provider.measurements())
     }
 
-    /// A ticket that shows what this node runs. It is good for this node alone, which has to
-    /// [add it to its entry](Discovery::add_ticket).
+    /// Generates a ticket that attests to the software on this node. It is valid only for this
+    /// node, which must publish it with [`Discovery::add_ticket`].
     ///
     /// # Errors
-    /// [`NetworkTdxError`] if there is no hardware, or it gives no quote.
+    /// Returns [`NetworkTdxError`] if there is no TDX hardware or quote generation fails.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
         self.ticket_with_expiration(self.expiration())
     }
 
-    /// A ticket that ends at this moment. Validators refuse those that last for more than a week, unless told otherwise.
+    /// Generates a ticket that expires at `end`. By default, validators reject tickets with a
+    /// lifetime of more than a week.
     ///
     /// # Errors
-    /// As [`ticket`](Self::ticket), and [`NetworkTdxError::ExpirationInThePast`].
+    /// Fails like [`ticket`](Self::ticket), or with [`NetworkTdxError::ExpirationInThePast`].
     pub fn ticket_with_expiration(&self, end: Expiration) -> Result<Ticket, NetworkTdxError> {
         if end.is_expired_at(now()) {
             return Err(NetworkTdxError::ExpirationInThePast);
         }
-        let from = UnixMillis(now().0.saturating_sub(EARLIER.as_millis() as u64));
+        let from = UnixMillis(now().0.saturating_sub(BACKDATE.as_millis() as u64));
         let data = TdxTicket::report_data(&self.node.id(), self.node.network_id(), from, end);
-        let quote = self.asking(|provider| provider.tdx_quote(&data))?;
+        let quote = self.with_quote_provider(|provider| provider.tdx_quote(&data))?;
         Ok((&TdxTicket::new(quote, from, end)).into())
     }
 
-    /// Puts a new ticket into the entry of this node, in place of older ones, and says when it ends.
+    /// Generates a ticket, publishes it in place of this node's older TDX tickets, and returns its
+    /// expiry time.
     ///
     /// # Errors
-    /// As [`ticket`](Self::ticket), and [`NetworkTdxError::Entry`] if the entry has no room.
+    /// Fails like [`ticket`](Self::ticket), or with [`NetworkTdxError::Entry`] if the node's peer
+    /// record is full.
     pub fn install_own_ticket(&self) -> Result<Expiration, NetworkTdxError> {
         let end = self.expiration();
         self.discovery.replace_ticket(self.ticket_with_expiration(end)?)?;
         Ok(end)
     }
 
-    /// Keeps a ticket in the entry of this node until the node ends: a new one is made when half of the time of the
-    /// last one is over. Peers see no gap. Run this in a task of its own.
+    /// Publishes a ticket and renews it halfway through each lifetime, so that peers always see a
+    /// valid one. Resolves when the node shuts down, so run it in its own task. Dropping the future
+    /// stops renewal and leaves the current ticket in place.
+    ///
+    /// If a quote cannot be generated, the reason is logged and the attempt is repeated, at first
+    /// quickly and then every minute. That includes the first quote, because the host's quote
+    /// service may start later than the node.
     ///
     /// # Errors
-    /// As [`install_own_ticket`](Self::install_own_ticket), for the first ticket. Later ones are tried every minute, and
-    /// each failure is logged.
+    /// Fails, and logs the reason, if this machine has no interface for quotes or if the first
+    /// ticket does not fit into the node's peer record.
     pub async fn keep_ticket(self) -> Result<(), NetworkTdxError> {
-        let install = || {
+        let (mut first, mut retry) = (true, FIRST_RETRY_DELAY);
+        loop {
             let ops = self.clone();
-            self.node.blocking(move || ops.install_own_ticket())
-        };
-        install().await?;
-        let mut wait = self.lifetime / 2;
-        while self.node.sleep(wait).await {
-            wait = match install().await {
-                Ok(_) => self.lifetime / 2,
+            let install = move || match ops.install_own_ticket() {
+                Err(NetworkTdxError::Provider(error))
+                    if ops.with_quote_provider(|_| Ok(())).is_ok() =>
+                {
+                    Ok(Err(error.into()))
+                }
+                Err(error) if first => Err(error),
+                result => Ok(result),
+            };
+            let wait = match self.node.blocking(install).await {
+                Ok(Ok(_)) => {
+                    if retry > FIRST_RETRY_DELAY {
+                        tracing::info!("published this node's TDX ticket after earlier failures");
+                    }
+                    (first, retry) = (false, FIRST_RETRY_DELAY);
+                    self.lifetime / 2
+                }
+                Ok(Err(error)) => {
+                    let wait = retry.min(self.lifetime / 2);
+                    tracing::error!(%error, retry_in = ?wait, "failed to create this node's TDX ticket");
+                    retry = (retry * 2).min(MAX_RETRY_DELAY);
+                    wait
+                }
                 Err(error) => {
-                    tracing::error!(%error, "the ticket of this node is not renewed");
-                    AGAIN.min(self.lifetime / 2)
+                    tracing::error!(%error, "cannot create a TDX ticket for this node; giving up");
+                    return Err(error);
                 }
             };
+            if !self.node.sleep(wait).await {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     fn expiration(&self) -> Expiration {
@@ -153,7 +182,7 @@ impl NetworkTdxOps {
         Expiration::at(UnixMillis(now().0.saturating_add(lifetime)))
     }
 
-    fn asking<T>(
+    fn with_quote_provider<T>(
         &self,
         ask: impl FnOnce(&dyn QuoteProvider) -> Result<T, ProviderError>,
     ) -> Result<T, ProviderError> {
@@ -175,17 +204,17 @@ fn now() -> UnixMillis {
     UnixMillis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Why a node has no new ticket.
+/// The error returned when a node cannot generate or publish a TDX ticket.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NetworkTdxError {
-    /// The hardware gave no quote.
+    /// Quote generation failed.
     #[error(transparent)]
     Provider(#[from] ProviderError),
-    /// The ticket would have ended before it began.
-    #[error("the ticket would end in the past")]
+    /// The requested expiry time has already passed.
+    #[error("the ticket's expiry time is in the past")]
     ExpirationInThePast,
-    /// The entry of the node did not take the ticket.
+    /// The ticket could not be added to the node's peer record.
     #[error(transparent)]
     Entry(#[from] DiscoveryError),
 }

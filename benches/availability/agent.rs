@@ -1,5 +1,5 @@
-//! The process on each host: a mosaik node, or a client of the local etcd. It answers every line of
-//! its input with a number.
+//! The process on each host: a mosaik node, or a client of the local etcd. It reads one request per
+//! line from stdin, and responds with a number.
 
 use std::{
     io::{self, Read, Write},
@@ -93,7 +93,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Whether this node is the leader, and its term.
+    /// Returns whether this node is the leader, and its term.
     async fn status(&self) -> Result<(bool, u64)> {
         match self {
             Self::Mosaik(network, map) => {

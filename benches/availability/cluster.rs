@@ -22,7 +22,7 @@ pub(crate) enum System {
     Etcd,
 }
 
-/// Dropping a cluster removes its processes, data and namespaces.
+/// A running cluster. Dropping it removes its processes, data and namespaces.
 pub(crate) struct Cluster {
     system: System,
     hosts: Option<Hosts>,
@@ -30,7 +30,7 @@ pub(crate) struct Cluster {
     /// Each node's address for peers, and for etcd's clients.
     addrs: Vec<[SocketAddr; 2]>,
     agents: Vec<Child>,
-    /// Empty for mosaik, whose agents are the nodes.
+    /// The etcd processes. Empty for mosaik, whose agents are the nodes.
     servers: Vec<Child>,
 }
 
@@ -102,7 +102,7 @@ impl Cluster {
         (0..self.addrs.len()).map(|node| self.ask(node, request)).collect()
     }
 
-    /// Bytes that each node has written to storage.
+    /// Returns the bytes that each node has written to storage.
     pub(crate) fn written(&self) -> Result<Vec<u64>> {
         let of = |node| {
             let io = fs::read_to_string(format!("/proc/{}/io", self.pid(node)))?;

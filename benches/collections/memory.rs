@@ -1,4 +1,4 @@
-//! Bytes that an element takes: each type fills a process of its own.
+//! Resident memory per element. Each collection type is filled in a separate process.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,60 +11,60 @@ use mosaik::{
     discovery::Config,
 };
 
-use crate::{Options, beside, home::Home, key, scattered};
+use crate::{
+    FILL_BATCH, key, scattered,
+    support::{options::Options, process::status, report::comparison, runtime::NodeRuntime},
+};
 
-/// The argument that makes this program such a process.
-pub(crate) const FILL: &str = "--fill";
+/// The environment variable that tells a child process which collection type to fill.
+pub(crate) const FILL: &str = "FILL_COLLECTION";
 
 const COUNT: usize = 1_000_000;
-/// Elements that one command brings.
-const PART: usize = 1_000;
 
 pub(crate) fn rows(options: &Options) {
     for (name, ours, peer) in [("map/memory", "map", "HashMap"), ("set/memory", "set", "HashSet")] {
         if options.wants(name) {
-            beside(name, measure(ours), peer, measure(peer), "B/element");
+            comparison(name, measure(ours), peer, measure(peer), "B/element");
         }
     }
 }
 
-/// Has another process fill a collection of this kind.
+/// Fills a collection in a child process, and returns the bytes per element.
 fn measure(kind: &str) -> f64 {
-    let this = std::env::current_exe().expect("the path of this program");
-    let output = Command::new(this).args([FILL, kind]).output().expect("it starts");
+    let this = std::env::current_exe().expect("the path of this program is known");
+    let output = Command::new(this).env(FILL, kind).output().expect("the process starts");
     let text = String::from_utf8_lossy(&output.stdout);
-    text.trim().parse().unwrap_or_else(|_| panic!("bytes per element: {output:?}"))
+    text.trim().parse().unwrap_or_else(|_| panic!("expected bytes per element, got {output:?}"))
 }
 
-/// Fills a collection of this kind, and prints what an element takes.
+/// Fills a collection of the type `kind`, and prints the bytes per element.
 pub(crate) fn fill(kind: &str) {
     match kind {
         "HashMap" => {
-            print_taken(|| (0..COUNT).map(|at| (key(at), at as u64)).collect::<HashMap<_, _>>())
+            print_growth(|| (0..COUNT).map(|at| (key(at), at as u64)).collect::<HashMap<_, _>>())
         }
-        "HashSet" => print_taken(|| (0..COUNT).map(scattered).collect::<HashSet<_>>()),
+        "HashSet" => print_growth(|| (0..COUNT).map(scattered).collect::<HashSet<_>>()),
         _ => {
-            let executor = tokio::runtime::Runtime::new().expect("a runtime");
-            let home = Home::tokio(executor.handle().clone());
-            let node = executor.block_on(home.node(NetworkId::random(), Config::builder()));
-            let network = (*node).as_ref();
+            let executor = tokio::runtime::Runtime::new().expect("tokio starts");
+            let runtime = NodeRuntime::tokio(executor.handle().clone());
+            let node = executor.block_on(runtime.node(NetworkId::random(), Config::builder()));
             let numbers: Vec<_> = (0..COUNT).collect();
             if kind == "map" {
-                let map = Map::<String, u64>::new(network, "filled");
+                let map = Map::<String, u64>::new(&node, "filled");
                 executor.block_on(map.when().online());
-                print_taken(|| {
-                    for part in numbers.chunks(PART) {
+                print_growth(|| {
+                    for part in numbers.chunks(FILL_BATCH) {
                         let pairs = part.iter().map(|at| (key(*at), *at as u64));
-                        executor.block_on(map.extend(pairs)).expect("in force");
+                        executor.block_on(map.extend(pairs)).expect("the write commits");
                     }
                 });
             } else {
-                let set = Set::<u64>::new(network, "filled");
+                let set = Set::<u64>::new(&node, "filled");
                 executor.block_on(set.when().online());
-                print_taken(|| {
-                    for part in numbers.chunks(PART) {
+                print_growth(|| {
+                    for part in numbers.chunks(FILL_BATCH) {
                         let elements = part.iter().copied().map(scattered);
-                        executor.block_on(set.extend(elements)).expect("in force");
+                        executor.block_on(set.extend(elements)).expect("the write commits");
                     }
                 });
             }
@@ -72,18 +72,10 @@ pub(crate) fn fill(kind: &str) {
     }
 }
 
-/// Prints what `fill` adds to the memory of this process, per element.
-fn print_taken<T>(fill: impl FnOnce() -> T) {
-    let before = resident();
+/// Prints the resident memory that `fill` adds to this process, in bytes per element.
+fn print_growth<T>(fill: impl FnOnce() -> T) {
+    let before = status("VmRSS:");
     let filled = fill();
-    println!("{}", resident().saturating_sub(before) as f64 / COUNT as f64);
+    println!("{}", status("VmRSS:").saturating_sub(before) as f64 * 1024.0 / COUNT as f64);
     drop(filled);
-}
-
-/// Bytes of this process that are in memory.
-fn resident() -> u64 {
-    let text = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
-    let kib = line.split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
-    1024 * kib.unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Steps of discovery alone.
+//! Steps of the discovery core in isolation.
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -9,32 +9,36 @@ use mosaik_proto::{
     rng::Rng,
     wire,
 };
+use mosaik_testkit::peers::network;
 
 use crate::{
-    Case, Make,
-    net::{NOW, entry, network},
+    network::{NOW, entry},
+    steps::{Case, Steps},
 };
 
-pub(crate) const CASES: &[(&str, Make)] = &[
-    ("discovery/idle", || Step::case(8, What::Idle)),
-    ("discovery/merge-new", || Step::case(1, What::New)),
-    ("discovery/merge-update", || Step::case(1, What::Update)),
-    ("discovery/merge-known", || Step::case(1, What::Known)),
-    ("discovery/relay-8", || Step::case(9, What::Update)),
-];
-
-/// Peers known besides those with links.
+/// The number of peers in the catalog in addition to the connected ones.
 const KNOWN: u64 = 300;
+/// The number of timeouts in one idle step.
+const TIMEOUTS: usize = 64;
 
+pub(crate) fn run(steps: &mut Steps) {
+    steps.run("cores/discovery/idle", TIMEOUTS, || Step::new(8, Input::Idle));
+    steps.run("cores/discovery/merge-new", 1, || Step::new(1, Input::New));
+    steps.run("cores/discovery/merge-update", 1, || Step::new(1, Input::Update));
+    steps.run("cores/discovery/merge-known", 1, || Step::new(1, Input::Known));
+    steps.run("cores/discovery/relay-8", 1, || Step::new(9, Input::Update));
+}
+
+/// The event that a step handles.
 #[derive(Clone, Copy)]
-enum What {
-    /// A timeout when nothing is due.
+enum Input {
+    /// A timeout while no timer is due.
     Idle,
-    /// The entry of a new peer, which goes to all links but one.
+    /// The record of a new peer, which is gossiped on all other links.
     New,
-    /// A newer entry of a known peer, which goes to all links but one.
+    /// A newer record of a known peer, which is gossiped on all other links.
     Update,
-    /// An entry that is known already.
+    /// A record that the catalog already has.
     Known,
 }
 
@@ -43,18 +47,19 @@ struct Step {
     out: Outbox<Action>,
     paths: Paths,
     peer: PeerId,
-    what: What,
-    /// Number of the next new peer, and the entry that changes.
+    input: Input,
+    /// The number from which the key of the next new peer is derived.
     next: u64,
+    /// The record that `Update` and `Known` steps receive.
     changing: LocalEntry,
     event: Option<Event>,
 }
 
-/// The link on which entries arrive.
+/// The link on which peer records arrive.
 const FROM: LinkId = LinkId(1);
 
 impl Step {
-    fn case(links: u64, what: What) -> Box<dyn Case> {
+    fn new(links: u64, input: Input) -> Self {
         let me = entry(0, None);
         let config = Config { no_automatic_bootstrap: true, ..Config::default() };
         let core = Discovery::new(config, network(), me.id(), Rng::new([1; 32]), NOW);
@@ -64,49 +69,49 @@ impl Step {
             out: Outbox::new(),
             paths: Paths::default(),
             peer: entry(1, None).id(),
-            what,
+            input,
             next: 101,
             changing,
             event: None,
         };
-        step.tell(Event::Local(me.signed().clone()));
+        step.handle(Event::Local(me.signed().clone()));
         for n in 1..=links {
             let entry = entry(n, None).signed().clone();
             let (peer, link, side) = (entry.id(), LinkId(n), Side::Listener);
-            step.tell(Event::Connected { peer, link, side, entry });
+            step.handle(Event::Connected { peer, link, side, entry });
         }
         let event = step.frame(&step.changing);
-        step.tell(event);
+        step.handle(event);
         for _ in 0..KNOWN {
-            let event = step.newcomer();
-            step.tell(event);
+            let event = step.new_peer();
+            step.handle(event);
         }
         assert_eq!(step.core.catalog().peers().count() as u64, KNOWN + 1 + links);
-        Box::new(step)
+        step
     }
 
-    fn newcomer(&mut self) -> Event {
+    fn new_peer(&mut self) -> Event {
         let entry = entry(self.next, None);
         self.next += 1;
         self.frame(&entry)
     }
 
-    /// A frame of one item. An entry is the item of number 0.
+    /// Encodes a gossip frame with one peer record. Variant 0 of a gossip item is a record.
     fn frame(&self, entry: &LocalEntry) -> Event {
         let payload: Bytes = wire::encode(&(0_u8, entry.signed()));
         Event::Frame { peer: self.peer, link: FROM, kind: frames::ITEMS, payload }
     }
 
-    fn tell(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         self.core.handle(Env { now: NOW, paths: &self.paths }, event, &mut self.out);
-        self.carry();
+        self.execute_actions();
     }
 
-    /// Carries out all actions; the transport takes everything at once.
-    fn carry(&mut self) {
+    /// Executes all pending actions, as a transport without backpressure would.
+    fn execute_actions(&mut self) {
         while !self.out.is_empty() {
             for action in self.out.drain().collect::<Vec<_>>() {
-                assert!(!matches!(action, Action::Close { .. }), "a violation");
+                assert!(!matches!(action, Action::Close { .. }), "the core closed the link");
                 if let Action::Send { link, payload, .. } = action {
                     let bytes = (payload.len() + wire::HEADER_LEN) as u32;
                     let event = Event::Drained { link, bytes };
@@ -115,26 +120,24 @@ impl Step {
             }
         }
         if self.core.deadline().is_some_and(|at| at <= NOW.mono) {
-            self.tell(Event::Timeout);
+            self.handle(Event::Timeout);
         }
     }
 }
 
 impl Case for Step {
-    fn per_step(&self) -> u32 {
-        if matches!(self.what, What::Idle) { 64 } else { 1 }
-    }
+    const PREPARES: bool = true;
 
     fn prepare(&mut self) {
-        self.carry();
-        self.event = match self.what {
-            What::Idle => None,
-            What::New => Some(self.newcomer()),
-            What::Update => {
+        self.execute_actions();
+        self.event = match self.input {
+            Input::Idle => None,
+            Input::New => Some(self.new_peer()),
+            Input::Update => {
                 self.changing.raise(NOW.wall, self.changing.signed().update_version());
                 Some(self.frame(&self.changing))
             }
-            What::Known => Some(self.frame(&self.changing)),
+            Input::Known => Some(self.frame(&self.changing)),
         };
     }
 
@@ -143,7 +146,7 @@ impl Case for Step {
         match self.event.take() {
             Some(event) => self.core.handle(env, event, &mut self.out),
             None => {
-                for _ in 0..64 {
+                for _ in 0..TIMEOUTS {
                     self.core.handle(env, Event::Timeout, &mut self.out);
                 }
             }

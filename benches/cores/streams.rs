@@ -1,96 +1,95 @@
-//! Steps of streams through a whole node, which is the cost for a driver.
+//! Stream events handled by a whole node core, as a driver would pass them.
 
 use bytes::Bytes;
 use mosaik_proto::{Core as _, ids::ChannelId, node::Event};
 
 use crate::{
-    Case, Make,
-    net::{NOW, Net},
+    network::{NOW, Network},
+    steps::{Case, Steps},
 };
 
-pub(crate) const CASES: &[(&str, Make)] = &[
-    ("node/idle", || Idle::case()),
-    ("streams/offer-write/1", || Step::case(1, BATCH, What::Offer)),
-    ("streams/offer-write/8", || Step::case(8, BATCH, What::Offer)),
-    ("streams/offer-write/1/lone", || Step::case(1, 1, What::Offer)),
-    ("streams/data-deliver/packets", || Step::case(1, BATCH, What::Data(PACKET))),
-    ("streams/data-deliver/whole", || Step::case(1, BATCH, What::Data(usize::MAX))),
-    ("streams/data-deliver/lone", || Step::case(1, 1, What::Data(usize::MAX))),
-    ("streams/drained", || Step::case(1, BATCH, What::Drained)),
-    ("streams/consumed-credit", || Step::case(1, BATCH, What::Consumed)),
-    ("streams/credit", || Step::case(1, BATCH, What::Credit)),
-];
-
-/// Items of 32 bytes in a batch: a full lane.
+/// The number of 32-byte items that fill a producer's send queue.
 const BATCH: u32 = 1_000;
-/// Payload of one packet, as the transport gives it.
+/// The stream bytes in one QUIC packet.
 const PACKET: usize = 1_415;
-/// Batches until a consumer's report is worth a credit frame.
+/// The number of batches in a quarter of the window, after which a consumer grants more credit.
 const QUARTER: u32 = 9;
+/// The number of timeouts in one idle step.
+const TIMEOUTS: usize = 64;
 
-/// Timeouts at a producer with eight consumers when nothing is due.
-struct Idle(Net);
-
-impl Idle {
-    fn case() -> Box<dyn Case> {
-        Box::new(Self(Net::new(8)))
+pub(crate) fn run(steps: &mut Steps) {
+    steps.run("cores/node/idle", TIMEOUTS, || Idle(Network::new(8)));
+    for (name, consumers, items, input) in [
+        ("offer-write/1", 1, BATCH, Input::Offer),
+        ("offer-write/8", 8, BATCH, Input::Offer),
+        ("offer-write/1/lone", 1, 1, Input::Offer),
+        ("data-deliver/packets", 1, BATCH, Input::Data(PACKET)),
+        ("data-deliver/whole", 1, BATCH, Input::Data(usize::MAX)),
+        ("data-deliver/lone", 1, 1, Input::Data(usize::MAX)),
+        ("drained", 1, BATCH, Input::Drained),
+        ("consumed-credit", 1, BATCH, Input::Consumed),
+        ("credit", 1, BATCH, Input::Credit),
+    ] {
+        steps.run(&format!("cores/streams/{name}"), 1, || Step::new(consumers, items, input));
     }
 }
 
+/// Timeouts at a producer with eight consumers while no timer is due.
+struct Idle(Network);
+
 impl Case for Idle {
-    fn per_step(&self) -> u32 {
-        64
-    }
+    const PREPARES: bool = true;
 
     fn prepare(&mut self) {
-        self.0.carry(0);
+        self.0.execute_actions(0);
         self.0.settle();
     }
 
     fn step(&mut self) {
-        for _ in 0..64 {
-            self.0.nodes[0].handle(NOW, Event::Timeout, &mut self.0.out);
+        for _ in 0..TIMEOUTS {
+            self.0.nodes.cores[0].handle(NOW, Event::Timeout, &mut self.0.out);
         }
     }
 }
 
+/// The event that a step handles.
 #[derive(Clone, Copy)]
-enum What {
-    /// The application offers a batch, which goes out.
+enum Input {
+    /// The application submits a batch, which is written to the transport.
     Offer,
-    /// A batch arrives in chunks of this size, and goes to the application.
+    /// A batch arrives in chunks of this size, and is delivered to the application.
     Data(usize),
-    /// The transport took a batch.
+    /// The transport reports that it has accepted a batch.
     Drained,
-    /// The application took a quarter of the window, and credit goes out.
+    /// The application has read a quarter of the window, so the consumer grants credit.
     Consumed,
     /// Credit arrives at the producer.
     Credit,
 }
 
-/// One kind of step in the cycle of a batch; the others happen in between.
+/// Measures one of the events in the life of a batch. The other events run during preparation.
 struct Step {
-    net: Net,
+    net: Network,
     items: u32,
-    what: What,
-    /// The node that steps, and its events.
+    input: Input,
+    /// The index of the node that handles `events`.
     node: usize,
     events: Vec<Event>,
 }
 
 impl Step {
-    fn case(consumers: usize, items: u32, what: What) -> Box<dyn Case> {
-        let node = usize::from(matches!(what, What::Data(_) | What::Consumed));
+    fn new(consumers: usize, items: u32, input: Input) -> Self {
+        let node = usize::from(matches!(input, Input::Data(_) | Input::Consumed));
         let events = Vec::with_capacity(64);
-        Box::new(Self { net: Net::new(consumers), items, what, node, events })
+        Self { net: Network::new(consumers), items, input, node, events }
     }
 
     fn offer(&mut self) {
         let batch = self.net.batch(self.items);
-        self.net.tell(0, batch);
+        self.net.handle(0, batch);
     }
 
-    /// The report that the application took a quarter of the window.
+    /// Delivers a quarter of the window, and returns the event that reports it as read.
     fn quarter(&mut self) -> Event {
         self.net.consuming = false;
         for _ in 0..QUARTER {
@@ -103,36 +102,38 @@ impl Step {
 }
 
 impl Case for Step {
+    const PREPARES: bool = true;
+
     fn prepare(&mut self) {
-        self.net.carry(self.node);
+        self.net.execute_actions(self.node);
         self.net.settle();
-        let found = match self.what {
-            What::Offer => Some(self.net.batch(self.items)),
-            What::Data(size) => {
+        let found = match self.input {
+            Input::Offer => Some(self.net.batch(self.items)),
+            Input::Data(size) => {
                 self.offer();
                 let data = self.net.take(|n, event| n == 1 && matches!(event, Event::Data { .. }));
-                let Some(Event::Data { channel, chunk }) = data else { panic!("no batch") };
+                let Some(Event::Data { channel, chunk }) = data else { panic!("no batch arrived") };
                 return chunks(channel, chunk, size, &mut self.events);
             }
-            What::Drained => {
+            Input::Drained => {
                 self.offer();
                 self.net.take(|n, event| n == 0 && matches!(event, Event::Drained { .. }))
             }
-            What::Consumed => Some(self.quarter()),
-            What::Credit => {
+            Input::Consumed => Some(self.quarter()),
+            Input::Credit => {
                 let consumed = self.quarter();
-                self.net.tell(1, consumed);
+                self.net.handle(1, consumed);
                 self.net.take(|n, event| n == 0 && matches!(event, Event::Data { .. }))
             }
         };
-        self.events.push(found.expect("the event of the step"));
+        self.events.push(found.expect("the step's event is pending"));
     }
 
     fn step(&mut self) {
         for event in self.events.drain(..) {
-            self.net.nodes[self.node].handle(NOW, event, &mut self.net.out);
+            self.net.nodes.cores[self.node].handle(NOW, event, &mut self.net.out);
         }
-        assert!(!self.net.out.is_empty() || !matches!(self.what, What::Offer | What::Data(_)));
+        assert!(!self.net.out.is_empty() || !matches!(self.input, Input::Offer | Input::Data(_)));
     }
 }
 

@@ -1,18 +1,21 @@
-//! The timer queue.
+//! Rescheduling and expiring timers in the timer queue.
 
 use std::time::Duration;
 
 use mosaik_proto::time::{Instant, TimerQueue};
 
-use crate::{Case, Make};
-
-pub(crate) const CASES: &[(&str, Make)] =
-    &[("time/timer-move", || Timers::case(false)), ("time/timer-pop", || Timers::case(true))];
+use crate::steps::{Case, Steps};
 
 const KEYS: u64 = 1_000;
-const PER_STEP: u32 = 64;
+const PER_STEP: usize = 64;
 
-/// A queue of a thousand timers; keys come round in a scattered order.
+pub(crate) fn run(steps: &mut Steps) {
+    steps.run("cores/time/timer-move", PER_STEP, || Timers::new(false));
+    steps.run("cores/time/timer-pop", PER_STEP, || Timers::new(true));
+}
+
+/// A queue of 1,000 timers. Each operation reschedules the earliest timer if `pop` is set, and
+/// otherwise visits the keys in a scattered order.
 struct Timers {
     queue: TimerQueue<u64>,
     now: Instant,
@@ -21,25 +24,19 @@ struct Timers {
 }
 
 impl Timers {
-    fn case(pop: bool) -> Box<dyn Case> {
+    fn new(pop: bool) -> Self {
         let mut queue = TimerQueue::new();
         (0..KEYS).for_each(|key| queue.set(key, Some(Instant::from_nanos(key))));
-        Box::new(Self { queue, now: Instant::from_nanos(KEYS), next: 0, pop })
+        Self { queue, now: Instant::from_nanos(KEYS), next: 0, pop }
     }
 }
 
 impl Case for Timers {
-    fn per_step(&self) -> u32 {
-        PER_STEP
-    }
-
-    fn prepare(&mut self) {}
-
     fn step(&mut self) {
         for _ in 0..PER_STEP {
             self.now = self.now + Duration::from_nanos(1);
             let key = match self.pop {
-                true => self.queue.pop_due(self.now).expect("the oldest is due"),
+                true => self.queue.pop_due(self.now).expect("the earliest timer is due"),
                 false => self.next,
             };
             self.next = (self.next + 389) % KEYS;

@@ -1,14 +1,14 @@
-//! Maps beside hiqlite's cache, which is the same job as a crate: keys with values in memory, replicated by Raft
-//! (openraft). Three nodes each, in one process, over loopback.
+//! Maps compared with hiqlite's cache, an in-memory key-value store replicated with openraft. Each
+//! system has three nodes in one process, over loopback.
 //!
 //! `cargo bench --manifest-path benches/map_peer/Cargo.toml [-- --rounds N]`
 //!
 //! | row | what is measured |
 //! |---|---|
-//! | `map_peer/insert/K` | `K` tasks each loop an insertion on the leader: insertions in force per second |
-//! | `map_peer/get` | a value of 10,000, by its key, on the leader |
+//! | `map_peer/insert/K` | committed inserts per second of `K` tasks on the leader |
+//! | `map_peer/get` | a lookup among 10,000 keys on the leader |
 //!
-//! Ours travel encrypted, hiqlite's do not: that is what each does unless it is told otherwise.
+//! Both use their defaults: mosaik encrypts its traffic, and hiqlite does not.
 
 use std::{
     future::Future,
@@ -48,8 +48,8 @@ fn main() {
     let rounds = args.iter().position(|arg| arg == "--rounds").and_then(|at| args.get(at + 1));
     let rounds = rounds.map_or(3, |rounds| rounds.parse().expect("a number of rounds"));
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    executor.expect("a runtime").block_on(run(rounds));
-    // hiqlite's servers end with the process.
+    executor.expect("tokio starts").block_on(run(rounds));
+    // hiqlite's servers stop only when the process exits.
     std::process::exit(0);
 }
 
@@ -59,11 +59,11 @@ async fn run(rounds: usize) {
     let (writer, client) = (Arc::clone(&map), Arc::clone(&theirs));
     let insert = move |at: usize| {
         let map = Arc::clone(&writer);
-        async move { drop(map.insert(key(at), at as u64).await.expect("in force")) }
+        async move { drop(map.insert(key(at), at as u64).await.expect("the write commits")) }
     };
     let put = move |at: usize| {
         let client = Arc::clone(&client);
-        async move { client.put(Cache, key(at), &(at as u64), None).await.expect("in force") }
+        async move { client.put(Cache, key(at), &(at as u64), None).await.expect("the write commits") }
     };
     for tasks in [1, 256] {
         let (mut our, mut their) = (Vec::new(), Vec::new());
@@ -84,7 +84,7 @@ async fn run(rounds: usize) {
         our.push(begun.elapsed().as_nanos() as f64 / KEYS as f64);
         let begun = Instant::now();
         for at in 0..KEYS {
-            let value: Option<u64> = theirs.get(Cache, key(at)).await.expect("an answer");
+            let value: Option<u64> = theirs.get(Cache, key(at)).await.expect("the read succeeds");
             assert_eq!(value, Some(at as u64));
         }
         their.push(begun.elapsed().as_nanos() as f64 / KEYS as f64);
@@ -92,32 +92,32 @@ async fn run(rounds: usize) {
     report("map_peer/get", median(our), median(their), "ns");
 }
 
-/// The writer of three whose insertions come into force soonest: that of the leader.
+/// Starts three writers and returns the one with the fastest inserts, which is the leader.
 async fn ours() -> Arc<Map<String, u64>> {
     let id = NetworkId::random();
     let mut all = Vec::new();
     for _ in 0..NODES {
-        let network = Network::new(id).await.expect("a node");
+        let network = Network::new(id).await.expect("the node starts");
         let map = Map::new(&network, "peer");
         all.push((network, map));
     }
-    let first = all[0].1.insert(key(0), 0).await.expect("in force");
+    let first = all[0].1.insert(key(0), 0).await.expect("the write commits");
     let mut best: Option<(Duration, usize)> = None;
     for (at, (_, map)) in all.iter().enumerate() {
         map.when().reaches(first).await;
         let begun = Instant::now();
         for _ in 0..200 {
-            map.insert(key(0), 0).await.expect("in force");
+            map.insert(key(0), 0).await.expect("the write commits");
         }
         best = best.into_iter().chain([(begun.elapsed(), at)]).min();
     }
     let (network, map) = all.swap_remove(best.expect("three nodes").1);
-    // The nodes live as long as the process.
+    // The nodes keep running until the process exits.
     std::mem::forget((network, all));
     Arc::new(map)
 }
 
-/// The client on the leader of three nodes.
+/// Starts three hiqlite nodes and returns the client of the leader.
 async fn theirs() -> Client {
     let free = || {
         let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
@@ -132,7 +132,7 @@ async fn theirs() -> Client {
             listen_addr_api: "127.0.0.1".into(),
             listen_addr_raft: "127.0.0.1".into(),
             cache_storage_disk: false,
-            // Its log in memory fails when it is cut (0.15.3), so it never is.
+            // hiqlite 0.15.3 fails when its in-memory log is compacted, so compaction is disabled.
             raft_config: NodeConfig::default_raft_config(1 << 40),
             secret_raft: "a secret of this bench".into(),
             secret_api: "a secret of this bench".into(),
@@ -142,7 +142,7 @@ async fn theirs() -> Client {
     let mut clients = Vec::new();
     let starting: Vec<_> = nodes.iter().map(|node| tokio::spawn(start(node))).collect();
     for client in starting {
-        clients.push(client.await.expect("a task").expect("a node"));
+        clients.push(client.await.expect("the task does not panic").expect("the node starts"));
     }
     for client in &clients {
         client.wait_until_healthy_cache().await;
@@ -151,13 +151,13 @@ async fn theirs() -> Client {
         if client.is_leader_cache().await {
             return client;
         }
-        // Its node lives as long as the process.
+        // The follower keeps running until the process exits.
         std::mem::forget(client);
     }
-    panic!("nobody leads");
+    panic!("no node is the leader");
 }
 
-/// How many calls a second end, made by so many tasks one after the other.
+/// Returns the calls per second of `tasks` tasks that each make one call at a time.
 async fn rate<F>(tasks: usize, call: impl Fn(usize) -> F + Clone + Send + 'static) -> f64
 where
     F: Future<Output = ()> + Send + 'static,
@@ -182,7 +182,7 @@ where
     let rate = (done.load(Relaxed) - before) as f64 / begun.elapsed().as_secs_f64();
     stop.store(true, Relaxed);
     for task in loops {
-        task.await.expect("a loop");
+        task.await.expect("the task does not panic");
     }
     rate
 }
@@ -194,7 +194,7 @@ fn report(name: &str, ours: f64, theirs: f64, unit: &str) {
     );
 }
 
-/// The key of a number: 10 bytes.
+/// Formats a number as a 10-byte key.
 fn key(number: usize) -> String {
     format!("{number:010}")
 }

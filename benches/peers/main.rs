@@ -1,157 +1,154 @@
-//! mosaik beside the systems that its users know, in one run, over loopback.
+//! Benchmarks between two hosts: mosaik compared with zenoh, NATS, iroh, tonic, etcd and openraft.
 //!
-//! `cargo bench --manifest-path benches/peers/Cargo.toml [-- [--rounds N] [--seconds S] filter…]`
+//! ```text
+//! cargo bench --manifest-path benches/peers/Cargo.toml
+//! cargo bench --manifest-path benches/peers/Cargo.toml -- --link 80/0.1/1000 --system mosaik,zenoh pubsub/1KiB/1:1
+//! cargo bench --manifest-path benches/peers/Cargo.toml --no-default-features    # builds only mosaik
+//! ```
 //!
-//! | rows | beside | described in |
-//! |---|---|---|
-//! | `peers/pubsub`, `peers/roundtrip` | iroh, zenoh, NATS | `pubsub.rs` |
-//! | `peers/groups` | openraft | `groups.rs` |
-//! | `calls` | tonic, NATS | `calls.rs` |
+//! The hosts are network namespaces, so this needs Linux, `ip`, and either root or `unshare -r`.
+//! Each measurement starts a server process on one host and a client process on the other.
+//! `workloads.rs` describes the workloads, and `--help` lists the options.
 //!
-//! Systems take turns, in an order that changes with each round; a row shows the median of each. Versions are those of
-//! `Cargo.lock`. NATS is left out where `nats-server` is not on the path.
+//! `nats-server` and `etcd` are taken from `PATH`, and skipped if they are missing. Debian packages
+//! them as `nats-server` and `etcd-server`. The versions of the other systems are in `Cargo.lock`.
 
-mod calls;
-#[path = "../support/child.rs"]
-mod child;
-mod groups;
-mod grpc;
-mod nats;
-mod pubsub;
+mod agent;
+mod link;
+mod meter;
+mod options;
+mod process;
+mod report;
+mod systems;
+mod workloads;
 
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::{Duration, Instant},
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
 };
 
-use anyhow::Result;
-use bytes::Bytes;
-use mosaik::{Network, NetworkId, discovery::Config};
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser as _;
 
-/// Any port of loopback.
-const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-struct Options {
-    rounds: usize,
-    time: Duration,
-    filters: Vec<String>,
-}
-
-impl Options {
-    fn wants(&self, row: &str) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|filter| row.contains(filter))
-    }
-
-    /// Prints the rows that one measurement has a figure for each of. The first of `systems` is ours.
-    fn compare(
-        &self,
-        rows: &[String],
-        unit: &str,
-        systems: &[&str],
-        measure: impl Fn(&str) -> Result<Vec<f64>>,
-    ) -> Result<()> {
-        if !rows.iter().any(|row| self.wants(row)) {
-            return Ok(());
-        }
-        let mut figures = vec![Vec::new(); systems.len()];
-        for round in 0..self.rounds {
-            for place in 0..systems.len() {
-                let at = (round + place) % systems.len();
-                figures[at].push(measure(systems[at])?);
-            }
-        }
-        let digits = usize::from(unit == "us");
-        for (at, row) in rows.iter().enumerate() {
-            let median = |rounds: &[Vec<f64>]| {
-                middle(rounds.iter().map(|round| round[at]).collect()).unwrap_or_default()
-            };
-            for (peer, rounds) in systems.iter().zip(&figures).skip(1) {
-                let (ours, theirs) = (median(&figures[0]), median(rounds));
-                println!(
-                    "RESULT name={row} ours={ours:.digits$} peer={peer} theirs={theirs:.digits$} ratio={:.3} unit={unit}",
-                    ours / theirs
-                );
-            }
-        }
-        Ok(())
-    }
-}
+use crate::{
+    agent::Role,
+    link::{Hosts, Link},
+    options::Options,
+    process::Agent,
+    report::{Figure, Report, Runs},
+    systems::System,
+    workloads::Workload,
+};
 
 fn main() -> Result<()> {
-    let mut options = Options { rounds: 3, time: Duration::from_secs(1), filters: Vec::new() };
-    let mut args = std::env::args().skip(1);
-    while let Some(arg) = args.next() {
-        let mut value = || args.next().unwrap_or_default();
-        match arg.as_str() {
-            "--bench" => {}
-            "--rounds" => options.rounds = value().parse()?,
-            "--seconds" => options.time = Duration::try_from_secs_f64(value().parse()?)?,
-            pubsub::END => return pubsub::end(&args.collect::<Vec<_>>()),
-            flag if flag.starts_with("--") => {
-                anyhow::bail!(
-                    "{flag} is unknown; there are --rounds N, --seconds S and names of rows"
-                )
+    let options = Options::parse();
+    if let Some((role, args)) = options.agent.split_first() {
+        return agent::run(&options, role, args);
+    }
+    let (plan, systems) = (options.plan(), installed(&options));
+    ensure!(!plan.is_empty(), "no workload matches {:?}; see --help", options.workloads);
+    let (mut report, mut failures) = (Report::default(), 0);
+    for (link, workloads) in plan {
+        // Without `--link`, an unprivileged user still gets the rows that need no namespaces.
+        let hosts = match Hosts::new(link) {
+            Err(error) if options.link.is_empty() => {
+                println!("# SKIPPED link {link}: {error:#}");
+                continue;
             }
-            _ => options.filters.push(arg),
+            hosts => hosts?,
+        };
+        report.begin(link, &hosts.tcp_congestion_control()?, &options);
+        drop(hosts);
+        for workload in workloads {
+            let systems = systems.iter().copied().filter(|system| workload.supports(*system));
+            let runs = compare(&options, link, workload, systems.collect());
+            failures += runs.iter().filter(|it| it.system == System::Mosaik && it.failed).count();
+            report.add(workload, &runs);
         }
     }
-    pubsub::compare(&options)?;
-    groups::compare(&options)?;
-    if options.wants("calls/1") || options.wants("calls/64") {
-        calls::compare(&options)?;
-    }
+    print!("{report}");
+    ensure!(failures == 0, "mosaik failed in {failures} workloads; see the FAILED lines");
     Ok(())
 }
 
-/// A node on loopback that looks for nobody.
-async fn node() -> Result<Network> {
-    let builder =
-        Network::builder(NetworkId::from("mosaik.bench.peers")).with_addresses([LOOPBACK]);
-    Ok(builder
-        .with_mdns(false)
-        .with_discovery(Config::builder().no_auto_bootstrap())
-        .build()
-        .await?)
+/// Returns the selected systems that can run on this machine.
+fn installed(options: &Options) -> Vec<System> {
+    let usable = |system: &System| {
+        let Some(program) = system.program() else { return true };
+        let version = Command::new(program).arg("--version").output();
+        match &version {
+            Ok(output) => {
+                let text = String::from_utf8_lossy(&output.stdout);
+                println!("# {system}: {}", text.lines().next().unwrap_or_default());
+            }
+            Err(error) => println!("# SKIPPED {system}: cannot run `{program}` from PATH: {error}"),
+        }
+        version.is_ok()
+    };
+    options.systems().into_iter().filter(usable).collect()
 }
 
-fn middle(mut all: Vec<f64>) -> Option<f64> {
-    all.sort_by(f64::total_cmp);
-    all.get(all.len() / 2).copied()
+/// Runs a workload on each system, in an order that rotates with every round.
+fn compare(options: &Options, link: Link, workload: Workload, systems: Vec<System>) -> Vec<Runs> {
+    let mut all: Vec<_> = systems.into_iter().map(Runs::new).collect();
+    let count = all.len();
+    for round in 0..options.rounds(link) {
+        for turn in 0..count {
+            let runs = &mut all[(round + turn) % count];
+            match measure(options, link, workload, runs.system) {
+                Ok(figures) => runs.figures.extend(figures),
+                Err(error) => {
+                    println!("# FAILED {workload} link={link} system={}: {error:#}", runs.system);
+                    runs.failed = true;
+                }
+            }
+        }
+    }
+    all
 }
 
-/// The operations of one task, on a cache line of their own.
-#[derive(Default)]
-#[repr(align(64))]
-struct Count(AtomicU64);
+/// Runs a workload once, with new hosts and processes, and returns the figures of both ends.
+fn measure(
+    options: &Options,
+    link: Link,
+    workload: Workload,
+    system: System,
+) -> Result<Vec<Figure>> {
+    let (hosts, scratch) = (Hosts::new(link)?, Scratch::new()?);
+    let start = |role: Role, address: &str| {
+        let mut command = hosts.command(role, std::env::current_exe()?);
+        command.args(std::env::args().skip(1)).arg("--agent").arg(role.name());
+        command.args([&link.to_string(), &workload.to_string(), &system.to_string(), address]);
+        command.current_dir(&scratch.0).env("MOSAIK_RUNTIME_DIR", scratch.0.join(role.name()));
+        Agent::start(command, options.timeout(link, workload))
+    };
+    let mut server = start(Role::Server, "")?;
+    let mut client = start(Role::Client, &server.read_line().context("server")?)?;
+    let mut figures = client.read_line().with_context(|| match server.error() {
+        Some(error) => format!("server: {error}; client"),
+        None => "client".to_owned(),
+    })?;
+    figures += " ";
+    figures += &server.finish().context("server")?;
+    figures.split_whitespace().map(str::parse).collect()
+}
 
-impl Count {
-    fn add(&self) {
-        self.0.store(self.0.load(Relaxed) + 1, Relaxed);
+/// The working directory of one measurement, which is removed on drop.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn new() -> Result<Self> {
+        // The system's temporary directory may be in memory, where fsync costs nothing.
+        let name = format!("peers-{}", mosaik::UniqueId::random());
+        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        fs::create_dir_all(&path)?;
+        Ok(Self(path))
     }
 }
 
-/// Operations per second of all tasks, once each has begun and they are warm.
-async fn rate(counts: &[Arc<Count>], time: Duration) -> Result<f64> {
-    let each = || counts.iter().map(|count| count.0.load(Relaxed));
-    let begun = Instant::now();
-    while each().any(|count| count == 0) {
-        anyhow::ensure!(begun.elapsed() < Duration::from_secs(20), "a task gets nothing done");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
     }
-    tokio::time::sleep(time / 3).await;
-    let (start, before) = (Instant::now(), each().sum::<u64>());
-    tokio::time::sleep(time).await;
-    Ok((each().sum::<u64>() - before) as f64 / start.elapsed().as_secs_f64())
 }
-
-/// Something that can be called.
-trait Echo: Send + Sync {
-    fn call(&self, argument: Bytes) -> Answer<'_>;
-}
-
-type Answer<'a> = Pin<Box<dyn Future<Output = Result<Bytes>> + Send + 'a>>;

@@ -1,15 +1,21 @@
-//! The Raft core beside tikv's `raft`; see `../raft_core.rs`.
+//! The Raft core compared with tikv's `raft`. `../raft_core/main.rs` describes the measurement.
 
-#[path = "../support/allocations.rs"]
-mod allocations;
-#[path = "../raft_core/group.rs"]
-mod group;
-#[path = "../raft_core/measure.rs"]
-mod measure;
-#[path = "../raft_core/ours.rs"]
-mod ours;
-mod peer;
+#[path = "../raft_core/cluster.rs"]
+mod cluster;
+mod raft_rs;
+#[path = "../raft_core/rows.rs"]
+mod rows;
+#[path = "../support/steps.rs"]
+mod steps;
 
 fn main() {
-    measure::run(&[ours::Ours::boxed, peer::Peer::boxed]);
+    let mut steps = steps::Steps::from_args();
+    for (name, batch, payload) in rows::all() {
+        let ours = steps.measure(&name, batch, || cluster::Cluster::new(batch, payload));
+        let peer = format!("{name}/raft-rs");
+        let theirs = steps.measure(&peer, batch, || raft_rs::Cluster::new(batch, payload));
+        if let Some(ours) = ours {
+            ours.print(&name, theirs.map(|cost| ("raft-rs", cost)));
+        }
+    }
 }

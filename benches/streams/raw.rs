@@ -1,7 +1,7 @@
-//! The raw side: the same bytes over quinn alone, with our transport settings.
+//! The baseline: the same bytes over plain quinn, with mosaik's transport settings.
 //!
-//! `packed` writes frames of four bytes of length and a payload, 64 KiB at a time. `codec` does the
-//! same, and encodes and decodes each payload as our side does.
+//! `packed` writes frames with a four-byte length prefix, 64 KiB at a time. `codec` also encodes and
+//! decodes each payload, as mosaik does.
 
 use std::{
     net::SocketAddr,
@@ -24,16 +24,16 @@ use quinn::{
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::{
-    side::{Load, PACK, Side, Small, receive},
+    flow::{Flow, Item, PACK, Small, receive},
     tls,
 };
 
-/// Chunks taken at once.
+/// The maximum number of chunks per read.
 const CHUNKS: usize = 32;
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 const LENGTH: usize = 4;
 
-/// Encoding of the frames.
+/// Whether the baseline copies each payload (`Packed`) or encodes and decodes it (`Codec`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Peer {
     Packed,
@@ -75,75 +75,75 @@ fn endpoint(server: Option<ServerConfig>) -> Endpoint {
     socket.bind(&loopback.into()).expect("a bound socket");
     let runtime = Arc::new(TokioRuntime);
     let mut config = EndpointConfig::default();
-    config.max_udp_payload_size(LOOPBACK_MTU).expect("larger than QUIC's least");
+    config.max_udp_payload_size(LOOPBACK_MTU).expect("the size is above QUIC's minimum");
     Endpoint::new(config, server, socket.into(), runtime).expect("an endpoint")
 }
 
 fn listener() -> Endpoint {
     let key = SecretKey::generate();
-    let crypto = QuicServerConfig::try_from(tls::server(&key)).expect("a server's TLS");
+    let crypto = QuicServerConfig::try_from(tls::server(&key)).expect("a valid TLS configuration");
     let mut server = ServerConfig::with_crypto(Arc::new(crypto));
     server.transport_config(transport());
     endpoint(Some(server))
 }
 
 async fn dial(to: SocketAddr) -> (Connection, Endpoint) {
-    let crypto = QuicClientConfig::try_from(tls::client()).expect("a client's TLS");
+    let crypto = QuicClientConfig::try_from(tls::client()).expect("a valid TLS configuration");
     let mut client = ClientConfig::new(Arc::new(crypto));
     client.transport_config(transport());
-    let dialler = endpoint(None);
-    let dial = dialler.connect_with(client, to, "peer").expect("a dial");
-    (dial.await.expect("connected"), dialler)
+    let dialer = endpoint(None);
+    let dial = dialer.connect_with(client, to, "peer").expect("a connection attempt");
+    (dial.await.expect("connected"), dialer)
 }
 
 async fn accept(listener: &Endpoint) -> Connection {
-    listener.accept().await.expect("a dial").await.expect("accepted")
+    listener.accept().await.expect("a connection attempt").await.expect("accepted")
 }
 
-/// A listener, and `count` endpoints with a connection to it.
+/// Starts a listener and connects `count` endpoints to it.
 async fn connected(count: usize) -> (Endpoint, Vec<(Connection, Connection, Endpoint)>) {
     let listener = listener();
     let to = listener.local_addr().expect("an address");
     let mut all = Vec::new();
     for _ in 0..count {
-        let ((dialled, dialler), accepted) = tokio::join!(dial(to), accept(&listener));
-        all.push((accepted, dialled, dialler));
+        let ((dialed, dialer), accepted) = tokio::join!(dial(to), accept(&listener));
+        all.push((accepted, dialed, dialer));
     }
     (listener, all)
 }
 
-/// A stream that the dialler opened, at both ends; the listener's end comes first.
+/// Opens a stream from the dialer. Returns the listener's end and the dialer's end.
 async fn stream(
     listener: &Connection,
-    dialler: &Connection,
+    dialer: &Connection,
 ) -> ((SendStream, RecvStream), (SendStream, RecvStream)) {
     let open = async {
-        let (mut send, recv) = dialler.open_bi().await.expect("a stream");
-        send.write_all(&[1]).await.expect("its first byte");
+        let (mut send, recv) = dialer.open_bi().await.expect("a stream");
+        send.write_all(&[1]).await.expect("the first byte is transferred");
         (send, recv)
     };
     let accept = async {
         let (send, mut recv) = listener.accept_bi().await.expect("a stream");
-        recv.read_exact(&mut [0]).await.expect("its first byte");
+        recv.read_exact(&mut [0]).await.expect("the first byte is transferred");
         (send, recv)
     };
     tokio::join!(accept, open)
 }
 
-/// One listener that sends to `fan_out` diallers, each over a connection of its own.
-pub(crate) async fn flow<D: Load>(peer: Peer, fan_out: usize) -> Side {
-    let mut side = Side::new();
+/// Starts a listener that sends items to `fan_out` dialers, each over a separate connection.
+pub(crate) async fn flow<D: Item>(peer: Peer, fan_out: usize) -> Flow {
+    let mut flow = Flow::new();
     let (listener, connections) = connected(fan_out).await;
-    side.keep.push(Box::new(listener));
+    flow.keep.push(Box::new(listener));
     for (near, far, endpoint) in connections {
         let ((mut out, _), (_, mut into)) = stream(&near, &far).await;
-        side.keep.push(Box::new((near, far, endpoint)));
-        let count = side.counter();
-        let mut gate = side.gate();
-        side.tasks.spawn(async move {
+        flow.keep.push(Box::new((near, far, endpoint)));
+        let count = flow.counter();
+        let mut gate = flow.gate();
+        flow.tasks.spawn(async move {
             let mut number = 0;
             let (template, mut pack) = (D::first(), BytesMut::new());
-            let body = template.encode().expect("an encoding");
+            let body = template.encode().expect("the item encodes");
             loop {
                 gate.opened().await;
                 pack.reserve(PACK + LENGTH + D::BYTES);
@@ -160,7 +160,7 @@ pub(crate) async fn flow<D: Load>(peer: Peer, fan_out: usize) -> Side {
                 out.write_chunk(pack.split().freeze()).await.expect("written");
             }
         });
-        side.tasks.spawn(async move {
+        flow.tasks.spawn(async move {
             let mut frames = Frames::default();
             let mut chunks = [const { Bytes::new() }; CHUNKS];
             while let Ok(Some(taken)) = into.read_chunks(&mut chunks).await {
@@ -168,10 +168,12 @@ pub(crate) async fn flow<D: Load>(peer: Peer, fan_out: usize) -> Side {
                     frames.take(&std::mem::take(chunk), |payload| {
                         let number = match peer {
                             Peer::Packed => {
-                                let (number, _) = payload.split_first_chunk().expect("a number");
+                                let (number, _) = payload
+                                    .split_first_chunk()
+                                    .expect("the item starts with its sequence number");
                                 f64::from_le_bytes(*number) as u64
                             }
-                            Peer::Codec => D::decode(payload).expect("a datum").number(),
+                            Peer::Codec => D::decode(payload).expect("the item decodes").number(),
                         };
                         receive(&count, number);
                     });
@@ -179,33 +181,33 @@ pub(crate) async fn flow<D: Load>(peer: Peer, fan_out: usize) -> Side {
             }
         });
     }
-    side
+    flow
 }
 
-/// Joins chunks to frames, and copies only a frame that is cut by the end of a chunk.
+/// Reassembles frames from chunks. Only a frame that spans chunks is copied.
 #[derive(Default)]
 struct Frames {
-    cut: Vec<u8>,
+    partial: Vec<u8>,
 }
 
 impl Frames {
     fn take(&mut self, mut chunk: &[u8], mut each: impl FnMut(&[u8])) {
-        while !self.cut.is_empty() && !chunk.is_empty() {
-            let whole = length(&self.cut).map_or(LENGTH, |length| LENGTH + length);
-            let (more, rest) = chunk.split_at(chunk.len().min(whole - self.cut.len()));
-            self.cut.reserve(whole - self.cut.len());
-            self.cut.extend_from_slice(more);
+        while !self.partial.is_empty() && !chunk.is_empty() {
+            let whole = length(&self.partial).map_or(LENGTH, |length| LENGTH + length);
+            let (more, rest) = chunk.split_at(chunk.len().min(whole - self.partial.len()));
+            self.partial.reserve(whole - self.partial.len());
+            self.partial.extend_from_slice(more);
             chunk = rest;
-            if length(&self.cut).is_some_and(|length| LENGTH + length == self.cut.len()) {
-                each(&self.cut[LENGTH..]);
-                self.cut.clear();
+            if length(&self.partial).is_some_and(|length| LENGTH + length == self.partial.len()) {
+                each(&self.partial[LENGTH..]);
+                self.partial.clear();
             }
         }
         while let Some(frame) = length(chunk).and_then(|length| chunk.get(..LENGTH + length)) {
             each(&frame[LENGTH..]);
             chunk = &chunk[frame.len()..];
         }
-        self.cut.extend_from_slice(chunk);
+        self.partial.extend_from_slice(chunk);
     }
 }
 
@@ -214,7 +216,7 @@ fn length(bytes: &[u8]) -> Option<usize> {
     Some(u32::from_be_bytes(*length) as usize)
 }
 
-/// Starts an endpoint that echoes frames of 32 bytes on one stream, until that ends.
+/// Starts an endpoint that echoes frames of 32 bytes on one stream until the stream ends.
 pub(crate) fn echo() -> SocketAddr {
     let listener = listener();
     let addr = listener.local_addr().expect("an address");
@@ -228,7 +230,7 @@ pub(crate) fn echo() -> SocketAddr {
     addr
 }
 
-/// A stream to an [`echo`].
+/// The client end of a stream to an [`echo`] server.
 pub(crate) struct PingPong {
     stream: Option<(SendStream, RecvStream)>,
 }
@@ -239,9 +241,9 @@ impl PingPong {
         Self { stream: Some(connection.open_bi().await.expect("a stream")) }
     }
 
-    /// Makes round trips, one after the other, and returns their times.
+    /// Makes one round trip at a time for `time`, and returns their latencies.
     pub(crate) async fn run(&mut self, time: Duration) -> Vec<Duration> {
-        let (mut out, mut into) = self.stream.take().expect("runs follow each other");
+        let (mut out, mut into) = self.stream.take().expect("runs do not overlap");
         let run = tokio::spawn(async move {
             let mut trips = Vec::new();
             let start = Instant::now();
@@ -258,7 +260,7 @@ impl PingPong {
             }
             (trips, out, into)
         });
-        let (trips, out, into) = run.await.expect("a run");
+        let (trips, out, into) = run.await.expect("the task does not panic");
         self.stream = Some((out, into));
         trips
     }

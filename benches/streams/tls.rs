@@ -1,5 +1,5 @@
-//! TLS with our settings, for the raw side: ring, AES-128-GCM, one raw ed25519 key. No certificate
-//! is checked, because both ends are this program.
+//! TLS for the raw quinn baseline, with mosaik's settings: ring, AES-128-GCM and a raw Ed25519 key.
+//! Certificates are not verified, because this program is both ends.
 
 #[path = "../../tests/support/stranger_tls.rs"]
 mod stranger;

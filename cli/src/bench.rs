@@ -1,12 +1,12 @@
-//! `mosaik bench`: round trips and rates between two hosts, beside those of plain TCP on the same way.
+//! `mosaik bench`: measures latency and throughput between two hosts, with plain TCP as a baseline.
 
-mod figures;
-mod ours;
+mod results;
 mod tcp;
+mod workloads;
 
 use std::{
     error::Error,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     net::{SocketAddr, TcpListener},
     pin::pin,
     process::ExitCode,
@@ -17,22 +17,23 @@ use clap::Args;
 use tokio::task::spawn_blocking;
 
 use self::{
-    figures::{Figures, RoundTrips},
-    ours::{Client, Server},
+    results::{Results, RoundTrips},
+    workloads::{Client, Server},
 };
 use crate::{
-    input::{self, Span},
+    format,
+    input::{self, DurationArg, SecretOption},
+    output,
     process::{self, NO_ANSWER, Outcome},
-    words,
 };
 
-/// The port of a server that names none, for UDP and TCP.
+/// The default UDP and TCP port of the server.
 const PORT: u16 = 4401;
-/// The longest single measurement, also for a server whatever its client asks.
-const LONGEST: Duration = Duration::from_secs(60);
-/// Time for the other end, besides that of a measurement.
-const PATIENCE: Duration = Duration::from_secs(8);
-/// Bytes of a question and of its answer.
+/// The maximum duration of one measurement. The server enforces it on its clients too.
+const MAX_DURATION: Duration = Duration::from_secs(60);
+/// How long to wait for the other host, in addition to the duration of a measurement.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The payload size of each request and response in the latency test.
 const PING_BYTES: usize = 64;
 
 #[derive(Args)]
@@ -40,63 +41,74 @@ pub(crate) struct Arguments {
     /// The host that runs `mosaik bench --serve` [default: both ends in this process]
     #[arg(value_name = "HOST[:PORT]", value_parser = input::name, conflicts_with = "serve")]
     host: Option<String>,
-    /// Be the other end, for whoever asks, at this port or address of UDP and TCP
-    #[arg(long, visible_alias = "listen", value_name = "ADDRESS", value_parser = input::listen_addr)]
+    /// Run the server on this UDP and TCP port or address; without a secret it accepts any client
+    #[arg(long, visible_alias = "listen", value_name = "ADDRESS")]
+    #[arg(value_parser = |text: &str| input::listen_addr_or(text, PORT))]
     #[arg(num_args = 0..=1, default_missing_value = PORT.to_string())]
     serve: Option<SocketAddr>,
-    /// The time of each measurement, from 1s to 1m
-    #[arg(long = "for", value_name = "SPAN", default_value = "2s")]
-    time: Span,
-    /// The bytes of an item; each size is measured
+    /// Duration of each measurement, up to 1m
+    #[arg(long = "for", value_name = "DURATION", default_value = "2s")]
+    time: DurationArg,
+    /// Stream item sizes to measure, such as 64,1KiB
     #[arg(long, value_name = "BYTES", value_delimiter = ',', default_value = "64,1024,65536")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    #[arg(value_parser = item_size)]
     size: Vec<u32>,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    secret: SecretOption,
+}
+
+fn item_size(text: &str) -> Result<u32, &'static str> {
+    match input::bytes(text)? {
+        size @ 1..=1_048_576 => Ok(size as u32),
+        _ => Err("expected a size from 1 byte to 1MiB"),
+    }
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
-    if arguments.time.0.is_zero() || arguments.time.0 > LONGEST {
-        return Err("--for: a measurement takes from 1s to 1m".into());
+    if arguments.time.0 < Duration::from_millis(1) || arguments.time.0 > MAX_DURATION {
+        return Err("--for: expected a duration from 1ms to 1m".into());
     }
     if cfg!(debug_assertions) {
-        errln!(
-            "This program was built without --release, and is many times slower than it can be."
-        );
+        errln!("warning: this is a debug build; build with --release for meaningful results.");
     }
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     process::runtime(workers)?.block_on(async {
         match (arguments.serve, &arguments.host) {
             (Some(addr), _) => {
                 let stop = process::stop_signal()?;
-                let (server, addr) = serve(addr).await?;
+                let (server, addr) = serve(addr, &arguments.secret).await?;
                 let host = if addr.ip().is_unspecified() { format!("THIS-HOST:{}", addr.port()) } else { addr.to_string() };
-                writeln!(io::stdout(), "Serving UDP and TCP until Ctrl-C. On the other host: mosaik bench {host}")?;
+                outln!("Serving UDP and TCP until Ctrl-C. On the other host: mosaik bench {host}");
                 stop.await;
                 server.shutdown().await;
                 Ok(ExitCode::SUCCESS)
             }
-            (None, Some(host)) => measure(&with_port(host), arguments).await,
+            (None, Some(host)) => measure(&input::with_port(host, PORT), arguments).await,
             (None, None) => {
                 errln!("Both ends run in this process. For two hosts, start `mosaik bench --serve` on one.");
-                let (_server, addr) = serve(([127, 0, 0, 1], 0).into()).await?;
+                let (_server, addr) = serve(([127, 0, 0, 1], 0).into(), &arguments.secret).await?;
                 measure(&addr.to_string(), arguments).await
             }
         }
     })
 }
 
-/// Serves both protocols at one port number.
-async fn serve(addr: SocketAddr) -> Result<(Server, SocketAddr), Box<dyn Error>> {
-    // A number that is free for TCP need not be free for UDP.
+/// Starts the mosaik server and the TCP server on the same port number.
+async fn serve(
+    addr: SocketAddr,
+    secret: &SecretOption,
+) -> Result<(Server, SocketAddr), Box<dyn Error>> {
+    // A port that is free for TCP may be in use for UDP.
     let mut attempts = if addr.port() == 0 { 8 } else { 1 };
     loop {
         let listener =
-            TcpListener::bind(addr).map_err(|error| format!("cannot listen at {addr}: {error}"))?;
+            TcpListener::bind(addr).map_err(|error| format!("cannot listen on {addr}: {error}"))?;
         let bound = listener.local_addr()?;
         attempts -= 1;
-        match Server::start(bound).await {
+        match Server::start(bound, secret).await {
             Ok(server) => {
                 std::thread::spawn(move || tcp::serve(&listener));
                 return Ok((server, bound));
@@ -107,64 +119,56 @@ async fn serve(addr: SocketAddr) -> Result<(Server, SocketAddr), Box<dyn Error>>
     }
 }
 
-fn with_port(host: &str) -> String {
-    match host.trim_matches(['[', ']']).parse() {
-        Ok(ip) => SocketAddr::new(ip, PORT).to_string(),
-        Err(_) if host.contains(':') => host.to_owned(),
-        Err(_) => format!("{host}:{PORT}"),
-    }
-}
-
 async fn measure(host: &str, arguments: &Arguments) -> Outcome {
-    let Some(client) = Client::connect(host).await? else {
+    let Some(client) = Client::connect(host, &arguments.secret).await? else {
         errln!(
-            "Nobody answers at {host}. Start `mosaik bench --serve` there, and let UDP through to its port."
+            "No response from {host}. Start `mosaik bench --serve` there with the same secret, if any, and allow UDP to its port."
         );
         return Ok(ExitCode::from(NO_ANSWER));
     };
-    let figures = figures(&client, host, arguments).await;
+    let results = results(&client, host, arguments).await;
     client.shutdown().await;
-    let figures = figures.map_err(|error| format!("the measurement broke off: {error}"))?;
-    let text = if arguments.json { serde_json::to_string(&figures)? } else { figures.to_string() };
-    writeln!(io::stdout(), "{}", text.trim_end())?;
+    let results = results.map_err(|error| format!("benchmark failed: {error}"))?;
+    let text = if arguments.json { serde_json::to_string(&results)? } else { results.to_string() };
+    outln!("{}", text.trim_end());
     Ok(ExitCode::SUCCESS)
 }
 
-async fn figures(
+async fn results(
     client: &Client,
     host: &str,
     arguments: &Arguments,
-) -> Result<Figures, Box<dyn Error>> {
+) -> Result<Results, Box<dyn Error>> {
     let time = arguments.time.0;
     let mut progress = Progress { done: 0, steps: 4 + arguments.size.len(), time };
     let round_trips = RoundTrips::of(progress.step("round trips", client.round_trips(time)).await?);
     let calls_per_second = progress.step("calls", client.calls(time)).await?;
     let mut streams = Vec::new();
     for size in &arguments.size {
-        let what = format!("items of {}", words::bytes(f64::from(*size)));
+        let what = format!("items of {}", format::bytes(f64::from(*size)));
         streams.push(progress.step(&what, client.stream(*size, time)).await?);
     }
-    let mut figures = Figures {
+    let mut results = Results {
         host: host.to_owned(),
         round_trips,
         calls_per_second,
         streams,
-        ..Figures::default()
+        ..Results::default()
     };
     let plain = async {
         let [first, second] =
             [host; 2].map(|host| host.rsplit('@').next().unwrap_or(host).to_owned());
         let times = progress
             .step("TCP round trips", spawn_blocking(move || tcp::round_trips(&first, time)));
-        figures.tcp_round_trips = Some(RoundTrips::of(times.await??));
+        results.tcp_round_trips = Some(RoundTrips::of(times.await??));
         let rate = progress.step("TCP bulk", spawn_blocking(move || tcp::bulk(&second, time)));
-        figures.tcp_bytes_per_second = Some(rate.await??);
+        results.tcp_bytes_per_second = Some(rate.await??);
         io::Result::Ok(())
     };
     if let Err(error) = plain.await {
-        errln!("TCP to {host} failed ({error}), so there is nothing to compare with.");
+        errln!("Skipping the TCP baseline: the connection to {host} failed: {error}");
     }
-    Ok(figures)
+    Ok(results)
 }
 
 /// A progress bar on standard error, if that is a terminal.
@@ -186,10 +190,11 @@ impl Progress {
             let part = (self.done as f64 + begun.elapsed().div_duration_f64(self.time).min(1.0))
                 / self.steps as f64;
             let bar = "█".repeat((part * Self::WIDTH as f64) as usize);
-            eprint!("\r{bar:░<width$} {:3.0}%  {what}\x1b[K", part * 100.0, width = Self::WIDTH);
+            let (percent, width) = (part * 100.0, Self::WIDTH);
+            output::err(format_args!("\r{bar:░<width$} {percent:3.0}%  {what}\x1b[K"));
             if let Ok(result) = tokio::time::timeout(Duration::from_millis(200), &mut work).await {
                 self.done += 1;
-                eprint!("\r\x1b[K");
+                output::err(format_args!("\r\x1b[K"));
                 return result;
             }
         }

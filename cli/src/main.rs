@@ -1,27 +1,33 @@
-//! `mosaik`: what operators do by hand.
+//! The `mosaik` command-line tool.
 //!
-//! `watch` joins networks as a guest and collects the reports of their nodes, `picture` puts these together and finds
-//! the troubles, `top` and `why` show the result. `operate` has the commands on a data directory. The other commands
-//! stand alone. `process` has the exit codes.
+//! `monitor` joins networks as a monitoring client and collects the reports of their nodes.
+//! `overview` merges the reports and diagnoses problems, and `top` and `why` display the result.
+//! `operate` has the commands that work on a data directory. The other commands are independent of
+//! each other. `process` defines the exit codes.
+
+// `println!` and its relatives panic on a closed pipe. Use the macros of `output` instead.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
 mod output;
 
 mod bench;
+mod format;
 mod input;
-mod manual;
+mod keys;
+mod man_and_completions;
+mod monitor;
 mod node;
 mod operate;
-mod picture;
+mod overview;
 mod process;
 mod sim;
+mod suggestions;
 mod table;
 mod tdx;
 mod ticket;
 mod top;
-mod watch;
 mod why;
-mod words;
 
 use std::{io, process::ExitCode};
 
@@ -37,62 +43,72 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Shows a network live: nodes, streams, groups, collections, calls, and what is wrong
+    /// Shows a live view of a network: nodes, streams, groups, collections, calls and problems
     Top(top::Arguments),
-    /// Says why a stream, function, group or collection works, or does not
+    /// Explains why a stream, function, group or collection is or is not working
     Why(why::Arguments),
     #[command(flatten)]
     Operate(operate::Command),
-    /// Measures round trips and rates between two hosts, beside those of plain TCP
+    /// Measures latency and throughput between two hosts, compared with plain TCP
     Bench(bench::Arguments),
-    /// Runs a meeting point: a node with a lasting identity that others begin with
+    /// Runs a seed node with a persistent identity that other nodes bootstrap from
     Node(Box<node::Arguments>),
-    /// Runs one seed of the simulator and draws its timeline as an HTML file
+    /// Generates the shared secret of a private network
+    #[command(subcommand)]
+    Secret(keys::SecretCommand),
+    /// Generates node keys and prints node ids
+    #[command(subcommand)]
+    Key(keys::KeyCommand),
+    /// Runs the simulator with one random seed and writes its timeline to an HTML file
     Sim(sim::Arguments),
-    /// JWT tickets: keys for them, issuing, reading and judging
+    /// Generates keys, and issues, inspects and verifies JWT tickets
     #[command(subcommand)]
     Ticket(ticket::Command),
-    /// Intel TDX: quotes of this machine, reading and judging those of others
+    /// Generates, inspects and verifies Intel TDX quotes
     #[command(subcommand)]
     Tdx(tdx::Command),
     /// Prints the completion script for a shell
-    Completions(manual::Completions),
+    Completions(man_and_completions::Completions),
     /// Prints the man page: mosaik man | man -l -
     Man,
 }
 
 fn main() -> ExitCode {
     let definition = with_environment(Arguments::command(), "MOSAIK");
-    let arguments = Arguments::from_arg_matches(&definition.clone().get_matches());
+    let matches = definition.clone().try_get_matches();
+    let matches = matches.unwrap_or_else(|error| suggestions::add(error, &definition).exit());
+    let arguments = Arguments::from_arg_matches(&matches);
     let done = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
         Command::Operate(command) => operate::run(&command),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
+        Command::Secret(command) => keys::secret(&command),
+        Command::Key(command) => keys::key(&command),
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Ticket(command) => ticket::run(command),
         Command::Tdx(command) => tdx::run(command),
-        Command::Completions(arguments) => manual::completions(&arguments, definition),
-        Command::Man => manual::man(definition),
+        Command::Completions(arguments) => man_and_completions::completions(&arguments, definition),
+        Command::Man => man_and_completions::man(definition),
     };
     done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
-        // The reader has what it wanted, as with `| head`.
+        // The reader closed the pipe early, as `| head` does.
         Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         _ => {
-            errln!("mosaik: {error}");
+            errln!("mosaik: {}", format::printable(&error.to_string()));
             ExitCode::from(process::FAILED)
         }
     })
 }
 
-/// Gives every option a variable: the one that it names itself, or else `MOSAIK_<COMMAND>_<OPTION>`.
+/// Binds every option to an environment variable, by default `MOSAIK_<COMMAND>_<OPTION>`.
 fn with_environment(command: clap::Command, prefix: &str) -> clap::Command {
     let variable = |name: &str| format!("{prefix}_{name}").to_uppercase().replace('-', "_");
     let command = command.mut_args(|option| {
         let Some(long) = option.get_long() else { return option };
         let name = option.get_env().map_or_else(|| variable(long).into(), ToOwned::to_owned);
-        // Templates of services and containers leave variables empty that are not meant.
+        // Service and container templates often define unused variables as empty.
         if std::env::var_os(&name).is_some_and(|value| value.is_empty()) {
             return option.env(None);
         }

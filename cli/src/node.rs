@@ -1,40 +1,44 @@
-//! `mosaik node`: a meeting point. It has no streams or groups; others begin with it, and learn of each other there.
+//! `mosaik node`: a seed node. It has no streams or groups. Other nodes bootstrap from it and
+//! discover each other through it.
 
 use std::{
     error::Error,
     io::{self, Write},
-    net::SocketAddr,
-    path::PathBuf,
+    net::{Ipv6Addr, SocketAddr, UdpSocket},
+    path::{Path, PathBuf},
     pin::pin,
     process::ExitCode,
 };
 
 use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
-    Dht, Network, NetworkBuilder, PeerId, SecretKey, Tag,
+    Dht, Network, NetworkBuilder, PeerId, Tag,
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,
     network::RelayMode,
-    tickets::Jwt,
+    tickets::{Jwt, KeySet, WatchedFile},
 };
 use serde_json::json;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
-    input,
-    process::{self, Outcome},
-    words,
+    format, input,
+    process::{self, Fallible, Outcome},
+    ticket,
 };
+
+/// The crates whose name alone is accepted as a log filter.
+const LOGGING_CRATES: [&str; 5] = ["mosaik", "quinn", "rustls", "mdns_sd", "mainline"];
 
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The name or id of the network
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
     network: String,
-    /// The directory that keeps the node's key, and so its id
+    /// The directory that stores the node's private key, which determines its id
     #[arg(long, env = "MOSAIK_DATA_DIR", value_name = "PATH", default_value = "mosaik-node")]
     data_dir: PathBuf,
-    /// A file with the node's key, made if it is missing; then no directory is used
+    /// A private key file (hex or Ed25519 PEM) to use instead of --data-dir; created if missing
     #[arg(long, env = "MOSAIK_KEY", value_name = "FILE")]
     key: Option<PathBuf>,
     /// A tag of the node; may be repeated
@@ -43,91 +47,111 @@ pub(crate) struct Arguments {
     /// The name of the node in `mosaik top`
     #[arg(long, env = "MOSAIK_NAME", default_value = "meeting-point", value_parser = input::name)]
     name: String,
-    /// Print lines of JSON
+    /// Print events as JSON lines
     #[arg(long)]
     json: bool,
-    /// The level of the log on standard error: error, warn, info, debug, or a filter as in RUST_LOG
+    /// Log level on standard error: error, warn, info, debug, trace, or a RUST_LOG filter
     #[arg(long, env = "MOSAIK_LOG", value_name = "FILTER", default_value = "info")]
     log: String,
     #[command(flatten)]
-    reach: Reach,
+    reach: ConnectivityOptions,
     #[command(flatten)]
-    access: Access,
+    access: AccessOptions,
 }
 
-/// How the node is found and reached.
+/// The options for discovery, listening and NAT traversal.
 #[derive(Args)]
-#[command(next_help_heading = "Reach")]
-struct Reach {
-    /// The UDP port or address to listen at; may be repeated
+#[command(next_help_heading = "Connectivity")]
+struct ConnectivityOptions {
+    /// The UDP port or address to listen on; may be repeated
     #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS", default_value = "4400")]
-    #[arg(value_delimiter = ',', value_parser = input::listen_addr)]
-    listen: Vec<SocketAddr>,
-    /// Another node to begin with: HOST:PORT or PEER@ADDRESS:PORT; may be repeated
+    #[arg(value_delimiter = ',', value_parser = listen)]
+    listen: Vec<Listen>,
+    /// Another seed node: HOST, HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
+    #[arg(value_parser = input::seed)]
     bootstrap: Vec<String>,
-    /// Whether to find nodes of the local network by multicast DNS
+    /// Whether to discover nodes on the local network with mDNS
     #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off", default_value = "on")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     mdns: bool,
-    /// Find others, and be found, through a Mainline DHT: `public`, or HOST:PORT of nodes of your own
+    /// Discover peers through a Mainline DHT: `public`, or HOST:PORT of your own DHT nodes
     #[arg(long, env = "MOSAIK_DHT", value_name = "NODES", value_parser = input::dht)]
     dht: Option<Dht>,
-    /// Whether to ask the gateway to forward the port [default: once peers find it closed]
+    /// Whether to ask the router to forward the port [default: with a secret or --require-ticket,
+    /// if peers cannot reach it]
     #[arg(long, env = "MOSAIK_PORT_MAPPING", value_name = "on|off")]
     #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     port_mapping: Option<bool>,
-    /// An address that is forwarded to the node, as others see it; may be repeated
+    /// A public address that is forwarded to this node; may be repeated
     #[arg(long, env = "MOSAIK_EXTERNAL_ADDR", value_name = "ADDRESS", value_delimiter = ',')]
     #[arg(value_parser = external_addr)]
     external_addr: Vec<SocketAddr>,
-    /// The node's part in relays: auto, client, only or off
+    /// Relay mode: auto, client, only or off
     #[arg(long, env = "MOSAIK_RELAY", value_name = "MODE", default_value = "auto")]
     relay: RelayMode,
-    /// The bytes per second that it relays for all others together [default: 16 MiB]
-    #[arg(long, env = "MOSAIK_RELAY_RATE", value_name = "BYTES")]
+    /// Limit on relayed bytes per second, for all peers together [default: 16MiB]
+    #[arg(long, env = "MOSAIK_RELAY_RATE", value_name = "BYTES", value_parser = input::byte_rate)]
     relay_rate: Option<u64>,
 }
 
-/// The rights of peers.
+/// The options that control which peers may connect to the node and inspect it.
 #[derive(Args)]
 #[command(next_help_heading = "Access")]
-struct Access {
-    /// Peers that may watch the node: anybody, nobody, or peer ids with commas between them
+struct AccessOptions {
+    #[command(flatten)]
+    secret: input::SecretOption,
+    /// Who may inspect the node: anybody, nobody, or a comma-separated list of peer ids
     #[arg(long, env = "MOSAIK_INSPECTION", value_name = "WHO", default_value = "nobody")]
     inspection: Inspection,
     /// A peer that is never admitted; may be repeated
     #[arg(long, env = "MOSAIK_DENY", value_name = "PEER", value_delimiter = ',')]
     deny: Vec<PeerId>,
-    /// Admit only peers with a JWT ticket that the key in this file confirms
+    /// Admit only peers with a JWT ticket that the key or JWKS in this file verifies; the file
+    /// is reloaded on change
     #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
     require_ticket: Option<PathBuf>,
-    /// An issuer of such tickets that is accepted; may be repeated
+    /// An accepted ticket issuer (`iss`); may be repeated
     #[arg(long, env = "MOSAIK_ISSUER", value_name = "NAME", requires = "require_ticket")]
     issuer: Vec<String>,
-    /// An audience of such tickets that is accepted; may be repeated
+    /// An accepted ticket audience (`aud`); may be repeated
     #[arg(long, env = "MOSAIK_AUDIENCE", value_name = "NAME", requires = "require_ticket")]
     audience: Vec<String>,
-    /// The node's own JWT ticket, or a file that holds it; may be repeated
+    #[command(flatten)]
+    rules: ticket::Rules,
+    /// The node's own JWT ticket, or a file with it that is reloaded on change; may be repeated
     #[arg(long, env = "MOSAIK_TICKET", value_delimiter = ',')]
     ticket: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
-    let filter = EnvFilter::try_new(&arguments.log).map_err(|error| format!("--log: {error}"))?;
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
-    let tickets = input::tickets(&arguments.access.ticket)?;
+    let filter = parse_log(&arguments.log).map_err(|error| format!("--log: {error}"))?;
+    // Reporting a failed write to standard error would panic.
+    let logger = tracing_subscriber::fmt().log_internal_errors(false);
+    logger.with_env_filter(filter).with_writer(io::stderr).init();
+    let (files, inline): (Vec<_>, Vec<_>) =
+        arguments.access.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
+    let inline = input::tickets(&inline)?;
+    let (validator, key_file) = validator(&arguments.access)?;
     process::runtime(1)?.block_on(async {
         let mut stop = pin!(process::stop_signal()?);
-        let network = builder(arguments)?.build().await.map_err(|error| match error {
+        let builder =
+            validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
+        let network = builder.build().await.map_err(|error| match error {
             mosaik::network::Error::Bind(error) => {
-                let addrs = words::list(&arguments.reach.listen);
-                format!("cannot listen at {addrs}: {error}; --listen names another port")
+                let addrs = format::list(listen_addrs(&arguments.reach.listen));
+                format!(
+                    "cannot listen on {addrs}: {error}; choose a different address with --listen"
+                )
             }
             error => error.to_string(),
         })?;
         let mut events = network.discovery().events();
-        tickets.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
+        inline.into_iter().try_for_each(|ticket| network.discovery().add_ticket(ticket))?;
+        let tickets = files.iter().map(|file| WatchedFile::ticket(file, &network));
+        for file in tickets.chain(key_file.map(Ok)) {
+            tokio::spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&network));
+        }
         announce(&network, arguments);
         loop {
             let (what, peer) = tokio::select! {
@@ -135,17 +159,52 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
                 event = events.recv() => match event {
                     Ok(Event::PeerDiscovered(entry)) => ("joined", entry.id()),
                     Ok(Event::PeerDeparted(peer)) => ("left", peer),
-                    Err(RecvError::Closed) => return Err("the node has ended; its log says why".into()),
+                    Err(RecvError::Closed) => {
+                        errln!("mosaik: the node stopped unexpectedly; see its log");
+                        return Ok(ExitCode::FAILURE);
+                    }
                     _ => continue,
                 },
             };
             let peers = network.discovery().catalog().peers_count();
-            let text = format!("{peer} {what}; {} now", words::count(peers, "peer"));
-            say(arguments, &text, &json!({ "event": what, "id": peer, "peers": peers }));
+            let text = format!("{peer} {what}; {} now", format::count(peers, "peer"));
+            print_event(arguments, &text, &json!({ "event": what, "id": peer, "peers": peers }));
         }
         network.shutdown().await;
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Parses `--log`. `EnvFilter` alone takes an unknown word such as `verbose` for a module name,
+/// which turns all logging off.
+fn parse_log(text: &str) -> Result<EnvFilter, Box<dyn Error>> {
+    let is_known = |word: &&str| {
+        word.parse::<LevelFilter>().is_ok()
+            || word.contains(['=', '[', ']', ':'])
+            || LOGGING_CRATES.iter().any(|name| word.starts_with(name))
+    };
+    let directives: Vec<_> = text.split(',').map(str::trim).collect();
+    if let Some(word) = directives.iter().copied().find(|word| !is_known(word)) {
+        let levels = "off, error, warn, info, debug, trace or TARGET=LEVEL";
+        return Err(format!("unknown level {word:?}; expected {levels}").into());
+    }
+    Ok(EnvFilter::try_new(log_filter(&directives.join(",")))?)
+}
+
+/// Returns the validator for `--require-ticket`, and its key file unless that is a pipe.
+fn validator(access: &AccessOptions) -> Fallible<(Option<Jwt>, Option<WatchedFile>)> {
+    let Some(file) = &access.require_ticket else {
+        return match access.rules.is_empty() {
+            true => Ok((None, None)),
+            false => Err("--alg, --claim, --peer-claim and --leeway need --require-ticket".into()),
+        };
+    };
+    let (keys, algorithm) = (KeySet::new("--require-ticket"), access.rules.algorithm());
+    keys.replace(input::verifying_keys(file, algorithm)?);
+    let watched = file.is_file().then(|| WatchedFile::keys(file, &keys, algorithm)).transpose()?;
+    let validator = access.issuer.iter().fold(Jwt::with_keys(&keys), Jwt::allow_issuer);
+    let validator = access.audience.iter().fold(validator, Jwt::allow_audience);
+    Ok((Some(access.rules.apply(validator)?), watched))
 }
 
 fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
@@ -153,7 +212,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     let inspection = access.inspection.clone().named(&arguments.name);
     let denied = access.deny.clone();
     let mut builder = Network::builder(network)
-        .with_addresses(&reach.listen[..])
+        .with_addresses(listen_addrs(&reach.listen))
         .with_discovery(mosaik::discovery::Config::builder().with_local_discovery(true))
         .with_bootstrap(&reach.bootstrap)
         .with_announced_addresses(reach.external_addr.clone())
@@ -162,18 +221,47 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_tags(tag.iter().map(Tag::from).collect::<Vec<_>>())
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))
         .with_admission(move |peer| !denied.contains(&peer.id()));
+    builder = access.secret.apply(builder);
     builder = reach.relay_rate.into_iter().fold(builder, NetworkBuilder::with_relay_rate);
     builder = reach.port_mapping.into_iter().fold(builder, NetworkBuilder::with_port_mapping);
     builder = reach.dht.iter().cloned().fold(builder, NetworkBuilder::with_dht);
-    if let Some(file) = &access.require_ticket {
-        let tickets = Jwt::with_key(input::verifying_key(file, None)?);
-        let tickets = access.issuer.iter().fold(tickets, Jwt::allow_issuer);
-        builder = builder.require_ticket(access.audience.iter().fold(tickets, Jwt::allow_audience));
-    }
     Ok(match &arguments.key {
-        Some(file) => builder.with_secret_key(SecretKey::load_or_create(file)?),
+        Some(file) => builder.with_secret_key(input::node_key(file)?),
         None => builder.with_data_dir(&arguments.data_dir),
     })
+}
+
+/// A value of `--listen`.
+#[derive(Clone)]
+struct Listen {
+    addr: SocketAddr,
+    /// True if only a port was given, which stands for both address families.
+    port_only: bool,
+}
+
+fn listen(text: &str) -> Result<Listen, &'static str> {
+    let text = &input::name(text)?;
+    let port_only = text.strip_prefix(':').unwrap_or(text).parse::<u16>().is_ok();
+    Ok(Listen { addr: input::listen_addr(text)?, port_only })
+}
+
+/// Returns the addresses to bind. A port alone also binds IPv6, if the host supports it and no IPv6
+/// address was given.
+fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
+    let ipv6 = listen.iter().all(|it| it.addr.is_ipv4())
+        && UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
+    let ports = listen.iter().filter(|it| it.port_only && ipv6).map(|it| it.addr.port());
+    listen
+        .iter()
+        .map(|it| it.addr)
+        .chain(ports.map(|port| (Ipv6Addr::UNSPECIFIED, port).into()))
+        .collect()
+}
+
+/// Silences the DHT library unless the filter names it. It logs an error for every failed lookup,
+/// while the node reports lasting failures itself.
+fn log_filter(filter: &str) -> String {
+    if filter.contains("mainline") { filter.into() } else { format!("{filter},mainline=off") }
 }
 
 fn external_addr(text: &str) -> Result<SocketAddr, &'static str> {
@@ -182,23 +270,47 @@ fn external_addr(text: &str) -> Result<SocketAddr, &'static str> {
     addr.ok_or("expected an IP address and a port that others can dial, such as 192.0.2.7:4400")
 }
 
-/// Says who the node is, and how others begin with it.
+/// Prints the node's id and the addresses that other nodes can bootstrap from.
 fn announce(network: &Network, arguments: &Arguments) {
     let EndpointAddr { id, addrs } = network.local().addr();
     let seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
     let text = format!(
-        "This is {id} in the network {}.\nOthers begin with this host's name and port, or with:\n  {}",
+        "This is {id} in the network {}.\nBootstrap other nodes from this host's name and port, or from:\n  {}",
         arguments.network,
         seeds.join("\n  ")
     );
-    say(arguments, &text, &json!({ "event": "started", "id": id, "bootstrap": seeds }));
+    print_event(arguments, &text, &json!({ "event": "started", "id": id, "bootstrap": seeds }));
 }
 
-/// Prints a line. A meeting point goes on when nobody reads them.
-fn say(arguments: &Arguments, text: &str, json: &serde_json::Value) {
+/// Prints an event. Write errors are ignored, so the node keeps running without a reader.
+fn print_event(arguments: &Arguments, text: &str, json: &serde_json::Value) {
     let _ = if arguments.json {
         writeln!(io::stdout(), "{json}")
     } else {
         writeln!(io::stdout(), "{text}")
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_alone_listens_on_both_address_families() {
+        let addrs = |texts: &[&str]| {
+            let given: Vec<_> = texts.iter().map(|text| listen(text).expect("valid")).collect();
+            listen_addrs(&given).iter().map(SocketAddr::to_string).collect::<Vec<_>>()
+        };
+        let families = 1 + usize::from(UdpSocket::bind("[::]:0").is_ok());
+        assert_eq!(addrs(&["4400"]), ["0.0.0.0:4400", "[::]:4400"][..families]);
+        assert_eq!(addrs(&["127.0.0.1", "0.0.0.0:1"]), ["127.0.0.1:4400", "0.0.0.0:1"]);
+        assert_eq!(addrs(&["0.0.0.0:4400"]), ["0.0.0.0:4400"]);
+        assert_eq!(addrs(&["4400", "[::1]:4400"]), ["0.0.0.0:4400", "[::1]:4400"]);
+    }
+
+    #[test]
+    fn the_dht_library_logs_only_on_request() {
+        assert_eq!(log_filter("info"), "info,mainline=off");
+        assert_eq!(log_filter("mainline=debug"), "mainline=debug");
+    }
 }

@@ -1,4 +1,4 @@
-//! The process: its exit codes, its runtime, and the signals that end it.
+//! Exit codes, the tokio runtime and shutdown signals.
 
 use std::{error::Error, io, process::ExitCode};
 
@@ -9,24 +9,25 @@ pub(crate) type Outcome = Fallible<ExitCode>;
 /// The result of a step of a command.
 pub(crate) type Fallible<T> = Result<T, Box<dyn Error>>;
 
-/// Exit code: the command could not do its work.
+/// Exit code: the command could not run.
 pub(crate) const FAILED: u8 = 2;
-/// Exit code: no node answered.
+/// Exit code: no node responded.
 pub(crate) const NO_ANSWER: u8 = 3;
 
 /// The exit codes, as help and the man page list them.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
-  0  all is well
-  1  something is wrong: a problem in the network, a failed operation or seed, a refused ticket
-  2  the command could not run: a wrong option, a missing file, a port in use, no confirmation
-  3  no node was found, or none that tells what was asked";
+  0  success
+  1  a problem was found: an unhealthy network, a failed operation or simulation, a rejected ticket
+  2  the command could not run: an invalid option, a missing file, a port in use, no confirmation
+  3  no node was found, or no node provides the requested information";
 
-/// A runtime with this many worker threads.
+/// Builds a tokio runtime with `workers` worker threads.
 pub(crate) fn runtime(workers: usize) -> io::Result<Runtime> {
     Builder::new_multi_thread().worker_threads(workers).enable_all().build()
 }
 
-/// Listens from now on for the signals that ask a process to end. Must be called inside a runtime.
+/// Installs handlers for SIGINT and SIGTERM, and returns a future that resolves on either. Must be
+/// called inside a runtime.
 #[cfg(unix)]
 pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};

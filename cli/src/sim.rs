@@ -1,41 +1,34 @@
-//! `mosaik sim`: one seed of the simulator, drawn as a timeline.
+//! `mosaik sim`: runs one simulation and writes its timeline as HTML.
 
-use std::{
-    fmt::Display,
-    fs::File,
-    io::{self, Write},
-    path::PathBuf,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{fmt::Display, fs::File, io::Write, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, ValueEnum};
 use mosaik_sim::{Failure, Timeline, catch, level2, scenario};
 use serde_json::json;
 
-use crate::{input::Span, process::Outcome};
+use crate::{input::DurationArg, process::Outcome};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The world
+    /// The scenario to simulate
     #[arg(value_enum, ignore_case = true, default_value = "groups")]
     world: World,
-    /// The seed; the same one gives the same run as in `mosaik-sim`
+    /// The random seed; the same seed gives the same run as in `mosaik-sim`
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How long faults go on, from 5s to 1h [default: as in `mosaik-sim`]
-    #[arg(long = "for", value_name = "SPAN")]
-    faults: Option<Span>,
-    /// The nodes of the worlds faults, streams and driver-streams
+    /// How long faults are injected, from 5s to 1h [default: as in `mosaik-sim`]
+    #[arg(long = "for", value_name = "DURATION")]
+    faults: Option<DurationArg>,
+    /// Number of nodes in the faults, streams and driver-streams scenarios
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(2..=100))]
     nodes: Option<u8>,
-    /// In the worlds groups and faults, losses with an excuse are failures too
+    /// In the groups and faults scenarios, also fail on losses that the guarantees permit
     #[arg(long)]
     strict: bool,
-    /// In the world groups, older copies of stores come back
+    /// In the groups scenario, roll storage back to older copies
     #[arg(long)]
     copies: bool,
-    /// In the worlds faults and streams, some windows hold less than one item
+    /// In the faults and streams scenarios, make some flow-control windows smaller than one item
     #[arg(long)]
     tight: bool,
     /// The file to write [default: mosaik-WORLD-SEED.html]
@@ -60,7 +53,7 @@ enum World {
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
     if arguments.faults.is_some_and(|span| !(5..=3_600).contains(&span.0.as_secs())) {
-        return Err("--for: faults go on for 5s to 1h".into());
+        return Err("--for: expected a duration from 5s to 1h".into());
     }
     let world = arguments.world.to_possible_value().unwrap_or_default();
     let (world, seed) = (world.get_name(), arguments.seed);
@@ -74,10 +67,10 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let (well, text) = (result.is_ok(), result.unwrap_or_else(|failure| failure.to_string()));
     let file = path.display().to_string();
     if arguments.json {
-        writeln!(io::stdout(), "{}", json!({ "well": well, "text": text, "file": file }))?;
+        outln!("{}", json!({ "well": well, "text": text, "file": file }));
     } else {
-        let went = if well { "went well" } else { "failed" };
-        writeln!(io::stdout(), "Seed {seed} of {world} {went}: {text}\nIts timeline is in {file}")?;
+        let went = if well { "passed" } else { "failed" };
+        outln!("Seed {seed} of {world} {went}: {text}\nTimeline written to {file}");
     }
     Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -89,7 +82,7 @@ fn simulate(arguments: &Arguments) -> Result<String, Failure> {
     match arguments.world {
         World::Groups => {
             let world = scenario::groups::Groups::new(seed);
-            told(
+            to_text(
                 scenario::groups::Groups { faults: faults(world.faults), strict, copies, ..world }
                     .run(),
             )
@@ -97,7 +90,7 @@ fn simulate(arguments: &Arguments) -> Result<String, Failure> {
         World::Faults => {
             let world = scenario::Faults::new(seed);
             let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
-            told(
+            to_text(
                 scenario::Faults { faults, nodes, until: 5 * faults, strict, tight, ..world }.run(),
             )
         }
@@ -105,33 +98,33 @@ fn simulate(arguments: &Arguments) -> Result<String, Failure> {
             let world = scenario::Streams::new(seed);
             let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
             let until = faults + Duration::from_secs(100);
-            told(scenario::Streams { faults, nodes, until, tight, ..world }.run())
+            to_text(scenario::Streams { faults, nodes, until, tight, ..world }.run())
         }
         World::Collections => {
             let world = level2::Collections::new(seed);
-            told(level2::Collections { faults: faults(world.faults), ..world }.run())
+            to_text(level2::Collections { faults: faults(world.faults), ..world }.run())
         }
         World::Functions => {
             let world = level2::Functions::new(seed);
-            told(level2::Functions { faults: faults(world.faults), ..world }.run())
+            to_text(level2::Functions { faults: faults(world.faults), ..world }.run())
         }
         World::Workers => {
             let world = level2::Workers::new(seed);
-            told(level2::Workers { faults: faults(world.faults), ..world }.run())
+            to_text(level2::Workers { faults: faults(world.faults), ..world }.run())
         }
         World::DriverGroups => {
             let world = level2::Groups::new(seed);
-            told(level2::Groups { faults: faults(world.faults), ..world }.run())
+            to_text(level2::Groups { faults: faults(world.faults), ..world }.run())
         }
         World::DriverStreams => {
             let world = level2::Scenario::new(seed);
             let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
             let until = world.until + faults.saturating_sub(world.faults);
-            told(level2::Scenario { faults, nodes, until, ..world }.run())
+            to_text(level2::Scenario { faults, nodes, until, ..world }.run())
         }
     }
 }
 
-fn told(result: Result<impl Display, Failure>) -> Result<String, Failure> {
+fn to_text(result: Result<impl Display, Failure>) -> Result<String, Failure> {
     result.map(|report| report.to_string())
 }

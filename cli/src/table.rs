@@ -1,19 +1,19 @@
-//! Tables that fit any width: columns of less importance give way, and long cells are cut.
+//! Lays out tables for any terminal width by hiding low-priority columns and truncating cells.
 
-use crate::words;
+use crate::format;
 
-/// Blanks between two columns.
+/// The number of spaces between two columns.
 const GAP: usize = 2;
-/// The width that a cut column of text keeps at least.
-const TEXT_LEAST: usize = 18;
+/// The minimum width of a truncated text column.
+const MIN_TEXT_WIDTH: usize = 18;
 
 /// A column of a table.
 #[derive(Clone, Copy)]
 pub(crate) struct Column {
     pub(crate) title: &'static str,
-    /// Columns of the highest rank give way first, those of rank 0 never.
+    /// Columns with the highest rank are hidden first. Columns of rank 0 are never hidden.
     rank: u8,
-    /// The width of a column of numbers. It is fixed, so that nothing jumps when they change.
+    /// The width of a numeric column. It is fixed so that the layout is stable as values change.
     digits: Option<usize>,
 }
 
@@ -27,28 +27,28 @@ impl Column {
     }
 }
 
-/// Lays out rows, of which the first is the head, as lines of at most `room` columns.
+/// Formats `rows`, of which the first is the header, as lines at most `room` characters wide.
 pub(crate) fn lines(columns: &[Column], rows: &[Vec<String>], room: usize) -> Vec<String> {
     let widths = widths(columns, rows, room);
     let line = |row: &Vec<String>| {
         let cells = widths.iter().map(|&(at, width)| {
-            let cell = words::cut(&row[at], width);
-            let blanks = " ".repeat(width.saturating_sub(words::width(&cell)));
+            let cell = format::cut(&row[at], width);
+            let blanks = " ".repeat(width.saturating_sub(format::width(&cell)));
             if columns[at].digits.is_some() { blanks + &cell } else { cell + &blanks }
         });
-        words::cut(cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end(), room)
+        format::cut(cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end(), room)
     };
     rows.iter().map(line).collect()
 }
 
-/// The columns that are shown, each with its width.
+/// Returns the index and width of each column that fits.
 fn widths(columns: &[Column], rows: &[Vec<String>], room: usize) -> Vec<(usize, usize)> {
-    let longest = |at: usize| rows.iter().map(|row| words::width(&row[at])).max().unwrap_or(0);
-    // A state has its room whatever it says, so that other columns do not come and go with it.
+    let longest = |at: usize| rows.iter().map(|row| format::width(&row[at])).max().unwrap_or(0);
+    // The state column reserves a fixed width, so that its text does not hide other columns.
     let least = |at: usize| match columns[at] {
         Column { digits: Some(digits), .. } => longest(at).max(digits),
-        Column { rank: 0, .. } if at == columns.len() - 1 => TEXT_LEAST,
-        _ => longest(at).min(TEXT_LEAST),
+        Column { rank: 0, .. } if at == columns.len() - 1 => MIN_TEXT_WIDTH,
+        _ => longest(at).min(MIN_TEXT_WIDTH),
     };
     let mut shown: Vec<_> = (0..columns.len()).map(|at| (at, least(at))).collect();
     let used =

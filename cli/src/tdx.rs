@@ -1,6 +1,7 @@
-//! `mosaik tdx`: quotes of Intel TDX machines.
+//! `mosaik tdx`: generates, inspects and verifies Intel TDX quotes.
 
 mod collateral;
+mod fetch;
 mod inspect;
 mod quote;
 mod verify;
@@ -17,17 +18,17 @@ use mosaik_proto::{ids::Hex, tickets::Expiration, time::UnixMillis};
 use mosaik_tee::tdx::{Measurements, Quote, QuoteError, TdxTicket};
 use serde_json::{Map, Value, json};
 
-use crate::input;
+use crate::{format, input};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Asks this machine for a quote
+    /// Generates a quote on this machine
     Quote(quote::Arguments),
-    /// Makes collateral of the answers of Intel's service
-    Collateral(collateral::Arguments),
-    /// Shows what a quote or ticket says, without judging it
+    /// Fetches and verifies collateral from Intel's service (PCS) or a caching service (PCCS)
+    Collateral(Box<collateral::Arguments>),
+    /// Shows the contents of a quote or ticket without verifying it
     Inspect(inspect::Arguments),
-    /// Judges a quote or ticket as a node would
+    /// Verifies a quote or ticket as a node would
     Verify(Box<verify::Arguments>),
 }
 
@@ -40,14 +41,14 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     }
 }
 
-/// The content of a file: a quote alone, or a ticket made of one.
+/// The contents of an input file: a bare quote, or a ticket that contains one.
 enum Evidence {
     Quote(Quote),
     Ticket(TdxTicket),
 }
 
 impl Evidence {
-    /// Reads a file in any form that people save quotes in: bytes, hexadecimal digits, base64.
+    /// Reads a file that is binary, hex or base64.
     fn read(file: &Path) -> Result<Result<Self, QuoteError>, Box<dyn Error>> {
         let bytes = input::read(file)?;
         let raw = Self::parse(&bytes);
@@ -57,7 +58,7 @@ impl Evidence {
         Ok(decoded(&bytes).map_or(raw, |bytes| Self::parse(&bytes)))
     }
 
-    /// Reads a quote, or else a ticket. An error is about the quote if neither fits.
+    /// Parses a quote, or else a ticket. If both fail, returns the quote's error.
     fn parse(bytes: &[u8]) -> Result<Self, QuoteError> {
         Quote::parse(bytes)
             .map(Self::Quote)
@@ -72,7 +73,7 @@ impl Evidence {
     }
 }
 
-/// The bytes behind hexadecimal or base64 text, if it is one.
+/// Decodes hex or base64 text. Returns `None` if the text is neither.
 fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(text).ok()?.trim_start_matches('\u{feff}');
     let text: String = text.split_whitespace().collect();
@@ -86,7 +87,19 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     hex::decode(digits).ok().or_else(base64)
 }
 
-/// The registers by name.
+/// Reads the certificate of `--root`, in PEM or DER.
+fn root(file: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
+    let bytes = input::read(file)?;
+    // A DER certificate starts with a SEQUENCE tag and a long-form length, which is never ASCII.
+    if bytes.first() == Some(&0x30) && bytes.get(1) > Some(&0x7f) {
+        return Ok(bytes);
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    let pem = text.lines().filter(|line| !line.contains("-----")).collect::<String>();
+    Ok(decoded(pem.as_bytes()).ok_or("--root: expected a certificate in PEM or DER")?)
+}
+
+/// Returns the name and hex value of each measurement register.
 fn registers(found: &Measurements) -> [(&'static str, String); 5] {
     [
         ("mrtd", found.mrtd().to_string()),
@@ -97,7 +110,7 @@ fn registers(found: &Measurements) -> [(&'static str, String); 5] {
     ]
 }
 
-/// The registers as an object.
+/// Returns the measurement registers as a JSON object.
 fn measurements(found: &Measurements) -> Value {
     let registers = registers(found).map(|(name, value)| (name.to_owned(), value.into()));
     Value::Object(Map::from_iter(registers))
@@ -107,15 +120,15 @@ fn hexadecimal(bytes: &[u8]) -> String {
     Hex(bytes).to_string()
 }
 
-/// A moment in words.
-fn moment(at: UnixMillis) -> String {
+/// Formats a timestamp as a UTC date and time.
+fn format_time(at: UnixMillis) -> String {
     match Expiration::at(at) {
         Expiration::Never => "never".into(),
         Expiration::At(at) => at.to_string(),
     }
 }
 
-/// The answer about something that is refused.
+/// Prints why a quote was rejected, and returns exit code 1.
 fn refused(json: bool, error: &QuoteError) -> ExitCode {
     refused_for(json, error.refusal().label(), &error.to_string())
 }
@@ -124,7 +137,7 @@ fn refused_for(json: bool, reason: &str, text: &str) -> ExitCode {
     if json {
         outln!("{}", json!({ "valid": false, "reason": reason, "text": text }));
     } else {
-        errln!("Refused: {text}");
+        errln!("Refused: {}", format::printable(text));
     }
     ExitCode::FAILURE
 }

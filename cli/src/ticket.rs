@@ -1,8 +1,9 @@
-//! `mosaik ticket`: JWT tickets.
+//! `mosaik ticket`: generates keys, and issues, inspects and verifies JWT tickets.
 
 mod inspect;
 mod issue;
 mod keygen;
+mod rules;
 mod verify;
 
 use std::{error::Error, process::ExitCode};
@@ -10,17 +11,18 @@ use std::{error::Error, process::ExitCode};
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
+pub(crate) use self::rules::Rules;
 use crate::input;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Makes a key for an issuer
+    /// Generates a signing key for an issuer
     Keygen(keygen::Arguments),
     /// Issues a ticket for a peer
     Issue(issue::Arguments),
-    /// Shows what a ticket says, without judging it
+    /// Shows the claims of a ticket without verifying it
     Inspect(inspect::Arguments),
-    /// Judges a ticket as a node would
+    /// Verifies a ticket as a node would
     Verify(verify::Arguments),
 }
 
@@ -33,7 +35,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     }
 }
 
-/// The ticket that a command is about.
+/// The ticket argument of `inspect` and `verify`.
 #[derive(Args)]
 struct Token {
     /// The ticket, a file that holds it, or - for standard input
@@ -48,8 +50,17 @@ impl Token {
     }
 }
 
-/// A claim as it is typed: `name=value`, where the value is JSON or else text.
+/// Fails if `--claim` sets the same claim twice, which would silently drop one of the values.
+fn reject_duplicates(claims: &[(String, Value)]) -> Result<(), String> {
+    let mut names = std::collections::BTreeSet::new();
+    match claims.iter().find(|(name, _)| !names.insert(name)) {
+        Some((name, _)) => Err(format!("--claim: `{name}` is given more than once")),
+        None => Ok(()),
+    }
+}
+
+/// Parses `NAME=VALUE`. A value that is not valid JSON is taken as a string.
 fn claim(text: &str) -> Result<(String, Value), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("a claim is name=value")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.into(), serde_json::from_str(value).unwrap_or_else(|_| value.into())))
 }

@@ -1,4 +1,4 @@
-//! `mosaik top`: the picture in a terminal, as a table, or as lines of JSON.
+//! `mosaik top`: shows the state of a network interactively, as plain tables, or as JSON lines.
 
 mod screen;
 mod section;
@@ -20,63 +20,64 @@ use serde::Serialize;
 
 use self::{screen::Screen, view::View};
 use crate::{
-    input::Span,
+    input::DurationArg,
+    monitor::{self, Clients, Demo, State},
     output,
-    picture::Picture,
+    overview::Overview,
     process::{self, NO_ANSWER, Outcome},
-    watch::{self, Demo, Guests, State},
 };
 
-/// The shortest time between two pictures on the screen.
+/// The minimum interval between screen refreshes.
 const FRAME: Duration = Duration::from_millis(250);
-/// The longest one. Between the two, large networks are drawn less often.
+/// The maximum interval between screen refreshes. Larger networks are refreshed less often.
 const FRAME_MAX: Duration = Duration::from_secs(1);
-/// The time between two pictures for each of their rows.
+/// The refresh interval for each row of data, before it is clamped to these bounds.
 const FRAME_PER_ROW: Duration = Duration::from_millis(1);
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Print once and end; the exit code says whether there is a trouble [default if the output is no terminal]
+    /// Print once and exit, with code 1 if there is a problem [default if the output is not a
+    /// terminal]
     #[arg(long)]
     once: bool,
     /// Print a line of JSON for each interval
     #[arg(long)]
     json: bool,
-    /// The time between two lines of JSON
-    #[arg(long, value_name = "SPAN", default_value = "1s")]
-    interval: Span,
+    /// The interval between JSON lines
+    #[arg(long, value_name = "DURATION", default_value = "1s")]
+    interval: DurationArg,
     /// Show a simulated network with faults
     #[arg(long)]
     demo: bool,
-    /// The nodes of the demo; those beyond 7 repeat the reports of a simulated sensor
+    /// Number of nodes in the demo; those beyond 7 are copies of a simulated sensor
     #[arg(long, value_name = "COUNT", requires = "demo")]
     #[arg(value_parser = clap::value_parser!(u16).range(i64::from(Demo::NODES)..=16_384))]
     nodes: Option<u16>,
     #[command(flatten)]
-    options: watch::Options,
+    options: monitor::Options,
 }
 
-/// Where pictures come from.
+/// The source of the displayed data: real networks or the simulated demo.
 enum Source {
-    Guests(Box<Guests>),
-    /// The demo, and the moment up to which it has run.
+    Clients(Box<Clients>),
+    /// The demo, and the real time at which it was last advanced.
     Demo(Box<Demo>, Instant),
 }
 
 impl Source {
-    fn now(&mut self) -> Result<Picture, Box<dyn Error>> {
-        Ok(Picture::of(&match self {
-            Self::Guests(guests) => guests.surveys()?,
+    fn now(&mut self) -> Result<Overview, Box<dyn Error>> {
+        Ok(Overview::of(&match self {
+            Self::Clients(clients) => clients.surveys()?,
             Self::Demo(demo, last) => {
                 demo.advance(std::mem::replace(last, Instant::now()).elapsed())?
             }
         }))
     }
 
-    /// The first picture that can be judged.
-    fn settled(&mut self) -> Result<Picture, Box<dyn Error>> {
+    /// Waits until enough reports have arrived for a diagnosis, and returns the overview.
+    fn settled(&mut self) -> Result<Overview, Box<dyn Error>> {
         match self {
-            Self::Guests(guests) => Ok(Picture::of(&guests.settled()?)),
+            Self::Clients(clients) => Ok(Overview::of(&clients.settled()?)),
             Self::Demo(..) => self.now(),
         }
     }
@@ -87,7 +88,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let mut source = if arguments.demo {
         Source::Demo(Box::new(Demo::new(arguments.nodes.unwrap_or(Demo::NODES))), Instant::now())
     } else {
-        Source::Guests(Box::new(Guests::join(runtime.handle(), &arguments.options)?))
+        Source::Clients(Box::new(Clients::join(runtime.handle(), &arguments.options)?))
     };
     if arguments.once || !arguments.json && !io::stdout().is_terminal() {
         return once(&source.settled()?, arguments);
@@ -98,55 +99,55 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     if arguments.json {
         lines(first, &mut source, arguments, stopped)
     } else {
-        live(first, &mut source, View::new(arguments.options.nobody()), stopped)
+        live(first, &mut source, View::new(arguments.options.no_nodes_hint()), stopped)
     }
 }
 
-fn once(picture: &Picture, arguments: &Arguments) -> Outcome {
+fn once(overview: &Overview, arguments: &Arguments) -> Outcome {
     if arguments.json {
-        outln!("{}", json(picture)?);
+        outln!("{}", json(overview)?);
     } else {
-        output::out(format_args!("{}", section::plain(picture)));
+        output::out(format_args!("{}", section::plain(overview)));
     }
-    if let Some(note) = section::note(picture, &arguments.options.nobody()) {
+    if let Some(note) = section::note(overview, &arguments.options.no_nodes_hint()) {
         errln!("{note}");
     }
-    Ok(match (&picture.nodes[..], &picture.troubles[..]) {
+    Ok(match (&overview.nodes[..], &overview.troubles[..]) {
         ([], _) => ExitCode::from(NO_ANSWER),
         (nodes, []) if nodes.iter().any(|node| node.state == State::Up) => ExitCode::SUCCESS,
-        // Without a single report, a lost quorum would pass for health.
+        // Without any report, a lost quorum would look healthy.
         (_, []) => ExitCode::from(NO_ANSWER),
         _ => ExitCode::FAILURE,
     })
 }
 
 fn lines(
-    first: Picture,
+    first: Overview,
     source: &mut Source,
     arguments: &Arguments,
     stopped: impl Fn() -> bool,
 ) -> Outcome {
-    if let Some(note) = section::note(&first, &arguments.options.nobody()) {
+    if let Some(note) = section::note(&first, &arguments.options.no_nodes_hint()) {
         errln!("{note}");
     }
     let states =
-        |picture: &Picture| Vec::from_iter(picture.nodes.iter().map(|it| (it.id, it.state)));
+        |overview: &Overview| Vec::from_iter(overview.nodes.iter().map(|it| (it.id, it.state)));
     writeln!(io::stdout(), "{}", json(&first)?)?;
     let (mut last, mut printed) = (first, Instant::now());
     while !stopped() {
         thread::sleep(frame(&last));
-        let picture = source.now()?;
-        // A node that comes or fails is told at once.
-        if printed.elapsed() >= arguments.interval.0 || states(&picture) != states(&last) {
-            writeln!(io::stdout(), "{}", json(&picture)?)?;
-            (last, printed) = (picture, Instant::now());
+        let overview = source.now()?;
+        // A change in a node's state is printed immediately.
+        if printed.elapsed() >= arguments.interval.0 || states(&overview) != states(&last) {
+            writeln!(io::stdout(), "{}", json(&overview)?)?;
+            (last, printed) = (overview, Instant::now());
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 fn live(
-    mut picture: Picture,
+    mut overview: Overview,
     source: &mut Source,
     mut view: View,
     stopped: impl Fn() -> bool,
@@ -154,33 +155,33 @@ fn live(
     let mut screen = Screen::enter()?;
     let mut next = Instant::now() + FRAME;
     while !stopped() {
-        screen.draw(|columns, rows| view.lines(&picture, columns, rows))?;
+        screen.draw(|columns, rows| view.lines(&overview, columns, rows))?;
         if event::poll(next.saturating_duration_since(Instant::now()))?
             && let Event::Key(key) = event::read()?
-            && view.press(key, &picture).is_break()
+            && view.press(key, &overview).is_break()
         {
             break;
         }
         if next <= Instant::now() {
-            picture = source.now()?;
-            next = Instant::now() + frame(&picture);
+            overview = source.now()?;
+            next = Instant::now() + frame(&overview);
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The time until the next picture.
-fn frame(picture: &Picture) -> Duration {
-    let rows: usize = section::Section::ALL.iter().map(|section| section.len(picture)).sum();
+/// Returns the time until the next refresh, which grows with the number of rows.
+fn frame(overview: &Overview) -> Duration {
+    let rows: usize = section::Section::ALL.iter().map(|section| section.len(overview)).sum();
     (FRAME_PER_ROW * rows as u32).clamp(FRAME, FRAME_MAX)
 }
 
-fn json(picture: &Picture) -> serde_json::Result<String> {
+fn json(overview: &Overview) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct Line<'a> {
         time_ms: u64,
         #[serde(flatten)]
-        picture: &'a Picture,
+        overview: &'a Overview,
     }
-    serde_json::to_string(&Line { time_ms: mosaik_tickets::now().0, picture })
+    serde_json::to_string(&Line { time_ms: mosaik_tickets::now().0, overview })
 }

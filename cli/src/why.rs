@@ -1,6 +1,6 @@
-//! `mosaik why`: the part of the picture that concerns one name, in sentences.
+//! `mosaik why`: explains the state of one stream, function, group, collection or node.
 //!
-//! The name is compared here and never sent, because it may be the secret of a group.
+//! The name is matched locally and never sent, because it may be the secret of a group.
 
 use std::{
     collections::BTreeSet,
@@ -13,11 +13,10 @@ use mosaik::{Digest, GroupKey, PeerId, discovery::PeerEntry};
 use serde::Serialize;
 
 use crate::{
-    input,
-    picture::{Kind, Node, Part, Picture, Subject, Trouble},
+    format, input,
+    monitor::{self, Clients, State},
+    overview::{Kind, Node, Overview, Part, Problem, TopicSummary},
     process::{self, NO_ANSWER, Outcome},
-    watch::{self, Guests, State},
-    words,
 };
 
 #[derive(Args)]
@@ -25,24 +24,24 @@ pub(crate) struct Arguments {
     /// The name, type or id of a stream, function or collection, the secret of a group, or a node
     #[arg(value_parser = input::name)]
     name: String,
-    /// Answer for this node only: its name, its id, or the beginning of that
+    /// Explain only for this node: its name, its id, or a prefix of its id
     #[arg(long, value_name = "PEER", value_parser = input::name)]
     from: Option<String>,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    options: watch::Options,
+    options: monitor::Options,
 }
 
-/// The answer; its fields are the JSON.
+/// The result of `mosaik why`. The field names are the keys of its JSON output.
 #[derive(Serialize)]
 struct Answer<'a> {
     verdict: Verdict,
     summary: String,
-    troubles: Vec<&'a Trouble>,
-    subjects: Vec<&'a Subject>,
-    /// The nodes of that name, if no subject has it.
+    troubles: Vec<&'a Problem>,
+    subjects: Vec<&'a TopicSummary>,
+    /// The nodes that match the name, if no topic does.
     nodes: Vec<&'a Node>,
 }
 
@@ -56,23 +55,23 @@ enum Verdict {
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
     let runtime = process::runtime(1)?;
-    let mut guests = Guests::join(runtime.handle(), &arguments.options)?;
-    let mut surveys = guests.settled()?;
-    surveys.iter_mut().for_each(|survey| survey.labels.push(words::clean(&arguments.name)));
-    let picture = Picture::of(&surveys);
-    let from = arguments.from.as_ref().filter(|_| !picture.nodes.is_empty());
-    let from = from.map(|text| one_node(&picture, text)).transpose()?;
-    let mut answer = Answer::of(&picture, &arguments.name, from);
-    if picture.nodes.is_empty() && picture.troubles.is_empty() {
-        answer.summary = arguments.options.nobody();
+    let mut clients = Clients::join(runtime.handle(), &arguments.options)?;
+    let mut surveys = clients.settled()?;
+    surveys.iter_mut().for_each(|survey| survey.labels.push(format::clean(&arguments.name)));
+    let overview = Overview::of(&surveys);
+    let from = arguments.from.as_ref().filter(|_| !overview.nodes.is_empty());
+    let from = from.map(|text| one_node(&overview, text)).transpose()?;
+    let mut answer = Answer::of(&overview, &arguments.name, from);
+    if overview.nodes.is_empty() && overview.troubles.is_empty() {
+        answer.summary = arguments.options.no_nodes_hint();
     }
     if arguments.json {
         outln!("{}", serde_json::to_string(&answer)?);
     } else {
         let size = io::stdout().is_terminal().then(crossterm::terminal::size).and_then(Result::ok);
         let columns = size.map_or(usize::MAX, |(columns, _)| usize::from(columns).max(40));
-        for line in answer.describe(&picture, from.map(|node| node.id)) {
-            outln!("{}", words::wrap(&line, columns).join("\n"));
+        for line in answer.describe(&overview, from.map(|node| node.id)) {
+            outln!("{}", format::wrap(&line, columns).join("\n"));
         }
     }
     Ok(match answer.verdict {
@@ -82,39 +81,41 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     })
 }
 
-fn one_node<'a>(picture: &'a Picture, text: &str) -> Result<&'a Node, String> {
-    let nodes: Vec<_> = picture.nodes.iter().filter(|node| node.is_called(text)).collect();
-    let shown = |node: &Node| format!("{} ({})", node.name, words::short(node.id));
+fn one_node<'a>(overview: &'a Overview, text: &str) -> Result<&'a Node, String> {
+    let nodes: Vec<_> = overview.nodes.iter().filter(|node| node.matches_name(text)).collect();
+    let shown = |node: &Node| format!("{} ({})", node.name, format::short(node.id));
     match nodes[..] {
         [node] => Ok(node),
         [] => Err(format!(
-            "--from: no node is called {text}; there are {}",
-            words::list(picture.nodes.iter().map(shown))
+            "--from: no node is named {text}; known nodes: {}",
+            format::list(overview.nodes.iter().map(shown))
         )),
         _ => Err(format!(
-            "--from: {text} may be {}; give an id",
-            words::list(nodes.into_iter().map(shown))
+            "--from: {text} is ambiguous; use the id of one of {}",
+            format::list(nodes.into_iter().map(shown))
         )),
     }
 }
 
 impl<'a> Answer<'a> {
-    fn of(picture: &'a Picture, name: &str, from: Option<&Node>) -> Self {
-        let all = Kind::ALL.into_iter().flat_map(|kind| picture.subjects(kind));
-        let subjects: Vec<_> = all.filter(|subject| subject.is_called(name)).collect();
-        let nodes = picture.nodes.iter().filter(|node| subjects.is_empty() && node.is_called(name));
+    fn of(overview: &'a Overview, name: &str, from: Option<&Node>) -> Self {
+        let all = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
+        let subjects: Vec<_> = all.filter(|subject| subject.matches_name(name)).collect();
+        let nodes =
+            overview.nodes.iter().filter(|node| subjects.is_empty() && node.matches_name(name));
         let nodes: Vec<_> = nodes.collect();
         let asked = |peer: &PeerId| from.is_none_or(|from| from.id == *peer);
         let parts = || subjects.iter().flat_map(|subject| &subject.parts);
         let mut concerned: BTreeSet<_> = parts().map(|part| part.id).collect();
         concerned.extend(nodes.iter().map(|node| node.id));
-        concerned.extend(picture.nodes.iter().filter(|it| offers(&it.entry, name)).map(|it| it.id));
+        concerned
+            .extend(overview.nodes.iter().filter(|it| offers(&it.entry, name)).map(|it| it.id));
         let parts: Vec<_> = parts().filter(|part| asked(&part.id)).collect();
         let works =
             parts.iter().any(|part| part.works()) || nodes.iter().any(|it| it.state == State::Up);
-        let troubles = picture.troubles.iter().filter(|trouble| {
+        let troubles = overview.troubles.iter().filter(|trouble| {
             let touches = trouble.nodes.iter().any(|peer| concerned.contains(peer));
-            // Where nothing works, any node that is kept out may be the missing end.
+            // If nothing works, any refused node could be the missing peer.
             let belongs = match trouble.subject {
                 Some(_) if nodes.is_empty() => subjects.iter().any(|subject| subject.has(trouble)),
                 Some(_) => touches,
@@ -124,53 +125,57 @@ impl<'a> Answer<'a> {
             belongs && (trouble.nodes.iter().any(asked) || of_one_node && !works)
         });
         let troubles: Vec<_> = troubles.collect();
-        let name = &words::clean(name);
-        let (verdict, summary) = match (works, words::count(troubles.len(), "problem")) {
+        let name = &format::clean(name);
+        let (verdict, summary) = match (works, format::count(troubles.len(), "problem")) {
             (true, _) if troubles.is_empty() => (Verdict::Works, format!("`{name}` works.")),
             (true, count) => (Verdict::Trouble, format!("`{name}` has {count}.")),
-            _ if parts.is_empty() => absent(picture, name, from.or_else(|| nodes.first().copied())),
+            _ if parts.is_empty() => {
+                absent(overview, name, from.or_else(|| nodes.first().copied()))
+            }
             _ if troubles.is_empty() => (Verdict::Trouble, idle(name, &subjects, &parts)),
             _ => (Verdict::Trouble, format!("`{name}` does not work.")),
         };
         Self { verdict, summary, troubles, subjects, nodes }
     }
 
-    fn describe(&self, picture: &Picture, from: Option<PeerId>) -> Vec<String> {
+    fn describe(&self, overview: &Overview, from: Option<PeerId>) -> Vec<String> {
         let mut paragraphs = vec![vec![self.summary.clone()]];
         paragraphs.extend(self.troubles.iter().map(|trouble| trouble.describe().to_vec()));
         paragraphs.extend(self.subjects.iter().map(|subject| subject.describe(from)));
-        paragraphs.extend(self.nodes.iter().map(|node| node.describe(&picture.nodes)));
+        paragraphs.extend(self.nodes.iter().map(|node| node.describe(&overview.nodes)));
         paragraphs.join(&String::new())
     }
 }
 
-/// Says why nothing flows though nothing is in the way.
-fn idle(name: &str, subjects: &[&Subject], parts: &[&Part]) -> String {
+/// Explains why there is no traffic although no problem was found.
+fn idle(name: &str, subjects: &[&TopicSummary], parts: &[&Part]) -> String {
     let why = match subjects.first() {
-        Some(Subject { kind: Kind::Stream, providers: 0, .. }) => "nobody produces it",
-        Some(Subject { kind: Kind::Stream, users: 0, .. }) => "nobody consumes it",
-        Some(Subject { kind: Kind::Function, providers: 0, .. }) => "nobody serves it",
+        Some(TopicSummary { kind: Kind::Stream, providers: 0, .. }) => "it has no producer",
+        Some(TopicSummary { kind: Kind::Stream, users: 0, .. }) => "it has no consumer",
+        Some(TopicSummary { kind: Kind::Function, providers: 0, .. }) => "it has no handler",
         _ if parts.iter().any(|part| part.member.is_some()) => "the group is not online yet",
-        _ => "no other node is connected for it",
+        _ => "its nodes are not connected",
     };
     format!("`{name}` does not work: {why}.")
 }
 
-/// Says why no report has the name: nobody has it, or those who may have it tell nothing.
-fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, String) {
+/// Explains why no report mentions the name: it does not exist, or inspection is disabled.
+fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, String) {
     const ALLOW: &str = "Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.";
     let hidden = |node: &&Node| node.state.is_present() && node.state != State::Up;
-    let mute: Vec<_> = picture.nodes.iter().filter(hidden).collect();
+    let mute: Vec<_> = overview.nodes.iter().filter(hidden).collect();
     let offering: Vec<_> =
         mute.iter().filter(|it| offers(&it.entry, name)).map(|it| &it.name).collect();
     match only {
-        _ if picture.nodes.is_empty() => (Verdict::Unknown, "No node lets this guest in.".into()),
+        _ if overview.nodes.is_empty() => {
+            (Verdict::Unknown, "Every node refused this client's connection.".into())
+        }
         Some(node) if node.state == State::Up => (
             Verdict::Trouble,
             format!("{} has no stream, function, group or collection `{name}`.", node.name),
         ),
         Some(node) if !node.state.is_present() => {
-            (Verdict::Trouble, format!("{} does not answer.", node.name))
+            (Verdict::Trouble, format!("{} is not responding.", node.name))
         }
         Some(node) => (
             Verdict::Unknown,
@@ -180,7 +185,7 @@ fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, Strin
             ),
         ),
         None if !offering.is_empty() => {
-            let nodes = words::list(offering);
+            let nodes = format::list(offering);
             (
                 Verdict::Unknown,
                 format!(
@@ -189,25 +194,27 @@ fn absent(picture: &Picture, name: &str, only: Option<&Node>) -> (Verdict, Strin
             )
         }
         None if !mute.is_empty() => {
-            let nodes = words::list(mute.iter().map(|node| &node.name));
+            let nodes = format::list(mute.iter().map(|node| &node.name));
             let why = format!("inspection is disabled for this client on {nodes}");
             (Verdict::Unknown, format!("No report mentions `{name}`, but {why}. {ALLOW}"))
         }
         None => {
-            let nodes = words::count(picture.nodes.len(), "node");
-            let mut text =
-                format!("Nobody has `{name}` among {nodes} of {}.", words::list(&picture.networks));
-            let names = Kind::ALL.into_iter().flat_map(|kind| picture.subjects(kind));
+            let nodes = format::count(overview.nodes.len(), "node");
+            let mut text = format!(
+                "`{name}` was not found on {nodes} of {}.",
+                format::list(&overview.networks)
+            );
+            let names = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
             let names: BTreeSet<_> = names.map(|subject| &subject.name).collect();
             if !names.is_empty() {
-                text = format!("{text} What they have: {}.", words::list(names));
+                text = format!("{text} Known names: {}.", format::list(names));
             }
             (Verdict::Trouble, text)
         }
     }
 }
 
-/// True if a node's public entry lists something of this name.
+/// Returns true if a peer record advertises a stream, function or group with this name.
 fn offers(entry: &PeerEntry, name: &str) -> bool {
     let id = Digest::from(name);
     entry.produces(&id)

@@ -1,17 +1,18 @@
-//! `mosaik tdx` as people and scripts run it.
+//! End-to-end tests of `mosaik tdx`.
 
+mod common;
 #[path = "../../tee/tests/kit/mod.rs"]
 mod kit;
 
 use std::{
-    env, fs,
-    io::{self, Write as _},
-    path::PathBuf,
-    process::Command,
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpListener,
+    thread,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kit::{DAY, Machine, Maker, NOW, Published};
+use kit::{DAY, Machine, Maker, NOW, Published, samples};
 use mosaik_proto::{
     NetworkId, PeerId,
     crypto::SecretKey,
@@ -19,93 +20,70 @@ use mosaik_proto::{
     time::UnixMillis,
 };
 use mosaik_tee::tdx::{Quote, TdxTicket};
+use mosaik_testkit::TempDir;
 use serde_json::Value;
 
-/// A directory with the collateral and the root of the test kit, which goes when the test does.
-struct Place(PathBuf);
-
-impl Place {
-    fn new(name: &str) -> Self {
-        let path = env::temp_dir().join(format!("mosaik-cli-tdx-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).expect("a directory");
-        let place = Self(path);
-        place.file("collateral.json", Maker::default().collateral(&Published::default()));
-        place.file("root.der", Maker::default().root());
-        place
-    }
-
-    fn file(&self, name: &str, content: impl AsRef<[u8]>) {
-        fs::write(self.0.join(name), content).expect("a file");
-    }
-
-    /// Runs `mosaik tdx` here. Returns the exit code, and both outputs.
-    fn run(&self, arguments: &str) -> (i32, String, String) {
-        let output = Command::new(env!("CARGO_BIN_EXE_mosaik"))
-            .arg("tdx")
-            .args(arguments.split_whitespace())
-            .current_dir(&self.0)
-            .output()
-            .expect("it runs");
-        let text = |bytes| String::from_utf8(bytes).expect("text");
-        (output.status.code().expect("no signal"), text(output.stdout), text(output.stderr))
-    }
-
-    /// The answer about a file, with the collateral of the kit.
-    fn verify(&self, quote: &str, more: &str) -> (i32, Value) {
-        let (code, out, err) = self.run(&format!(
-            "verify --quote {quote} --collateral collateral.json --root root.der --at {NOW} --json {more}"
-        ));
-        (code, serde_json::from_str(&out).unwrap_or_else(|_| panic!("{quote} {more}: {out}{err}")))
-    }
+/// Creates a temporary directory with the test kit's collateral and root certificate.
+fn with_collateral() -> TempDir {
+    let dir = TempDir::new();
+    dir.write("collateral.json", Maker::default().collateral(&Published::default()));
+    dir.write("root.der", Maker::default().root());
+    dir
 }
 
-impl Drop for Place {
-    fn drop(&mut self) {
-        _ = fs::remove_dir_all(&self.0);
-    }
+/// Runs `mosaik tdx`. Returns the exit code, and both outputs.
+fn run(dir: &TempDir, arguments: &str) -> (i32, String, String) {
+    common::mosaik(dir, &format!("tdx {arguments}"), "")
+}
+
+/// Verifies a quote file with the test kit's collateral. Returns the exit code and the JSON output.
+fn verify(dir: &TempDir, quote: &str, more: &str) -> (i32, Value) {
+    let trust = format!("--collateral collateral.json --root root.der --at {NOW}");
+    let (code, out, err) = run(dir, &format!("verify --quote {quote} {trust} --json {more}"));
+    (code, serde_json::from_str(&out).unwrap_or_else(|_| panic!("{quote} {more}: {out}{err}")))
 }
 
 #[test]
-fn a_quote_is_read_in_every_form_that_people_save() {
-    let place = Place::new("forms");
+fn a_quote_is_read_in_every_supported_encoding() {
+    let dir = with_collateral();
     let quote = Maker::default().quote(&Machine::default());
     let digits: String = quote.iter().map(|byte| format!("{byte:02x}")).collect();
     let base64 = STANDARD.encode(&quote);
     let lines: Vec<&str> =
         base64.as_bytes().chunks(64).map(|line| str::from_utf8(line).expect("ASCII")).collect();
-    place.file("raw", &quote);
-    place.file("padded", [&quote[..], &[0; 999]].concat());
-    place.file("hex", &digits);
-    place.file("hex-line", format!("0x{}\r\n", digits.to_uppercase()));
-    place.file("hex-mark", format!("\u{feff}{digits}\n"));
-    place.file("base64", base64.trim_end_matches('='));
-    place.file("base64-lines", lines.join("\n") + "\n");
-    place.file("base64-url", base64.replace('+', "-").replace('/', "_"));
+    dir.write("raw", &quote);
+    dir.write("padded", [&quote[..], &[0; 999]].concat());
+    dir.write("hex", &digits);
+    dir.write("hex-line", format!("0x{}\r\n", digits.to_uppercase()));
+    dir.write("hex-mark", format!("\u{feff}{digits}\n"));
+    dir.write("base64", base64.trim_end_matches('='));
+    dir.write("base64-lines", lines.join("\n") + "\n");
+    dir.write("base64-url", base64.replace('+', "-").replace('/', "_"));
     for form in
         ["raw", "padded", "hex", "hex-line", "hex-mark", "base64", "base64-lines", "base64-url"]
     {
-        let (code, answer) = place.verify(form, "");
+        let (code, answer) = verify(&dir, form, "");
         assert_eq!((code, &answer["valid"]), (0, &true.into()), "{form}: {answer}");
         assert_eq!(answer["measurements"]["mrtd"], "d0".repeat(48));
         assert_eq!((&answer["status"], &answer["root"]), (&"UpToDate".into(), &"given".into()));
-        let (code, out, _) = place.run(&format!("inspect {form}"));
+        let (code, out, _) = run(&dir, &format!("inspect {form}"));
         assert_eq!(code, 0, "{form}");
-        assert!(out.contains("Nothing of this is proven") && out.contains("sept-ve-disable"));
+        assert!(out.contains("Not verified") && out.contains("sept-ve-disable"));
     }
 }
 
 #[test]
-fn what_is_refused_ends_with_one_and_its_reason() {
-    let place = Place::new("refused");
+fn a_rejected_quote_exits_with_one_and_a_reason() {
+    let dir = with_collateral();
     let maker = Maker::default();
     let machine = Machine::default;
-    place.file("good", maker.quote(&machine()));
-    place.file("debug", maker.quote(&Machine { attributes: 1 << 28 | 1, ..machine() }));
-    place.file("forged", Maker::new(6).quote(&machine()));
-    place.file("old", maker.quote(&Machine { cpu_svn: 3, ..machine() }));
-    place.file("elsewhere", maker.quote(&Machine { fmspc: [9; 6], ..machine() }));
-    place.file("text", "this is no quote");
-    place.file("empty", "");
+    dir.write("good", maker.quote(&machine()));
+    dir.write("debug", maker.quote(&Machine { attributes: 1 << 28 | 1, ..machine() }));
+    dir.write("forged", Maker::new(6).quote(&machine()));
+    dir.write("old", maker.quote(&Machine { cpu_svn: 3, ..machine() }));
+    dir.write("elsewhere", maker.quote(&Machine { fmspc: [9; 6], ..machine() }));
+    dir.write("text", "this is no quote");
+    dir.write("empty", "");
     let other = format!("--mrtd {}", "ab".repeat(48));
     for (quote, more, reason) in [
         ("debug", "", "exposed"),
@@ -118,88 +96,159 @@ fn what_is_refused_ends_with_one_and_its_reason() {
         ("good", "--min-evaluation-number 21", "collateral"),
         ("good", &other, "measurement"),
     ] {
-        let (code, answer) = place.verify(quote, more);
+        let (code, answer) = verify(&dir, quote, more);
         assert_eq!((code, &answer["valid"]), (1, &false.into()), "{quote} {more}");
         assert_eq!(answer["reason"], reason, "{quote} {more}: {answer}");
     }
-    assert_eq!(place.verify("old", "--policy lenient").0, 0);
+    assert_eq!(verify(&dir, "old", "--policy lenient").0, 0);
     let intel = "verify --quote good --collateral collateral.json";
-    let (code, _, err) = place.run(&format!("{intel} --at {NOW}"));
-    assert_eq!(code, 1, "Intel did not sign this");
+    let (code, _, err) = run(&dir, &format!("{intel} --at {NOW}"));
+    assert_eq!(code, 1, "the quote does not chain to Intel's root");
     assert!(err.starts_with("Refused: "), "{err}");
-    let (code, _, _) = place.run("verify --quote nowhere --collateral collateral.json");
+    let (code, _, _) = run(&dir, "verify --quote nowhere --collateral collateral.json");
     assert_eq!(code, 2);
 }
 
 #[test]
-fn a_ticket_is_judged_for_its_peer() {
-    let place = Place::new("ticket");
+fn a_ticket_is_bound_to_its_peer() {
+    let dir = with_collateral();
     let peer = |n| SecretKey::from_bytes(&[n; 32]).public();
     let (owner, network): (PeerId, _) = (peer(1), NetworkId::from("a"));
     let (from, until) = (UnixMillis(NOW * 1_000), Expiration::at(UnixMillis((NOW + DAY) * 1_000)));
     let report_data = TdxTicket::report_data(&owner, &network, from, until);
     let quote = Maker::default().quote(&Machine { report_data, ..Machine::default() });
-    place.file("quote", &quote);
+    dir.write("quote", &quote);
     let ticket = TdxTicket::new(Quote::parse(&quote).expect("a quote"), from, until);
-    place.file("ticket", &Ticket::from(&ticket).data);
+    dir.write("ticket", &Ticket::from(&ticket).data);
 
-    let (code, answer) = place.verify("ticket", &format!("--peer {owner} --network a"));
+    let (code, answer) = verify(&dir, "ticket", &format!("--peer {owner} --network a"));
     assert_eq!((code, &answer["bound"]), (0, &true.into()), "{answer}");
     for more in [format!("--peer {} --network a", peer(2)), format!("--peer {owner} --network b")] {
-        let (code, answer) = place.verify("ticket", &more);
+        let (code, answer) = verify(&dir, "ticket", &more);
         assert_eq!((code, &answer["reason"]), (1, &"other_peer".into()), "{answer}");
     }
-    assert_eq!(place.verify("ticket", "").1["bound"], false);
+    assert_eq!(verify(&dir, "ticket", "").1["bound"], false);
     let options = format!("--collateral collateral.json --peer {owner} --network a");
     let (code, _, err) =
-        place.run(&format!("verify --quote quote --root root.der --at {NOW} {options}"));
-    assert_eq!(code, 2, "a quote alone has no times: {err}");
-    let (_, out, _) = place.run("inspect ticket --json");
+        run(&dir, &format!("verify --quote quote --root root.der --at {NOW} {options}"));
+    assert_eq!(code, 2, "a bare quote has no peer binding to check: {err}");
+    let (_, out, _) = run(&dir, "inspect ticket --json");
     let shown: Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(shown["good_from"], "2027-01-15 08:00:00 UTC");
 }
 
 #[test]
-fn genuine_quotes_are_judged_as_their_files_are() {
-    let Some(folder) = env::var_os("MOSAIK_TDX_FIXTURES").map(PathBuf::from) else {
-        _ = writeln!(io::stderr(), "SKIPPED: MOSAIK_TDX_FIXTURES names no genuine quotes");
-        return;
-    };
-    let place = Place::new("genuine");
-    let folder = folder.display();
-    for (quote, collateral, at, reason) in [
-        ("phala/tdx_quote", "phala/tdx_quote_collateral.json", 1_751_624_190, None),
-        ("phala/tdx_quote_td15ex", "phala/tdx_quote_td15ex_collateral.json", 1_792_714_008, None),
-        (
-            "flashbots/dcap-tdx-1766059550570652607",
-            "flashbots/dcap-quote-collateral-00.yaml",
-            1_770_801_951,
-            None,
-        ),
-        (
-            "flashbots/gcp-tdx-1782809233226668671",
-            "flashbots/gcp-tdx-collateral-1782809233226668671.yaml",
-            1_784_102_582,
-            None,
-        ),
-        ("phala/sgx_quote", "phala/sgx_quote_collateral.json", 1_751_624_924, Some("unsupported")),
-        (
-            "phala/tdx_quote_outdated",
-            "phala/tdx_quote_outdated_collateral.json",
-            1_772_707_802,
-            Some("platform"),
-        ),
-    ] {
-        let (code, out, err) = place.run(&format!(
-            "verify --quote {folder}/{quote} --collateral {folder}/{collateral} --at {at} --json"
-        ));
+fn genuine_quotes_are_verified() {
+    let dir = with_collateral();
+    let valid = samples::VALID.map(|(name, at, _)| (name, at, None));
+    let invalid = [
+        ("sgx_quote", 1_751_624_924, Some("unsupported")),
+        ("tdx_quote_outdated", 1_772_707_802, Some("platform")),
+    ];
+    for (name, at, reason) in valid.into_iter().chain(invalid) {
+        let (quote, collateral) = samples::read(name);
+        dir.write("quote", quote);
+        dir.write("real.json", collateral);
+        let (code, out, err) =
+            run(&dir, &format!("verify --quote quote --collateral real.json --at {at} --json"));
         let answer: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
-        assert_eq!(code, i32::from(reason.is_some()), "{quote}: {answer}");
-        assert_eq!(answer["reason"].as_str(), reason, "{quote}");
+        assert_eq!(code, i32::from(reason.is_some()), "{name}: {answer}");
+        assert_eq!(answer["reason"].as_str(), reason, "{name}");
     }
-    for hex in
-        ["phala/quote-from-tappd.hex", "automata/quotev4.hex", "google/cos-113-tdx-quote.dat"]
-    {
-        assert_eq!(place.run(&format!("inspect {folder}/{hex}")).0, 0, "{hex}");
+    for hex in ["quote-from-tappd.hex", "tdx-quote.hex"] {
+        dir.write("quote", fs::read(samples::dir().join(hex)).unwrap());
+        assert_eq!(run(&dir, "inspect quote").0, 0, "{hex}");
     }
+}
+
+#[test]
+fn unreadable_collateral_is_a_usage_error_and_not_a_verdict() {
+    let dir = with_collateral();
+    dir.write("quote", Maker::default().quote(&Machine::default()));
+    assert_eq!(verify(&dir, "quote", "--policy Lenient").0, 0);
+    dir.write("collateral.json", "<html>");
+    let (code, answer) = verify(&dir, "quote", "");
+    assert_eq!((code, &answer["valid"]), (2, &false.into()));
+    assert!(answer["text"].as_str().unwrap().starts_with("collateral.json: "), "{answer}");
+}
+
+/// Starts a mock PCCS that serves this collateral, and returns its URL. It answers its first
+/// `failures` requests with status 503.
+fn pccs(collateral: &str, failures: usize) -> String {
+    let parts: Value = serde_json::from_str(collateral).expect("an object");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    thread::spawn(move || {
+        let text = |name: &str| parts[name].as_str().expect("a text");
+        let chain = |header, name| {
+            format!(
+                "{header}-Issuer-Chain: {}\r\n",
+                text(name).replace('\n', "%0A").replace(' ', "%20")
+            )
+        };
+        let signed = |key, name: &str| {
+            let signature = text(&format!("{name}_signature"));
+            format!(r#"{{"signature":"{signature}", "{key}":{}}}"#, text(name)).into_bytes()
+        };
+        for (number, mut stream) in listener.incoming().flatten().enumerate() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let (status, header, body) = match request[0].split(' ').nth(1).expect("a path") {
+                _ if number < failures => (503, String::new(), Vec::new()),
+                "/tdx/certification/v4/tcb?fmspc=F00102030405&update=standard" => {
+                    (200, chain("TCB-Info", "tcb_info_issuer_chain"), signed("tcbInfo", "tcb_info"))
+                }
+                "/tdx/certification/v4/qe/identity?update=standard" => {
+                    let chain = chain("SGX-Enclave-Identity", "qe_identity_issuer_chain");
+                    (200, chain, signed("enclaveIdentity", "qe_identity"))
+                }
+                "/sgx/certification/v4/pckcrl?ca=platform&encoding=der" => {
+                    let list = hex::decode(text("pck_crl")).expect("hex");
+                    (200, chain("SGX-PCK-CRL", "pck_crl_issuer_chain"), list)
+                }
+                "/sgx/certification/v4/rootcacrl" => {
+                    (200, String::new(), text("root_ca_crl").into())
+                }
+                _ => (404, String::new(), Vec::new()),
+            };
+            let length = body.len();
+            let head = format!(
+                "HTTP/1.1 {status} -\r\n{header}Content-Length: {length}\r\nConnection: close\r\n\r\n"
+            );
+            _ = stream.write_all(&[head.into_bytes(), body].concat());
+        }
+    });
+    url
+}
+
+#[test]
+fn collateral_is_fetched_and_verified_before_it_replaces_a_file() {
+    let (dir, maker) = (with_collateral(), Maker::default());
+    dir.write("quote", maker.quote(&Machine::default()));
+    let edition = |evaluation| Published { evaluation, ..Published::default() };
+    let fetch = |url: &str, more: &str| {
+        let options = format!("--url {url} --root root.der --at {NOW} --output collateral.json");
+        let (code, _, err) = run(&dir, &format!("collateral {options} {more}"));
+        (code, err)
+    };
+    let url = pccs(&maker.collateral(&edition(21)), 1);
+    for platform in ["--quote quote", "--fmspc f00102030405"] {
+        let (code, err) = fetch(&url, platform);
+        assert!(code == 0 && err.starts_with("valid until 2027-02-13"), "{err}");
+        assert_eq!(verify(&dir, "quote", "").1["evaluation_number"], 21);
+    }
+    let good = fs::read(dir.join("collateral.json")).unwrap();
+    let expired = Published { issued: NOW - 30 * DAY, next_lists: NOW, ..edition(22) };
+    for (served, cause) in [
+        (maker.collateral(&edition(20)), "holds newer collateral"),
+        (maker.collateral(&edition(20)).replace("Number\\\":20", "Number\\\":99"), "was edited"),
+        (Maker::new(6).collateral(&edition(22)), "trusted root"),
+        (maker.collateral(&expired), "expired at"),
+    ] {
+        let (code, err) = fetch(&pccs(&served, 0), "--quote quote");
+        assert!(code == 1 && err.contains(cause), "{err}");
+    }
+    let (code, err) = fetch(&url, "--fmspc 000000000000");
+    assert!(code == 2 && err.contains("404"), "{err}");
+    assert_eq!(fs::read(dir.join("collateral.json")).unwrap(), good);
 }

@@ -1,59 +1,21 @@
-//! `mosaik ticket` as people and scripts run it.
+//! End-to-end tests of `mosaik ticket`.
 
-use std::{
-    env, fs,
-    io::Write as _,
-    path::PathBuf,
-    process::{Command, Output, Stdio},
-};
+mod common;
 
+use std::fs;
+
+use mosaik_testkit::TempDir;
 use serde_json::Value;
 
 const PEER: &str = "29c882c0ad72ea174a1bc69e3bbbdf9834976b3f7a81d6568e419fbe792edb19";
 
-/// A directory that goes when the test does.
-struct Place(PathBuf);
-
-impl Place {
-    fn new(name: &str) -> Self {
-        let path = env::temp_dir().join(format!("mosaik-cli-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).expect("a directory");
-        Self(path)
-    }
-
-    fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
-        let path = self.0.join(name);
-        fs::write(&path, content).expect("a file");
-        path.display().to_string()
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Runs `mosaik ticket` with this input. Returns the exit code, and both outputs.
-fn run(place: &Place, arguments: &str, input: &str) -> (i32, String, String) {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_mosaik"))
-        .arg("ticket")
-        .args(arguments.split_whitespace())
-        .current_dir(&place.0)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("it runs");
-    // A command that does not read its input may end before that is written.
-    _ = child.stdin.take().expect("a pipe").write_all(input.as_bytes());
-    let Output { status, stdout, stderr } = child.wait_with_output().expect("it ends");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    (status.code().expect("no signal"), text(stdout), text(stderr))
+fn run(dir: &TempDir, arguments: &str, input: &str) -> (i32, String, String) {
+    common::mosaik(dir, &format!("ticket {arguments}"), input)
 }
 
-fn good(place: &Place, arguments: &str, input: &str) -> String {
-    let (code, out, err) = run(place, arguments, input);
+fn run_ok(dir: &TempDir, arguments: &str, input: &str) -> String {
+    let (code, out, err) = run(dir, arguments, input);
     assert_eq!((code, err.as_str()), (0, ""), "{arguments}: {out}");
     out
 }
@@ -63,62 +25,66 @@ fn json(text: &str) -> Value {
 }
 
 #[test]
-fn from_a_new_key_to_a_verdict() {
-    let place = Place::new("verdict");
+fn keygen_issue_and_verify_work_together() {
+    let dir = TempDir::new();
     for alg in ["EdDSA", "ES256", "ES384"] {
-        let public = good(&place, &format!("keygen {alg}.pem --alg {alg}"), "");
+        let public = run_ok(&dir, &format!("keygen {alg}.pem --alg {alg}"), "");
         assert!(public.starts_with("-----BEGIN PUBLIC KEY-----"));
-        place.file("public.pem", public);
+        dir.write("public.pem", public);
         let issue =
             format!("issue --peer {PEER} --key {alg}.pem --issuer me --claim level=3 --audience a");
-        let ticket = good(&place, &issue, "");
+        let ticket = run_ok(&dir, &issue, "");
         let verify = format!(
             "verify --key public.pem --peer {PEER} --issuer me --claim level=3 --audience a"
         );
-        assert!(good(&place, &verify, &ticket).starts_with("The ticket is valid."), "{alg}");
-        // The issuer has the secret half only.
-        good(&place, &format!("verify --key {alg}.pem --audience a {}", ticket.trim()), "");
+        assert!(run_ok(&dir, &verify, &ticket).starts_with("The ticket is valid."), "{alg}");
+        // An issuer can also verify with its private key.
+        run_ok(&dir, &format!("verify --key {alg}.pem --audience a {}", ticket.trim()), "");
     }
 }
 
 #[test]
 fn shared_secrets_are_read_as_they_were_saved() {
-    let place = Place::new("secrets");
-    let (code, out, err) = run(&place, "keygen secret --alg HS256", "");
+    let dir = TempDir::new();
+    let (code, out, err) = run(&dir, "keygen secret --alg HS256", "");
     assert_eq!((code, out.as_str()), (0, ""), "{err}");
-    let secret = fs::read_to_string(place.0.join("secret")).unwrap();
-    place.file("upper", format!("\u{feff}{}\r\n", secret.trim().to_uppercase()));
-    let ticket = good(&place, &format!("issue --peer {PEER} --alg HS256 --key -"), &secret);
-    place.file("ticket", format!("\u{feff}{ticket}\n"));
-    good(&place, "verify ticket --alg HS256 --key upper", "");
-    for output in [run(&place, "verify ticket --key secret", ""), run(&place, "inspect ticket", "")]
-    {
+    let secret = fs::read_to_string(dir.join("secret")).unwrap();
+    dir.write("upper", format!("\u{feff}{}\r\n", secret.trim().to_uppercase()));
+    let issue = format!("issue --peer {PEER} --alg HS256 --key -");
+    let as_text = run_ok(&dir, &format!("{issue} --secret-encoding text"), &secret);
+    run_ok(&dir, "verify --alg HS256 --key secret", &as_text);
+    assert_eq!(run(&dir, "verify --alg HS256 --key upper", &as_text).0, 1);
+    let (code, ticket, err) = run(&dir, &issue, &secret);
+    assert!(code == 0 && err.contains("--secret-encoding"), "{err}");
+    dir.write("ticket", format!("\u{feff}{ticket}\n"));
+    run_ok(&dir, "verify ticket --alg HS256 --key upper", "");
+    for output in [run(&dir, "verify ticket --key secret", ""), run(&dir, "inspect ticket", "")] {
         assert!(!format!("{output:?}").contains(secret.trim()), "a secret is never shown");
     }
 }
 
 #[cfg(unix)]
 #[test]
-fn a_new_key_is_for_its_owner_alone_and_replaces_none() {
+fn a_new_key_file_is_private_and_overwrites_nothing() {
     use std::os::unix::fs::PermissionsExt as _;
-    let place = Place::new("keygen");
-    good(&place, "keygen key", "");
-    let mode = fs::metadata(place.0.join("key")).unwrap().permissions().mode();
+    let dir = TempDir::new();
+    run_ok(&dir, "keygen key", "");
+    let mode = fs::metadata(dir.join("key")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let before = fs::read(place.0.join("key")).unwrap();
-    let (code, _, err) = run(&place, "keygen key", "");
+    let before = fs::read(dir.join("key")).unwrap();
+    let (code, _, err) = run(&dir, "keygen key", "");
     assert_eq!(code, 2);
     assert!(err.starts_with("mosaik: key: "), "{err}");
-    assert_eq!(fs::read(place.0.join("key")).unwrap(), before);
+    assert_eq!(fs::read(dir.join("key")).unwrap(), before);
 }
 
 #[test]
-fn a_refused_ticket_ends_with_one_and_a_reason() {
-    let place = Place::new("refused");
-    place.file("public", good(&place, "keygen key", ""));
-    place.file("other", good(&place, "keygen other-key", ""));
+fn a_rejected_ticket_exits_with_one_and_a_reason() {
+    let dir = TempDir::new();
+    dir.write("public", run_ok(&dir, "keygen key", ""));
+    dir.write("other", run_ok(&dir, "keygen other-key", ""));
     let ticket =
-        good(&place, &format!("issue --peer {PEER} --key key --expires-at 1900000000"), "");
+        run_ok(&dir, &format!("issue --peer {PEER} --key key --expires-at 1900000000"), "");
     let other = "00".repeat(32);
     for (rules, reason) in [
         ("--key other", "forged"),
@@ -130,42 +96,42 @@ fn a_refused_ticket_ends_with_one_and_a_reason() {
         ("--key public --max-lifetime 1s --at 1800000000", "too_long"),
         (&format!("--key public --peer {other}"), "other_peer"),
     ] {
-        let (code, out, _) = run(&place, &format!("verify --json {rules}"), &ticket);
+        let (code, out, _) = run(&dir, &format!("verify --json {rules}"), &ticket);
         let said = json(&out);
         assert_eq!((code, said["valid"].as_bool()), (1, Some(false)), "{rules}");
         assert_eq!(said["reason"], reason, "{rules}");
-        let (code, out, err) = run(&place, &format!("verify {rules}"), &ticket);
+        let (code, out, err) = run(&dir, &format!("verify {rules}"), &ticket);
         assert_eq!((code, out.as_str()), (1, ""), "{rules}");
         assert!(err.starts_with("Refused: "), "{rules}: {err}");
     }
-    let both = run(&place, "verify --key other --key public --at 1899999999", &ticket);
-    assert_eq!(both.0, 0, "keys of a rotation");
+    let both = run(&dir, "verify --key other --key public --at 1899999999", &ticket);
+    assert_eq!(both.0, 0, "any of several keys may verify the ticket");
 }
 
 #[test]
 fn inspecting_needs_no_key() {
-    let place = Place::new("inspect");
-    good(&place, "keygen key", "");
-    let issued = json(&good(&place, &format!("issue --json --peer {PEER} --key key --id 7"), ""));
+    let dir = TempDir::new();
+    run_ok(&dir, "keygen key", "");
+    let issued = json(&run_ok(&dir, &format!("issue --json --peer {PEER} --key key --id 7"), ""));
     let ticket = issued["ticket"].as_str().unwrap();
-    let said = json(&good(&place, &format!("inspect --json {ticket}"), ""));
+    let said = json(&run_ok(&dir, &format!("inspect --json {ticket}"), ""));
     assert_eq!((&said["id"], &said["claims"]), (&issued["id"], &issued["claims"]));
     assert_eq!((said["alg"].as_str(), said["claims"]["sub"].as_str()), (Some("EdDSA"), Some(PEER)));
-    let text = good(&place, "inspect", ticket);
-    assert!(text.contains(PEER) && text.contains("Nothing of this is proven"), "{text}");
+    let text = run_ok(&dir, "inspect", ticket);
+    assert!(text.contains(PEER) && text.contains("Not verified"), "{text}");
     for broken in ["a.b", "", "e30.e30.e30"] {
-        let (code, out, err) = run(&place, "inspect", broken);
+        let (code, out, err) = run(&dir, "inspect", broken);
         assert_eq!((code, out.as_str()), (1, ""), "{broken}");
-        assert!(err.starts_with("the ticket cannot be read: "), "{err}");
+        assert!(err.starts_with("the ticket is malformed: "), "{err}");
     }
 }
 
 #[test]
-fn mistakes_end_with_two_and_words() {
-    let place = Place::new("mistakes");
-    place.file("public", good(&place, "keygen key", ""));
-    place.file("digits", "00".repeat(32));
-    place.file("large", vec![b'a'; (1 << 20) + 1]);
+fn usage_errors_exit_with_two_and_a_message() {
+    let dir = TempDir::new();
+    dir.write("public", run_ok(&dir, "keygen key", ""));
+    dir.write("digits", "00".repeat(32));
+    dir.write("large", vec![b'a'; (1 << 20) + 1]);
     for (arguments, words) in [
         (format!("issue --peer {PEER} --key nowhere"), "nowhere: No such file"),
         (format!("issue --peer {PEER} --key public"), "public: this is a public key"),
@@ -173,15 +139,76 @@ fn mistakes_end_with_two_and_words() {
             format!("issue --peer {PEER} --key digits"),
             "digits: the key does not say which algorithm",
         ),
-        (format!("issue --peer {PEER} --key large"), "large: this is larger"),
-        (format!("issue --peer {PEER} --key key --expires-in 1w"), "a span of time is"),
-        (format!("issue --peer {PEER} --key key --expires-at soon"), "a moment is"),
-        (format!("issue --peer {PEER} --key key --claim a"), "a claim is name=value"),
+        (format!("issue --peer {PEER} --key large"), "large: file is larger"),
+        (format!("issue --peer {PEER} --key key --expires-in 1"), "expected a duration"),
+        (format!("issue --peer {PEER} --key key --expires-at soon"), "expected 2030-01-31"),
+        (format!("issue --peer {PEER} --key key --expires-at 2030"), "ambiguous"),
+        (format!("issue --peer {PEER} --key key --expires-in 999999w"), "9999"),
+        (format!("issue --peer {PEER} --key key --claim sub=x"), "set by --peer"),
+        (format!("issue --peer {PEER} --key key --claim exp=1"), "set by --expires"),
+        (format!("issue --peer {PEER} --key key --id 1 --claim jti=a"), "set by --id"),
+        (format!("issue --peer {PEER} --key key.pub --alg EdDSA"), "public key"),
+        ("verify --key public --claim a=1 --claim a=2".into(), "more than once"),
+        ("verify my.reader.jwt --key public".into(), "my.reader.jwt: No such file"),
+        ("inspect eyes.a.jwt".into(), "eyes.a.jwt: No such file"),
+        (format!("issue --peer {PEER} --key key --claim a"), "expected NAME=VALUE"),
         ("issue --peer 12 --key key".into(), "--peer"),
         ("verify nowhere --key public".into(), "nowhere: No such file"),
     ] {
-        let (code, out, err) = run(&place, &arguments, "");
+        let (code, out, err) = run(&dir, &arguments, "");
         assert_eq!((code, out.as_str()), (2, ""), "{arguments}: {err}");
         assert!(err.contains(words), "{arguments}: {err}");
+    }
+}
+
+#[test]
+fn values_are_accepted_in_their_usual_spellings() {
+    let dir = TempDir::new();
+    run_ok(&dir, "keygen key --alg es256", "");
+    let issue = |more| format!("issue --subject all --key key --alg es256 {more}");
+    let ticket = run_ok(&dir, &issue("--not-before 2099-01-30 --expires-at 2099-01-31"), "");
+    run_ok(&dir, "verify --key key --alg Es256 --at 2099-01-30T12:00 --max-lifetime 1w", &ticket);
+    let (code, _, err) = run(&dir, &issue("--expires-at 2001-01-31"), "");
+    assert!(code == 0 && err.contains("never be accepted"), "{err}");
+}
+
+#[test]
+fn claims_cannot_control_the_terminal() {
+    let dir = TempDir::new();
+    run_ok(&dir, "keygen key", "");
+    let claims = "--claim iss=\"a\\u001b[2J\\nb\" --claim \x1bname=\u{9b}\u{202e}";
+    let ticket = run_ok(&dir, &format!("issue --peer {PEER} --key key {claims}"), "");
+    for command in ["inspect", "verify --key key"] {
+        let out = run_ok(&dir, command, &ticket);
+        assert!(out.contains("a\u{fffd}[2J\u{fffd}b"), "{out:?}");
+        assert!(!out.contains(['\x1b', '\u{9b}', '\u{202e}']), "{out:?}");
+    }
+}
+
+#[test]
+fn tokens_of_an_identity_provider_are_verified_and_refusals_explained() {
+    let dir = TempDir::new();
+    let pyjwt = json(include_str!("../../tickets/tests/tickets/pyjwt.json"));
+    dir.write("jwks", pyjwt["jwks"].to_string());
+    dir.write("rsa.pem", pyjwt["rsa_private"].as_str().unwrap());
+    run_ok(&dir, "verify --key jwks --at 1800000060", pyjwt["tokens"]["RS256"].as_str().unwrap());
+    let claims =
+        format!(r#"--audience {PEER} --claim realm={{"roles":["a","b"]}} --expires-at 1900000000"#);
+    let ticket = run_ok(
+        &dir,
+        &format!("issue --key rsa.pem --alg ps256 --kid rsa --subject pod {claims}"),
+        "",
+    );
+    let verify = "verify --key jwks --peer-claim aud --at 1900000010";
+    run_ok(&dir, &format!("{verify} --leeway 11s --claim realm.roles=b"), &ticket);
+    run_ok(&dir, &format!("{verify} --leeway 11s --peer {PEER}"), &ticket);
+    for (more, words) in [
+        ("--claim realm.roles=c", r#"`realm.roles`: expected "c", found ["a","b"]"#),
+        ("--alg RS256", r#"`alg`: expected "RS256", found "PS256""#),
+        ("--leeway 10s", "`exp`: expected a time after"),
+        (&format!("--peer {}", "00".repeat(32)), "`aud`: expected the peer's id"),
+    ] {
+        let (code, _, err) = run(&dir, &format!("{verify} {more}"), &ticket);
+        assert!(code == 1 && err.contains(words), "{more}: {err}");
     }
 }

@@ -1,7 +1,8 @@
-//! The catalog of a store: which part holds each collection, and with which types. See ADR 0017.
+//! The catalog of a store, which records the id and the types of each collection. See ADR 0017.
 //!
-//! The catalog is a map in a reserved part, so released versions replicate it like any other. Its keys
-//! are `name ‖ family ‖ hash of the schema`, one for each version of the types that has written.
+//! The catalog is a map with a reserved id, so older releases replicate it like any other map. Its
+//! keys are `name ‖ family ‖ hash of the schema`, one for each version of the types that has
+//! written.
 
 use std::{collections::BTreeSet, ops::Bound, vec::Vec};
 
@@ -19,9 +20,10 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{key::EncodeError, part::Part, types::Types};
+use crate::{key::EncodeError, part_id::Part, types::Types};
 
-/// Bytes of a key that identify the name, and the name with the type names.
+/// The lengths of the key prefixes that identify the name, and the name together with the type
+/// names.
 const NAME: usize = 32;
 const FAMILY: usize = 64;
 
@@ -32,7 +34,7 @@ pub(crate) struct Declaration {
     record: Record,
 }
 
-/// A value of the catalog. The part is first, so that it can be read alone.
+/// A catalog entry. `part` comes first, so that it can be decoded without the rest.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Record {
     part: Part,
@@ -40,15 +42,15 @@ struct Record {
     schema: Schema,
 }
 
-/// What the catalog says about a [`Declaration`].
+/// The result of looking up a [`Declaration`] in the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lookup {
-    /// This version is in the catalog.
+    /// This version of the types is in the catalog.
     Declared(Part),
-    /// Only other versions are, and all of them are compatible.
+    /// The catalog has only other versions of the types, and all of them are compatible.
     Compatible(Part),
     Incompatible(String),
-    /// No version is. The collection is new, or only released versions have written it.
+    /// The catalog has no entry: the collection is new, or only older releases have written it.
     Unknown,
 }
 
@@ -60,7 +62,7 @@ impl Declaration {
         Self { key, record: Record { part, type_name: types.name().into(), schema } }
     }
 
-    /// The part that the sender expects.
+    /// Returns the id that the sender expects the collection to have.
     pub(crate) const fn part(&self) -> Part {
         self.record.part
     }
@@ -69,7 +71,8 @@ impl Declaration {
         &self.record.type_name
     }
 
-    /// The command for the catalog. `candidates` travel in a branch that is never taken.
+    /// Encodes the command that writes this declaration to the catalog. `candidates` are carried in
+    /// a branch that never runs.
     pub(crate) fn encode(&self, part: Part, candidates: &[Part]) -> Result<Bytes, EncodeError> {
         let record = wire::encode(&(part, &self.record.type_name, &self.record.schema));
         let then = vec![Step::Set(self.key.clone(), record.into())];
@@ -77,7 +80,7 @@ impl Declaration {
         Ok(Command::Transact { when: Vec::new(), then, or_else }.encode()?)
     }
 
-    /// The declaration and the candidates in a command.
+    /// Decodes the declaration and the candidate ids from a command.
     pub(crate) fn decode(command: &[u8]) -> Option<(Self, Vec<Part>)> {
         let Command::Transact { then, or_else, .. } = Command::decode(command).ok()? else {
             return None;
@@ -90,7 +93,8 @@ impl Declaration {
         Some((declaration, wire::decode(candidates).ok()?))
     }
 
-    /// GRP-84: every member decides this alike, because it depends on the catalog alone.
+    /// GRP-84: looks the declaration up. The result depends only on the catalog, so all members
+    /// agree.
     pub(crate) fn look_up(&self, catalog: &Table) -> Lookup {
         if let Some(Ok((part, _))) = catalog.get(&self.key).map(|it| wire::decode_first(it)) {
             return Lookup::Declared(part);
@@ -99,7 +103,7 @@ impl Declaration {
         for (_, record) in self.sharing(FAMILY, catalog) {
             let Ok(Record { part, schema, .. }) = wire::decode(record) else {
                 return Lookup::Incompatible(
-                    "the store's record of the types is unreadable".into(),
+                    "cannot decode the schema that the store recorded for this collection".into(),
                 );
             };
             if let Some(mismatch) = self.record.schema.mismatch(&schema) {
@@ -110,14 +114,14 @@ impl Declaration {
         found
     }
 
-    /// The parts and types of collections with the same name and other type names.
-    pub(crate) fn namesakes(&self, catalog: &Table) -> Vec<(Part, String)> {
+    /// Returns the ids and types of collections with the same name but different type names.
+    pub(crate) fn same_name(&self, catalog: &Table) -> Vec<(Part, String)> {
         let family = self.key.get(..FAMILY);
         let others = self.sharing(NAME, catalog).filter(|(key, _)| key.get(..FAMILY) != family);
         others.filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
     }
 
-    /// All parts that the catalog names.
+    /// Returns the ids of all collections in the catalog.
     pub(crate) fn parts(catalog: &Table) -> BTreeSet<Part> {
         catalog.iter().filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
     }

@@ -1,4 +1,4 @@
-//! One value.
+//! The replicated cell.
 
 use mosaik_driver::Network;
 use mosaik_proto::{
@@ -8,78 +8,74 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    content::slot::Slot,
+    common_methods::collection,
+    content::cell::CellContent,
     handle::Handle,
-    key::{EncodeError, value, value_of},
-    opened::collection,
+    key::{EncodeError, decode_value, encode_value},
     undecodable::Entry,
     write::WriteFuture,
 };
 
-/// One value or none, shared by all who open a cell of this name with the same type.
+/// A replicated optional value. All nodes that open a cell with the same name and type share it.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Cell;
 ///
-/// # let second = Cell::<u32>::new(&other, "limit");
 /// let limit = Cell::<u32>::new(&network, "limit");
 /// limit.when().online().await;
 /// limit.write(10).await?;
-/// assert!(limit.compare_exchange(Some(10), Some(20)).await?.matched());
-/// assert_eq!(limit.read(), Some(20));
-/// # drop(second);
+/// assert_eq!(limit.read(), Some(10));
 /// # Ok(())
 /// # }
 /// ```
-pub struct Cell<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<Slot<T, false>>);
+pub struct Cell<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<CellContent<T, false>>);
 
-/// A cell that can be written.
+/// A [`Cell`] with read and write access.
 pub type CellWriter<T> = Cell<T, true>;
-/// A cell that can only be read.
+/// A read-only [`Cell`].
 pub type CellReader<T> = Cell<T, false>;
 
 collection!(Cell [T: Value] [], CellReader<T>, CellWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
-    /// The value. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
+    /// Returns the value from the local replica, which may be stale.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        value_of(&self.0.read(|slot| slot.register.get().cloned())?)
+        decode_value(&self.0.read(|content| content.register.get().cloned())?)
     }
 
-    /// The value.
+    /// Alias of [`get`](Self::get).
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
     }
 
-    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|slot| slot.register.get().cloned(), |value| Entry::of(value).value())
+        self.0.try_read(|content| content.register.get().cloned(), |value| Entry::of(value).value())
     }
 
-    /// True if there is a value.
+    /// Returns `true` if the local replica has a value.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.read(|slot| slot.register.get().is_some())
+        self.0.read(|content| content.register.get().is_some())
     }
 
-    /// True if there is no value.
+    /// Returns `true` if the local replica has no value.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
     }
 
-    /// True if there is no value.
+    /// Alias of [`is_none`](Self::is_none).
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
@@ -87,36 +83,67 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
 }
 
 impl<T: Value> Cell<T, true> {
-    /// Sets the value.
+    /// Replaces the value, and returns the version of the write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn write(&self, new: T) -> WriteFuture<T> {
-        let command = value(&new).map(|value| Command::Set(Some(value)));
-        self.0.write(new, command)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(limit: Cell<u32>) -> Result<(), Box<dyn std::error::Error>> {
+    /// limit.write(10).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn write(&self, value: T) -> WriteFuture<T> {
+        let command = encode_value(&value).map(|value| Command::Set(Some(value)));
+        self.0.write(value, command)
     }
 
-    /// Sets the value.
+    /// Alias of [`write`](Self::write).
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn set(&self, new: T) -> WriteFuture<T> {
-        self.write(new)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
+    pub fn set(&self, value: T) -> WriteFuture<T> {
+        self.write(value)
     }
 
-    /// Sets the value, or takes it away (`None`), if it is `expected`; `None` is no value. Values are the same if
-    /// this program encodes them alike, whichever version wrote the value.
+    /// Sets the cell to `new` if it holds `expected` (compare-and-swap). `None` stands for an empty
+    /// cell in both arguments. [`Exchange::matched`] reports whether the comparison succeeded.
+    ///
+    /// Values are equal if this program encodes them identically, whichever version wrote the
+    /// value.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives both back. That the value was another one is no error: see [`Exchange::matched`].
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains both arguments. A mismatch is not an error.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(limit: Cell<u32>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if limit.compare_exchange(Some(10), Some(20)).await?.matched() {
+    ///     println!("raised the limit");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn compare_exchange(
         &self,
         expected: Option<T>,
         new: Option<T>,
     ) -> WriteFuture<(Option<T>, Option<T>), Exchange> {
         let command = || -> Result<_, EncodeError> {
-            let value = |of: &Option<T>| of.as_ref().map(value).transpose();
-            Ok(Command::Exchange { expected: value(&expected)?, new: value(&new)? })
+            let encode = |value: &Option<T>| value.as_ref().map(encode_value).transpose();
+            Ok(Command::Exchange { expected: encode(&expected)?, new: encode(&new)? })
         };
         let command = command();
         self.0.call((expected, new), command, |version, exchanged, _| {
@@ -124,10 +151,13 @@ impl<T: Value> Cell<T, true> {
         })
     }
 
-    /// Takes the value away.
+    /// Removes the value.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
     pub fn clear(&self) -> WriteFuture<()> {
         self.0.write((), Ok(Command::Set(None)))
     }

@@ -1,4 +1,4 @@
-//! Watching a collection: what changes in it, one change after the other.
+//! Watches: streams of the changes to a collection.
 
 use std::{
     collections::VecDeque,
@@ -17,67 +17,68 @@ use mosaik_driver::groups::Index;
 
 use crate::{
     Undecodable, Version,
-    content::{Content, Held},
+    content::{Content, RawChange},
     handle::Handle,
     undecodable::skip,
 };
 
-/// One change of a collection.
+/// One change to a collection.
 ///
-/// The *key* of a change is the key of a map, the element of a set, or the place in a [`Vec`](crate::Vec), where an
-/// insertion and a removal move what is behind; it is `()` where a collection has one value.
+/// The *key* is the key of a map or queue, the element of a set, or the index in a
+/// [`Vec`](crate::Vec), where insertions and removals shift later values. It is `()` for
+/// collections that hold one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<K, V> {
-    /// A key is new.
+    /// An entry was inserted.
     Inserted {
-        /// The key.
+        /// The key of the new entry.
         key: K,
-        /// Its value.
+        /// The inserted value.
         value: V,
-        /// The version with it.
+        /// The version of the insertion.
         version: Version,
     },
-    /// A key has another value.
+    /// The value of an entry was replaced.
     Updated {
-        /// The key.
+        /// The key of the updated entry.
         key: K,
-        /// Its value before.
+        /// The previous value.
         from: V,
-        /// Its value now.
+        /// The new value.
         to: V,
-        /// The version with the new value.
+        /// The version of the update.
         version: Version,
     },
-    /// A key is gone.
+    /// An entry was removed.
     Removed {
-        /// The key.
+        /// The key of the removed entry.
         key: K,
-        /// Its last value.
+        /// The value that the entry had.
         value: V,
-        /// The version without it.
+        /// The version of the removal.
         version: Version,
     },
-    /// A key is gone because its time was over, or because the member that it was bound to left.
+    /// An entry expired: its TTL elapsed, or it was ephemeral and its owner left.
     Expired {
-        /// The key.
+        /// The key of the expired entry.
         key: K,
-        /// Its last value.
+        /// The value that the entry had.
         value: V,
-        /// The version without it.
+        /// The version of the expiry.
         version: Version,
     },
     /// The watcher missed changes, or the collection was restored from a backup or a copy. This is the
     /// whole content; it replaces everything seen before.
     Reset {
-        /// All keys with their values, in order.
+        /// All entries of the collection, in order.
         entries: Vec<(K, V)>,
-        /// The version that has this content.
+        /// The version of this content.
         version: Version,
     },
 }
 
 impl<K, V> Change<K, V> {
-    /// The version since which this is so. A watch goes on behind it with `changes_since`.
+    /// Returns the version of this change. Pass it to `changes_since` to resume a watch.
     #[must_use]
     pub const fn version(&self) -> Version {
         match self {
@@ -90,30 +91,35 @@ impl<K, V> Change<K, V> {
     }
 }
 
-/// The changes of a collection as they come into force here: a stream that ends with the node.
+/// A stream of the changes to a collection, in the order in which this replica applies them. It
+/// ends when the node shuts down, and keeps the collection open while it exists.
 ///
-/// Slow readers hold no writer up: who does not read for long gets a [`Change::Reset`] instead of what was missed.
-/// The collection stays open on this node while the stream is held.
+/// A slow watcher never blocks writers. If it falls too far behind, it receives a [`Change::Reset`]
+/// instead of the changes that it missed.
 ///
-/// Entries that do not decode are logged and skipped; [`with_errors`](Self::with_errors) reports them.
-#[must_use = "changes come to who reads them"]
+/// Entries that cannot be decoded are logged and skipped; [`with_errors`](Self::with_errors)
+/// reports them.
+///
+/// # Cancel safety
+/// Dropping a pending `next()` loses no change.
+#[must_use = "streams do nothing unless polled"]
 pub struct Changes<K, V> {
     versions: Versions<K, V>,
-    /// The changes of one version that were not read yet.
-    begun: Batch<K, V>,
+    /// The unread changes of the current version.
+    unread: Batch<K, V>,
 }
 
-/// The changes of one version after the other.
+/// A stream with one batch of changes per version.
 type Versions<K, V> = Pin<Box<dyn Stream<Item = Batch<K, V>> + Send>>;
 
 /// The changes of one version.
 type Batch<K, V> = VecDeque<Result<Change<K, V>, Undecodable>>;
 
 impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
-    /// The changes of each version together: one write may change several keys.
+    /// Yields the changes of each version as one batch, because a write may change several keys.
     ///
-    /// Programs that keep the version of the last change, to go on with `changes_since` after a restart, should read
-    /// so: of a version that was read in part the rest does not come again.
+    /// Use this if you store a version to resume from: `changes_since` does not repeat the rest of
+    /// a version that was only partly read.
     pub fn by_version(self) -> impl Stream<Item = Vec<Change<K, V>>> + Send + Unpin {
         let batches = self.by_version_with_errors();
         let decoded = batches.map(|batch| batch.into_iter().filter_map(skip).collect::<Vec<_>>());
@@ -127,15 +133,15 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     pub fn with_errors(
         self,
     ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
-        stream::iter([self.begun]).chain(self.versions).flat_map(stream::iter)
+        stream::iter([self.unread]).chain(self.versions).flat_map(stream::iter)
     }
 
     /// Combines [`by_version`](Self::by_version) and [`with_errors`](Self::with_errors).
     pub fn by_version_with_errors(
         self,
     ) -> impl Stream<Item = Vec<Result<Change<K, V>, Undecodable>>> + Send + Unpin {
-        let begun = Some(self.begun).filter(|begun| !begun.is_empty());
-        stream::iter(begun).chain(self.versions).map(Vec::from)
+        let unread = Some(self.unread).filter(|unread| !unread.is_empty());
+        stream::iter(unread).chain(self.versions).map(Vec::from)
     }
 }
 
@@ -146,13 +152,13 @@ impl<K, V> Stream for Changes<K, V> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
         loop {
-            while let Some(change) = self.begun.pop_front() {
+            while let Some(change) = self.unread.pop_front() {
                 if let Some(change) = skip(change) {
                     return Poll::Ready(Some(change));
                 }
             }
             match ready!(self.versions.as_mut().poll_next(cx)) {
-                Some(changes) => self.begun = changes,
+                Some(changes) => self.unread = changes,
                 None => return Poll::Ready(None),
             }
         }
@@ -165,62 +171,63 @@ impl<K, V> fmt::Debug for Changes<K, V> {
     }
 }
 
-/// One that watches.
+/// The state of one watch.
 struct Watcher<C: Content> {
     collection: Handle<C>,
-    /// The last version whose changes were taken.
+    /// The last version whose changes were fetched from the journal.
     seen: Index,
-    /// The copy that it was seen in: after a history was left for another, places mean something else.
-    copy: u64,
+    /// The replica generation that `seen` refers to. Indexes of different generations are not
+    /// comparable.
+    generation: u64,
     /// True while `seen` is a version from the caller, which may predate a rollback of the storage.
     resumed: bool,
-    next: VecDeque<(Index, Held<C>)>,
+    next: VecDeque<(Index, RawChange<C>)>,
 }
 
-/// The result of a watcher's look at the collection.
+/// The result of checking the replica for new changes.
 enum Found<I> {
-    /// Changes, or none yet.
+    /// Any new changes were appended to the watcher's queue.
     Changes,
-    /// The version that was seen last is not here, or not yet.
+    /// The watcher's version is ahead of the local replica, or the replica was replaced.
     Ahead,
-    /// Some changes are gone; this is the version that is here, with its content.
+    /// The journal no longer has all changes. Contains the current version and content.
     Reset(Version, I),
 }
 
-/// The changes behind a version; without one, behind the present one.
+/// Starts a watch after `since`, or after the current version if that is `None`.
 pub(crate) fn watch<C: Content>(
     collection: Handle<C>,
     since: Option<Version>,
 ) -> Changes<C::Key, C::Value> {
-    let (copy, present) = collection.read_at(|replica, at| (replica.copy(), at));
+    let (generation, present) = collection.read_at(|replica, at| (replica.generation(), at));
     let seen = since.map_or(present, |version| version.0);
     let watcher =
-        Watcher { collection, seen, copy, resumed: since.is_some(), next: VecDeque::new() };
+        Watcher { collection, seen, generation, resumed: since.is_some(), next: VecDeque::new() };
     let versions = stream::unfold(watcher, |mut watcher| async move {
         let changes = watcher.next().await?;
         Some((changes, watcher))
     });
-    Changes { versions: versions.boxed(), begun: VecDeque::new() }
+    Changes { versions: versions.boxed(), unread: VecDeque::new() }
 }
 
 impl<C: Content> Watcher<C> {
-    /// The changes of the next version that has any.
+    /// Waits for the next version that has changes, and returns them.
     async fn next(&mut self) -> Option<Batch<C::Key, C::Value>> {
-        let mut certain = false;
+        let mut caught_up = false;
         loop {
-            while let Some((at, held)) = self.next.pop_front() {
+            while let Some((at, raw)) = self.next.pop_front() {
                 let mut changes = VecDeque::new();
-                decode::<C>(Version(at), &held, &mut changes);
-                while let Some((_, held)) = self.next.pop_front_if(|(next, _)| *next == at) {
-                    decode::<C>(Version(at), &held, &mut changes);
+                decode::<C>(Version(at), &raw, &mut changes);
+                while let Some((_, raw)) = self.next.pop_front_if(|(next, _)| *next == at) {
+                    decode::<C>(Version(at), &raw, &mut changes);
                 }
                 if !changes.is_empty() {
                     return Some(changes);
                 }
             }
-            // Listen first, and look then: no change falls in between.
+            // Subscribe before reading, so that no change is missed in between.
             let changed = self.collection.group_when().committed().changed();
-            match self.look(std::mem::take(&mut certain)) {
+            match self.check(std::mem::take(&mut caught_up)) {
                 Found::Reset(version, entries) => return Some(reset::<C>(version, entries)),
                 Found::Changes if !self.next.is_empty() => continue,
                 Found::Changes => {
@@ -229,8 +236,8 @@ impl<C: Content> Watcher<C> {
                         return None;
                     }
                 }
-                // This node is behind, or the version is none of this history: that is certain when all
-                // that is in force is here.
+                // Either this replica is behind, or the version belongs to a discarded log.
+                // Catching up with the leader tells which.
                 Found::Ahead => {
                     let (online, closed) = (
                         self.collection.group_when().online(),
@@ -239,27 +246,27 @@ impl<C: Content> Watcher<C> {
                     if let Either::Right(_) = select(online, closed).await {
                         return None;
                     }
-                    certain = self.collection.catch_up().await;
+                    caught_up = self.collection.catch_up().await;
                 }
             }
         }
     }
 
-    fn look(&mut self, certain: bool) -> Found<impl Iterator<Item = (C::At, C::Raw)> + use<C>> {
-        let Self { collection, seen, copy, resumed, next } = self;
+    fn check(&mut self, caught_up: bool) -> Found<impl Iterator<Item = (C::At, C::Raw)> + use<C>> {
+        let Self { collection, seen, generation, resumed, next } = self;
         let admin = collection.admin();
         collection.read_at(|replica, at| {
-            let same = *copy == replica.copy();
+            let same = *generation == replica.generation();
             // A replica that starts over is empty at first; the reset waits until it has caught up.
-            if (!same || at < *seen) && !certain {
+            if (!same || at < *seen) && !caught_up {
                 return Found::Ahead;
             }
             let (restored, copied) = admin.restore_marks();
             let ambiguous = std::mem::take(resumed) && copied.is_some_and(|last| *seen > last);
             let continuous = same && !ambiguous && (restored..=at).contains(seen);
-            let behind = if continuous { replica.since(*seen, at) } else { None };
-            (*seen, *copy) = (at, replica.copy());
-            if let Some(changes) = behind {
+            let missed = if continuous { replica.since(*seen, at) } else { None };
+            (*seen, *generation) = (at, replica.generation());
+            if let Some(changes) = missed {
                 next.extend(changes);
                 return Found::Changes;
             }
@@ -283,9 +290,13 @@ fn reset<C: Content>(
     batch
 }
 
-fn decode<C: Content>(version: Version, held: &Held<C>, batch: &mut Batch<C::Key, C::Value>) {
-    let decode = |raw: &Option<C::Raw>| Some(C::decode(&held.at, raw.as_ref()?));
-    let change = match (decode(&held.before), decode(&held.after)) {
+fn decode<C: Content>(
+    version: Version,
+    change: &RawChange<C>,
+    batch: &mut Batch<C::Key, C::Value>,
+) {
+    let decode = |raw: &Option<C::Raw>| Some(C::decode(&change.at, raw.as_ref()?));
+    let change = match (decode(&change.before), decode(&change.after)) {
         (None, None) => return,
         (_, Some(Err(error))) | (Some(Err(error)), None) => Err(error),
         (Some(Ok((_, from))), Some(Ok((key, to)))) => {
@@ -295,7 +306,9 @@ fn decode<C: Content>(version: Version, held: &Held<C>, batch: &mut Batch<C::Key
             batch.extend(before.and_then(Result::err).map(Err));
             Ok(Change::Inserted { key, value, version })
         }
-        (Some(Ok((key, value))), None) if held.ended => Ok(Change::Expired { key, value, version }),
+        (Some(Ok((key, value))), None) if change.ended => {
+            Ok(Change::Expired { key, value, version })
+        }
         (Some(Ok((key, value))), None) => Ok(Change::Removed { key, value, version }),
     };
     batch.push_back(change);

@@ -1,4 +1,4 @@
-//! How a collection is opened.
+//! Options for opening a collection.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use mosaik_proto::{
 
 use crate::types::bare_name;
 
-/// How a node takes part in a collection.
+/// Options for opening a collection: founders, voting, access control and names.
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
@@ -19,6 +19,7 @@ pub struct CollectionConfig {
     pub(crate) non_voting: bool,
     pub(crate) name: Option<String>,
     pub(crate) renames: Vec<(String, String)>,
+    pub(crate) max_bytes: Option<u64>,
 }
 
 impl CollectionConfig {
@@ -62,6 +63,15 @@ impl CollectionConfig {
         self
     }
 
+    /// Limits the content of an [eventual](crate::eventual) collection. Beyond it, this node's inserts fail with
+    /// [`Error::Full`](crate::Error::Full); removals and the writes of other members are still applied. Raft
+    /// collections ignore it. Default: 1 GiB.
+    #[must_use]
+    pub const fn with_max_bytes(mut self, bytes: u64) -> Self {
+        self.max_bytes = Some(bytes);
+        self
+    }
+
     /// Converts `store` to an id and keeps its text as the default name. Used by `collection!`.
     #[doc(hidden)]
     #[must_use]
@@ -71,7 +81,7 @@ impl CollectionConfig {
         (id, self)
     }
 
-    /// Kept for programs written for mosaik 0.4: see [`SyncConfig`].
+    /// Has no effect. Exists for [source compatibility](SyncConfig) with the `mosaik` 0.4 crate.
     #[must_use]
     pub fn with_sync(self, sync: SyncConfig) -> Self {
         let _ = sync;
@@ -86,7 +96,7 @@ impl CollectionConfig {
         self
     }
 
-    /// Has the collection in a zone: only members of it share the collection, or learn that it exists.
+    /// Opens the collection in a zone, so that only members of the zone can discover or join it.
     #[must_use]
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(zone.clone());
@@ -103,6 +113,7 @@ impl fmt::Debug for CollectionConfig {
             .field("non_voting", &self.non_voting)
             .field("name", &self.name)
             .field("renames", &self.renames)
+            .field("max_bytes", &self.max_bytes)
             .finish()
     }
 }
@@ -113,31 +124,33 @@ impl From<SyncConfig> for CollectionConfig {
     }
 }
 
-/// Kept for programs written for mosaik 0.4, and without effect: members fetch what they lack from all others at
-/// once, in parts of a size of their own, and nothing expires on the way.
+/// Has no effect. Exists so that programs written for the separate `mosaik` 0.4 crate compile; see
+/// `docs/guides/coming-from-0.4.md`.
+///
+/// Replicas fetch snapshots from all peers in parallel and choose the chunk size themselves.
 #[derive(Clone, Debug, Default)]
 pub struct SyncConfig(());
 
 impl SyncConfig {
-    /// Kept for programs written for mosaik 0.4.
+    /// Has no effect: the chunk size is not configurable.
     #[must_use]
     pub const fn with_fetch_batch_size(self, _: u64) -> Self {
         self
     }
 
-    /// Kept for programs written for mosaik 0.4.
+    /// Has no effect: snapshots do not expire during a transfer.
     #[must_use]
     pub const fn with_snapshot_ttl(self, _: Duration) -> Self {
         self
     }
 
-    /// Kept for programs written for mosaik 0.4.
+    /// Has no effect: the timeout of snapshot requests is not configurable.
     #[must_use]
     pub const fn with_snapshot_request_timeout(self, _: Duration) -> Self {
         self
     }
 
-    /// Kept for programs written for mosaik 0.4.
+    /// Has no effect: the timeout of chunk requests is not configurable.
     #[must_use]
     pub const fn with_fetch_timeout(self, _: Duration) -> Self {
         self

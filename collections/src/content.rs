@@ -1,11 +1,11 @@
-//! The content of a collection on one member: what every kind has in common, and a file for each kind.
+//! The [`Content`] trait, which each kind of collection implements for its replicated state.
 
-pub(crate) mod entries;
+pub(crate) mod cell;
+pub(crate) mod counter;
 mod leases;
-pub(crate) mod ranks;
-pub(crate) mod row;
-pub(crate) mod slot;
-pub(crate) mod sum;
+pub(crate) mod map;
+pub(crate) mod priority_queue;
+pub(crate) mod vector;
 
 use mosaik_driver::{
     Datum,
@@ -16,51 +16,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Undecodable, types::Types};
 
-/// A kind of collection, with the types in it: its content on one member.
+/// The replicated state of one kind of collection, with its key and value types.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
-    /// A change.
+    /// A write, as it is stored in the log.
     type Command: Command;
-    /// The outcome of a command.
+    /// The response to a command.
     type Answer: Datum;
-    /// A place in the content, as the machine has it, and for its users.
+    /// The encoded key or index of an entry. `Key` is its decoded form.
     type At: Clone + Send + Sync;
     type Key: Send;
-    /// The value at a place, as the machine has it, and for its users.
+    /// The encoded value of an entry. `Value` is its decoded form.
     type Raw: Clone + Send + Sync;
     type Value: Send;
 
-    /// The form kept by a member that does not know the types.
+    /// The kind of collection, which is all that a member needs to replicate it without its types.
     const KIND: Kind;
 
-    /// The kind and its type parameters.
+    /// Describes the kind of collection and its type parameters.
     fn types() -> Types;
 
     /// The type as users write it, for reports.
     fn type_name() -> String;
 
-    /// A collection with nothing in it, on a member with this session.
+    /// Creates an empty collection for the member with this session.
     fn empty(session: SessionNumber) -> Self;
 
-    /// Carries out the command at this place, and tells each change. The answer, if the caller of such a command
-    /// waits for one.
+    /// Applies the command at log index `at`, and calls `on_change` for each changed entry. Returns
+    /// the response, if this kind of command has one.
     fn apply(
         &mut self,
         command: Self::Command,
         at: Index,
-        told: impl FnMut(Held<Self>),
+        on_change: impl FnMut(RawChange<Self>),
     ) -> Option<Self::Answer>;
 
-    /// The content as it is now, to be written down later.
+    /// Captures the current state and returns a closure that serializes it later.
     fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static;
 
-    /// The content that was written down. What this member alone knows stays.
+    /// Restores the content from a snapshot, keeping local state such as the session.
     ///
     /// # Errors
-    /// If it was none of this kind.
+    /// Fails if `bytes` is not a snapshot of this kind of collection.
     fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError>;
 
-    /// A number for the content, by which members notice that theirs differ. Asking costs next to nothing, and that of an
-    /// empty collection is 0.
+    /// Returns a cheap checksum that members compare to detect divergence. It is 0 for an empty
+    /// collection.
     fn digest(&self) -> u64;
 
     /// A snapshot of all entries, in order.
@@ -69,15 +69,16 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Decodes one entry.
     fn decode(at: &Self::At, raw: &Self::Raw) -> Result<(Self::Key, Self::Value), Undecodable>;
 
-    /// True if a command compares values.
+    /// Returns true if the command is conditional on a stored value, as a compare-and-swap is.
     fn compares(_: &Self::Command) -> bool {
         false
     }
 
-    /// Applies [`match_stored`](crate::key::match_stored) to the values that a command expects.
+    /// Replaces each expected value of a compare-and-swap with the stored bytes, if both decode to
+    /// the same value. See [`match_stored`](crate::key::match_stored).
     fn match_stored(&self, _: &mut Self::Command) {}
 
-    /// Bytes that it keeps in memory.
+    /// Returns the memory that an encoded value uses, in bytes.
     fn size(raw: &Self::Raw) -> usize;
 
     /// True if a condition of a transaction holds.
@@ -85,7 +86,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         false
     }
 
-    /// The work that is due though nobody called.
+    /// Returns the background commands that are due, such as the removal of expired entries.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
     }
@@ -96,13 +97,14 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     }
 }
 
-/// Tells the lives of a member apart: see [`Session`](mosaik_proto::collections::Session).
+/// A random number that distinguishes the runs of a member. See
+/// [`Session`](mosaik_proto::collections::Session).
 pub(crate) type SessionNumber = [u8; 8];
 
-/// A change of a content, as its machine tells it.
-pub(crate) type Held<C> = Change<<C as Content>::At, <C as Content>::Raw>;
+/// A change to one entry, with the key and the values still encoded.
+pub(crate) type RawChange<C> = Change<<C as Content>::At, <C as Content>::Raw>;
 
-/// The kinds of collections, as those know them who do not know their types.
+/// The kind of a collection, without its type parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Kind {
     /// A map or a set.

@@ -1,46 +1,40 @@
-//! A number that many add to.
+//! The replicated counter.
 
 use mosaik_driver::Network;
 use mosaik_proto::ids::{GroupId, StoreId};
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Version, When, content::sum::Sum, handle::Handle,
-    opened::collection, write::WriteFuture,
+    Changes, CollectionConfig, CollectionFromDef, Version, When, common_methods::collection,
+    content::counter::CounterContent, handle::Handle, write::WriteFuture,
 };
 
-/// A number that many add to, shared by all who open a counter of this name.
+/// A replicated `i64` counter. All nodes that open a counter with the same name share it.
 ///
-/// An addition that returned is counted exactly once. The value stays within `i64`: it stops at the ends.
+/// Each successful addition is counted exactly once. The value saturates at the bounds of `i64`.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Counter;
 ///
-/// # let second = <Counter>::new(&other, "tickets");
-/// let tickets = <Counter>::new(&network, "tickets");
-/// tickets.when().online().await;
-/// let (_, number) = tickets.add(1).await?;
-/// assert_eq!((number, tickets.get()), (1, 1), "nobody else gets this number");
-/// # drop(second);
+/// let orders = <Counter>::new(&network, "orders");
+/// orders.when().online().await;
+/// let (_, number) = orders.add(1).await?;
+/// println!("this is order {number}");
 /// # Ok(())
 /// # }
 /// ```
-pub struct Counter<const IS_WRITER: bool = true>(pub(crate) Handle<Sum>);
+pub struct Counter<const IS_WRITER: bool = true>(pub(crate) Handle<CounterContent>);
 
-/// A counter that can be written.
+/// A [`Counter`] with read and write access.
 pub type CounterWriter = Counter<true>;
-/// A counter that can only be read.
+/// A read-only [`Counter`].
 pub type CounterReader = Counter<false>;
 
 collection!(Counter [] [], CounterReader, CounterWriter, () => i64);
 
 impl<const IS_WRITER: bool> Counter<IS_WRITER> {
-    /// The value that is known here.
+    /// Returns the value from the local replica, which may be stale.
     #[must_use]
     pub fn get(&self) -> i64 {
         self.0.read(|sum| sum.0)
@@ -48,12 +42,16 @@ impl<const IS_WRITER: bool> Counter<IS_WRITER> {
 }
 
 impl Counter<true> {
-    /// Adds to the counter, and tells the value right behind that: no two callers that add get the same one, so
-    /// `add(1)` numbers them.
+    /// Adds `delta` atomically, and returns the version of the write and the new value. If all
+    /// callers use `add(1)`, each receives a unique sequence number.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the number back.
-    pub fn add(&self, by: i64) -> WriteFuture<i64, (Version, i64)> {
-        self.0.call(by, Ok(by), |version, value, _| Ok((version, value)))
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains `delta`.
+    pub fn add(&self, delta: i64) -> WriteFuture<i64, (Version, i64)> {
+        self.0.call(delta, Ok(delta), |version, value, _| Ok((version, value)))
     }
 }

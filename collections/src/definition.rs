@@ -1,4 +1,4 @@
-//! Collections that are named once, as constants.
+//! Constants that declare a collection's id and type once.
 
 use std::{fmt, marker::PhantomData};
 
@@ -7,17 +7,17 @@ use mosaik_proto::ids::StoreId;
 
 use crate::CollectionConfig;
 
-/// A type of collection, as definitions and `collection!` open it.
+/// A collection type that [`CollectionDef`] and `collection!` can open.
 pub trait CollectionFromDef {
-    /// The collection to read.
+    /// The read-only handle type.
     type Reader;
-    /// The collection to read and write.
+    /// The read-write handle type.
     type Writer;
 
-    /// Opens the collection of this name to read.
+    /// Opens the collection `store` for reading.
     fn open_reader(network: &Network, store: StoreId, config: CollectionConfig) -> Self::Reader;
 
-    /// Opens the collection of this name to read and write.
+    /// Opens the collection `store` for reading and writing.
     fn open_writer(network: &Network, store: StoreId, config: CollectionConfig) -> Self::Writer;
 }
 
@@ -31,20 +31,20 @@ macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         pub struct $name<C> {
-            /// The name of the collection.
+            /// The id of the collection.
             pub store_id: StoreId,
             config: Option<Configure>,
             collection: PhantomData<fn() -> C>,
         }
 
         impl<C> $name<C> {
-            /// The collection of this name.
+            /// Defines the collection with this id.
             #[must_use]
             pub const fn new(store_id: StoreId) -> Self {
                 Self::of(store_id, None)
             }
 
-            /// Opens it with what this function gives.
+            /// Sets the function that creates the configuration each time the collection is opened.
             #[must_use]
             pub const fn with_config(self, config: Configure) -> Self {
                 Self::of(self.store_id, Some(config))
@@ -72,7 +72,7 @@ macro_rules! definition {
 }
 
 definition! {
-    /// A collection under its name, to be read or written.
+    /// The id and type of a collection, from which readers and writers are opened.
     ///
     /// ```
     /// use mosaik_collections::{CollectionDef, Map};
@@ -83,34 +83,34 @@ definition! {
     CollectionDef
 }
 definition! {
-    /// A collection under its name, to be read.
+    /// The id and type of a collection, from which only readers can be opened.
     ReaderDef
 }
 definition! {
-    /// A collection under its name, to be read and written.
+    /// The id and type of a collection, from which writers are opened.
     WriterDef
 }
 
 impl<C> CollectionDef<C> {
-    /// The collection of a reader's definition.
+    /// Creates a full definition from a read-only one.
     #[must_use]
     pub const fn from_reader(reader: &ReaderDef<C>) -> Self {
         Self::of(reader.store_id, reader.config)
     }
 
-    /// The collection of a writer's definition.
+    /// Creates a full definition from a writer's definition.
     #[must_use]
     pub const fn from_writer(writer: &WriterDef<C>) -> Self {
         Self::of(writer.store_id, writer.config)
     }
 
-    /// The definition for programs that only read.
+    /// Returns a definition that opens only readers.
     #[must_use]
     pub const fn as_reader(&self) -> ReaderDef<C> {
         ReaderDef::of(self.store_id, self.config)
     }
 
-    /// The definition for programs that write.
+    /// Returns a definition that opens writers.
     #[must_use]
     pub const fn as_writer(&self) -> WriterDef<C> {
         WriterDef::of(self.store_id, self.config)
@@ -118,26 +118,26 @@ impl<C> CollectionDef<C> {
 }
 
 impl<C: CollectionFromDef> CollectionDef<C> {
-    /// Opens it to read.
+    /// Opens the collection for reading.
     pub fn reader(&self, network: &Network) -> C::Reader {
         self.as_reader().open(network)
     }
 
-    /// Opens it to read and write.
+    /// Opens the collection for reading and writing.
     pub fn writer(&self, network: &Network) -> C::Writer {
         self.as_writer().open(network)
     }
 }
 
 impl<C: CollectionFromDef> ReaderDef<C> {
-    /// Opens it to read.
+    /// Opens the collection for reading.
     pub fn open(&self, network: &Network) -> C::Reader {
         C::open_reader(network, self.store_id, configured(self.config))
     }
 }
 
 impl<C: CollectionFromDef> WriterDef<C> {
-    /// Opens it to read and write.
+    /// Opens the collection for reading and writing.
     pub fn open(&self, network: &Network) -> C::Writer {
         C::open_writer(network, self.store_id, configured(self.config))
     }

@@ -1,4 +1,4 @@
-//! Why a write did not succeed, and what that means.
+//! The error type of writes.
 
 use std::fmt;
 
@@ -8,36 +8,41 @@ use mosaik_proto::{groups::Rejection, limits};
 
 use crate::{Undecodable, Version, key::EncodeError};
 
-/// Why a write is not known to be in force. What was to be written comes back. Unless said otherwise nothing
-/// changed, and will not change later.
+/// The error of a write. Most variants contain the input, so that the write can be retried.
+///
+/// Unless a variant says otherwise, the write was not applied and never will be.
 #[non_exhaustive]
 pub enum Error<T> {
     /// The collection had no quorum before the timeout. [`Admin::status`](crate::Admin::status) has the reason.
     Offline(T),
-    /// The collection refused the write. Trying again helps if the reason goes.
+    /// The collection rejected the write for the given reason.
     Refused(T, Rejection),
-    /// The input has no encoding, or one that nobody could read back.
+    /// The input cannot be encoded, or cannot be decoded from its own encoding.
     Encoding(T, EncodeError),
-    /// The input is too large to be sent: it has so many bytes.
+    /// The encoded write has this many bytes, which exceeds the limit for one command.
     TooLarge(T, usize),
-    /// There is no such place in the collection.
+    /// The index is greater than the length of the vector.
     OutOfRange(T),
-    /// **It may be in force, or come into force later, once**: the writer that had it was lost before it could
-    /// say. Look at the collection before trying again.
+    /// **The write may be committed, now or later, at most once.** The leader or the quorum was
+    /// lost while it was in flight. Call `sync()` and read the value before retrying. For an
+    /// [eventual](crate::eventual) collection, the disk did not confirm it.
     Unknown(T),
-    /// **It is in force**, but what came of it is not known here: this member lost the collection's state, or
-    /// was far behind.
+    /// **The write was committed**, but its result is unavailable, because this replica lost its
+    /// state or was far behind.
     Unheard(Option<Version>),
     /// The node has shut down or retired from the collection.
     NetworkDown,
     /// This node has no usable replica, for example because its types are incompatible with the data.
     Unavailable(T, String),
-    /// **The item was removed** at this version, but does not decode. The error has its bytes.
+    /// **The item was removed** at this version, but cannot be decoded. The error contains its
+    /// bytes.
     Undecodable(Version, Undecodable),
+    /// An [eventual](crate::eventual) collection has reached the limit that the text names.
+    Full(T, String),
 }
 
 impl<T> Error<T> {
-    /// The input of the write, where it comes back.
+    /// Returns the input of the failed write, if this variant contains it.
     #[must_use]
     pub fn into_input(self) -> Option<T> {
         match self {
@@ -47,6 +52,7 @@ impl<T> Error<T> {
             | Self::TooLarge(input, _)
             | Self::OutOfRange(input)
             | Self::Unavailable(input, _)
+            | Self::Full(input, _)
             | Self::Unknown(input) => Some(input),
             Self::Unheard(_) | Self::NetworkDown | Self::Undecodable(..) => None,
         }
@@ -86,6 +92,7 @@ impl<T> Error<T> {
             Self::NetworkDown => "NetworkDown",
             Self::Unavailable(..) => "Unavailable",
             Self::Undecodable(..) => "Undecodable",
+            Self::Full(..) => "Full",
         }
     }
 }
@@ -102,25 +109,26 @@ impl<T> fmt::Display for Error<T> {
                  nothing changed. Resolve it with `admin().yield_to` or `admin().recover`",
             ),
             Self::Refused(_, why) => write!(f, "the write was refused: {why}; nothing changed"),
-            Self::Encoding(_, why) => write!(f, "it cannot be written: {why}; nothing changed"),
+            Self::Encoding(_, why) => write!(f, "invalid write: {why}; nothing changed"),
             Self::TooLarge(_, bytes) => {
-                let most = limits::COMMAND_BYTES;
-                write!(f, "it has {bytes} bytes, and one write at most {most}; nothing changed")
+                let limit = limits::COMMAND_BYTES;
+                write!(f, "write too large: {bytes} bytes, limit {limit}; nothing changed")
             }
             Self::OutOfRange(_) => {
-                f.write_str("the collection has no such place; nothing changed")
+                f.write_str("the index is greater than the length of the vector; nothing changed")
             }
             Self::Unknown(_) => f.write_str(
-                "the leader or the quorum was lost, and the write may have been committed; call `sync()` \
-                 and read the value before retrying",
+                "the write may have been committed: the leader, the quorum or the disk was lost; read the \
+                 value before retrying, after `sync()` on a Raft collection",
             ),
             Self::Unheard(_) => f.write_str("the write was committed, but its result is unknown on this node"),
             Self::NetworkDown => f.write_str("this node has shut down or retired from the collection"),
             Self::Unavailable(_, why) => {
                 write!(f, "the collection is unavailable on this node, and nothing was written: {why}")
             }
+            Self::Full(_, why) => write!(f, "the write was refused, and nothing changed: {why}"),
             Self::Undecodable(_, why) => {
-                write!(f, "{why}. It was removed from the collection, and this error has its bytes")
+                write!(f, "{why}. The entry was removed from the collection; this error contains its bytes")
             }
         }
     }

@@ -1,4 +1,4 @@
-//! One node's part in a collection, and what all handles do with it.
+//! The read and write operations that all collection types share.
 
 use std::{future::ready, ops::RangeBounds, sync::Arc};
 
@@ -20,40 +20,40 @@ use mosaik_proto::{
 
 use crate::{
     CollectionConfig, Error, Exchange, Key, ReadError, Undecodable, Value, Version, When,
-    binding::{Binding, Refusal},
     content::{
         Content, SessionNumber,
-        entries::{ALL, Entries, between, bounds},
+        map::{ALL, Entries, between, bounds},
     },
-    key::{EncodeError, key},
+    key::{EncodeError, encode_key},
     replica::Replica,
-    shelves::Shelves,
-    write::{WriteFuture, answered, execute},
+    store_binding::{Binding, Refusal},
+    store_machine::StoreMachine,
+    write::{WriteFuture, call_result, execute},
 };
 
-/// One node's part in a collection. All handles of it on a node share its content.
+/// A handle to this node's replica of a collection. All handles on a node share one replica.
 pub(crate) struct Handle<C: Content> {
-    /// This node.
+    /// The id of the local node.
     pub(crate) peer: PeerId,
-    home: Home<C>,
+    location: Location<C>,
     when: When,
 }
 
-/// The group that has a collection.
-enum Home<C: Content> {
-    /// A group that has this collection only.
-    Own(Group<Replica<C>>),
-    /// The group of a store, and the collection's part of it.
-    Store(Group<Shelves>, Arc<Binding>),
+/// The group that replicates a collection.
+enum Location<C: Content> {
+    /// A standalone collection has a group to itself.
+    Standalone(Group<Replica<C>>),
+    /// A collection in a store shares the store's group.
+    Store(Group<StoreMachine>, Arc<Binding>),
 }
 
 impl<C: Content> Clone for Handle<C> {
     fn clone(&self) -> Self {
-        let home = match &self.home {
-            Home::Own(group) => Home::Own(group.clone()),
-            Home::Store(group, part) => Home::Store(group.clone(), Arc::clone(part)),
+        let location = match &self.location {
+            Location::Standalone(group) => Location::Standalone(group.clone()),
+            Location::Store(group, part) => Location::Store(group.clone(), Arc::clone(part)),
         };
-        Self { peer: self.peer, home, when: self.when.clone() }
+        Self { peer: self.peer, location, when: self.when.clone() }
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn sync(admin: &Admin) -> GroupFuture<Result<Version, SyncError>> {
     Box::pin(async move { synced.await.map(Version) })
 }
 
-/// A number for this node's part in one more collection.
+/// Draws a random session number, which identifies the owner of ephemeral entries.
 pub(crate) fn session(network: &Network) -> SessionNumber {
     let mut session = SessionNumber::default();
     session.copy_from_slice(&network.groups().draw().as_bytes()[..8]);
@@ -98,63 +98,68 @@ impl<C: Content> Handle<C> {
         let replica = Replica::<C>::new(writes, 0, session(network)).with_types(types);
         let group = join(network, store, config, replica);
         let when = When::new(group.when());
-        Self { peer: network.local().id(), home: Home::Own(group), when }
+        Self { peer: network.local().id(), location: Location::Standalone(group), when }
     }
 
-    /// A part of a store.
-    pub(crate) fn in_store(peer: PeerId, group: Group<Shelves>, binding: Arc<Binding>) -> Self {
+    /// Creates a handle to a collection in a store.
+    pub(crate) fn in_store(
+        peer: PeerId,
+        group: Group<StoreMachine>,
+        binding: Arc<Binding>,
+    ) -> Self {
         binding.review();
         let when = When::in_store(group.when(), &binding);
-        Self { peer, home: Home::Store(group, binding), when }
+        Self { peer, location: Location::Store(group, binding), when }
     }
 
     pub(crate) const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The states of the group.
+    /// Returns the conditions of the underlying group.
     pub(crate) fn group_when(&self) -> &groups::When {
-        match &self.home {
-            Home::Own(group) => group.when(),
-            Home::Store(group, _) => group.when(),
+        match &self.location {
+            Location::Standalone(group) => group.when(),
+            Location::Store(group, _) => group.when(),
         }
     }
 
     pub(crate) fn group_id(&self) -> &GroupId {
-        match &self.home {
-            Home::Own(group) => group.id(),
-            Home::Store(group, _) => group.id(),
+        match &self.location {
+            Location::Standalone(group) => group.id(),
+            Location::Store(group, _) => group.id(),
         }
     }
 
-    /// The store that this is a part of, and which part.
-    pub(crate) const fn store(&self) -> Option<(&Group<Shelves>, &Arc<Binding>)> {
-        match &self.home {
-            Home::Own(_) => None,
-            Home::Store(group, part) => Some((group, part)),
+    /// Returns the store's group and this collection's binding, or `None` for a standalone
+    /// collection.
+    pub(crate) const fn store(&self) -> Option<(&Group<StoreMachine>, &Arc<Binding>)> {
+        match &self.location {
+            Location::Standalone(_) => None,
+            Location::Store(group, part) => Some((group, part)),
         }
     }
 
     pub(crate) fn version(&self) -> Version {
-        Version(match &self.home {
-            Home::Own(group) => group.committed(),
-            Home::Store(group, _) => group.committed(),
+        Version(match &self.location {
+            Location::Standalone(group) => group.committed(),
+            Location::Store(group, _) => group.committed(),
         })
     }
 
-    /// Looks at the content.
-    pub(crate) fn read<R>(&self, look: impl FnOnce(&C) -> R) -> R {
-        self.read_at(|replica, _| look(replica.content()))
+    /// Calls `f` with the content of the local replica.
+    pub(crate) fn read<R>(&self, f: impl FnOnce(&C) -> R) -> R {
+        self.read_at(|replica, _| f(replica.content()))
     }
 
-    /// Looks at the machine, as it is at this place.
-    pub(crate) fn read_at<R>(&self, look: impl FnOnce(&Replica<C>, Index) -> R) -> R {
-        match &self.home {
-            Home::Own(group) => group.read_at(look),
-            Home::Store(group, part) => {
+    /// Calls `f` with the local replica and the index of its last applied command.
+    pub(crate) fn read_at<R>(&self, f: impl FnOnce(&Replica<C>, Index) -> R) -> R {
+        match &self.location {
+            Location::Standalone(group) => group.read_at(f),
+            Location::Store(group, part) => {
                 part.review();
-                group.read_at(|shelves, at| {
-                    shelves.read(&part.part(shelves), |replica| look(replica, at))
+                group.read_at(|machine, at| {
+                    machine.read(&part.part(machine), |replica| f(replica, at))
                 })
             }
         }
@@ -204,35 +209,35 @@ impl<C: Content> Handle<C> {
         })
     }
 
-    /// Waits until everything that is in force now is applied here. False if that is not known.
+    /// Waits until all committed writes are applied locally. Returns `false` if no quorum responds.
     pub(crate) async fn catch_up(&self) -> bool {
         self.admin().sync().await.is_ok()
     }
 
     pub(crate) fn admin(&self) -> Admin {
-        match &self.home {
-            Home::Own(group) => group.admin(),
-            Home::Store(group, _) => group.admin(),
+        match &self.location {
+            Location::Standalone(group) => group.admin(),
+            Location::Store(group, _) => group.admin(),
         }
     }
 
-    /// Sends a command, at once. `input` comes back if it does not come into force.
+    /// Queues a command immediately. If the write fails, the error contains `input`.
     pub(crate) fn write<T: Send + Sync + 'static>(
         &self,
         input: T,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T> {
-        match &self.home {
-            Home::Own(group) => execute(group, input, command),
-            Home::Store(_, part) if !part.is_declared() => part.execute(input, command),
-            Home::Store(group, part) => {
+        match &self.location {
+            Location::Standalone(group) => execute(group, input, command),
+            Location::Store(_, part) if !part.is_declared() => part.execute(input, command),
+            Location::Store(group, part) => {
                 execute(group, input, command.and_then(|it| part.write(&it)))
             }
         }
     }
 
-    /// As [`write`](Self::write), for several elements. Without any nothing is written, and the present version
-    /// is the answer.
+    /// Like [`write`](Self::write), for several elements. Empty input writes nothing and returns
+    /// the current version.
     pub(crate) fn write_many<T: Send + Sync + 'static>(
         &self,
         input: Vec<T>,
@@ -244,7 +249,7 @@ impl<C: Content> Handle<C> {
         self.write(input, command)
     }
 
-    /// As [`write`](Self::write), and makes a result of what came of it.
+    /// Like [`write`](Self::write), but converts the state machine's response with `result`.
     pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
         &self,
         input: T,
@@ -254,25 +259,23 @@ impl<C: Content> Handle<C> {
         if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
             self.read(|content| content.match_stored(command));
         }
-        match &self.home {
-            Home::Own(group) => match command {
-                Ok(command) => Box::pin(answered(input, group.call(command), result)),
+        match &self.location {
+            Location::Standalone(group) => match command {
+                Ok(command) => Box::pin(call_result(input, group.call(command), result)),
                 Err(why) => Refusal::Encoding(why).fail(group, input),
             },
-            Home::Store(_, part) => {
-                part.call(input, command, |version, answer, input| {
-                    match answer.and_then(C::Answer::decode_or_none) {
-                        Some(answer) => result(version, answer, input),
-                        None => Err(Error::Unheard(Some(version))),
-                    }
-                })
-            }
+            Location::Store(_, part) => part.call(input, command, |version, answer, input| {
+                match answer.and_then(C::Answer::decode_or_none) {
+                    Some(answer) => result(version, answer, input),
+                    None => Err(Error::Unheard(Some(version))),
+                }
+            }),
         }
     }
 }
 
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
-    /// The encoded entries of a range. A bound without an encoding matches nothing.
+    /// Returns the encoded entries of a range. A bound that cannot be encoded matches nothing.
     pub(crate) fn range<R: RangeBounds<K>>(
         &self,
         range: &R,
@@ -280,22 +283,22 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         match bounds(range) {
             Ok(bounds) => between(self.read(|entries| entries.table.clone()), bounds),
             Err(error) => {
-                tracing::error!(%error, "cannot encode the bound of a range, so it is empty");
+                tracing::error!(%error, "cannot encode a range bound; returning an empty range");
                 between(Table::default(), ALL)
             }
         }
     }
 
-    /// A step that sets the value of a key for as long as this node is there.
-    pub(crate) fn lend_here(&self, key: Blob, value: Blob) -> Step {
+    /// Returns a step that inserts an ephemeral entry owned by this node's session.
+    pub(crate) fn ephemeral_step(&self, key: Blob, value: Blob) -> Step {
         let number = self.read(Entries::session);
         Step::Lend(key, value, Lease::While(Session { peer: self.peer, number }))
     }
 
-    /// Lets the lease of a key begin again.
-    pub(crate) fn touch(&self, at: &K) -> WriteFuture<K, Exchange> {
-        let command = key(at)
+    /// Restarts the TTL of an entry.
+    pub(crate) fn touch(&self, key: &K) -> WriteFuture<K, Exchange> {
+        let command = encode_key(key)
             .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
-        self.call(at.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.call(key.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 }

@@ -14,32 +14,32 @@ use mosaik_proto::collections::Blob;
 
 use crate::undecodable::log_skipped;
 
-/// A value: everything that travels and can be cloned.
+/// A type that can be stored in a collection: any cloneable [`Datum`].
 pub trait Value: Datum + Clone + Sync {}
 
 impl<T: Datum + Clone + Sync> Value for T {}
 
-/// A key: a value that can be looked up.
+/// A [`Value`] that can be used as a key.
 ///
-/// Keys are in the order of their type where it is derived or that of the standard library: numbers by size,
-/// text by its bytes, fields from the first to the last. A map inside a key has no order and is refused.
+/// Keys sort as a derived `Ord` would sort them: numbers by value, strings by their bytes, and
+/// structs field by field. A key that contains a map is rejected.
 pub trait Key: Value + Hash + Eq {}
 
 impl<T: Value + Hash + Eq> Key for T {}
 
-/// A key with an order, as priorities have it.
+/// A [`Key`] that implements `Ord`, as the priorities of a queue must.
 pub trait OrderedKey: Key + Ord {}
 
 impl<T: Key + Ord> OrderedKey for T {}
 
-/// A map from the keys of a collection, as programs name them. The hasher is quick, and seeded in each process.
+/// A hash index by decoded key. The hasher is fast and randomly seeded per process.
 pub(crate) type ByKey<K, R> = HashMap<K, R, RandomState>;
 
-/// Why something has no encoding.
+/// The error of encoding a key, a value or a command.
 pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Encodes a key that is written. Fails unless it decodes to an equal key.
-pub(crate) fn key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
+pub(crate) fn encode_key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
     let bytes = search_key(key)?;
     if always_decodes::<K>() {
         return Ok(bytes);
@@ -47,32 +47,36 @@ pub(crate) fn key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
     match K::decode_ordered(&bytes) {
         Ok(decoded) if decoded == *key => Ok(bytes),
         Ok(_) => Err("the key decodes to a different key, so it could not be looked up".into()),
-        Err(error) => Err(format!("the key does not decode: {error}{}", K::ADVICE).into()),
+        Err(error) => {
+            Err(format!("the key cannot be decoded after encoding: {error}{}", K::ADVICE).into())
+        }
     }
 }
 
 /// Encodes a key to remove or a bound of a range, which is never read back.
 pub(crate) fn search_key<K: Datum>(key: &K) -> Result<Blob, EncodeError> {
     key.encode_ordered().map(Into::into).map_err(|error| match key.encode() {
-        Ok(_) => "a key with a map in it has no order".into(),
+        Ok(_) => "a key cannot contain a map, because maps have no ordered encoding".into(),
         Err(_) => error.into(),
     })
 }
 
-/// Decodes a key, or logs why not.
-pub(crate) fn key_of<K: Datum>(bytes: &[u8]) -> Option<K> {
+/// Decodes a key. Logs the error and returns `None` on failure.
+pub(crate) fn decode_key<K: Datum>(bytes: &[u8]) -> Option<K> {
     known(K::decode_ordered(bytes))
 }
 
 /// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
-pub(crate) fn value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
+pub(crate) fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
     let bytes = value.encode()?;
     if always_decodes::<V>() {
         return Ok(bytes.into());
     }
     match V::decode(&bytes) {
         Ok(_) => Ok(bytes.into()),
-        Err(error) => Err(format!("the value does not decode: {error}{}", V::ADVICE).into()),
+        Err(error) => {
+            Err(format!("the value cannot be decoded after encoding: {error}{}", V::ADVICE).into())
+        }
     }
 }
 
@@ -89,8 +93,8 @@ fn always_decodes<T: 'static>() -> bool {
     known.contains(&TypeId::of::<T>())
 }
 
-/// Decodes a value, or logs why not.
-pub(crate) fn value_of<V: Datum>(bytes: &[u8]) -> Option<V> {
+/// Decodes a value. Logs the error and returns `None` on failure.
+pub(crate) fn decode_value<V: Datum>(bytes: &[u8]) -> Option<V> {
     known(V::decode(bytes))
 }
 
@@ -110,7 +114,7 @@ pub(crate) fn match_stored<V: Datum>(expected: &mut Blob, stored: Option<&Blob>)
     }
 }
 
-/// Bytes of a key or a value whose type is not known here.
+/// An encoded key or value of a collection that this node has not opened with its types.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Raw(Bytes);
 
@@ -131,15 +135,17 @@ impl Datum for Raw {
 mod tests {
     use super::*;
 
-    /// Bytes have the order of what they encode.
+    /// Encoded keys sort in the same order as the keys themselves.
     #[test]
     fn keys_are_ordered_as_their_type_is() {
         fn rising<K: Key + Ord + std::fmt::Debug>(mut keys: Vec<K>) {
             keys.sort_unstable();
-            let bytes: Vec<Blob> = keys.iter().map(|it| key(it).expect("a key")).collect();
+            let bytes: Vec<Blob> = keys.iter().map(|it| encode_key(it).expect("a key")).collect();
             assert!(bytes.is_sorted(), "{keys:?}");
             assert!(
-                keys.iter().zip(&bytes).all(|(it, bytes)| key_of::<K>(bytes).as_ref() == Some(it))
+                keys.iter()
+                    .zip(&bytes)
+                    .all(|(it, bytes)| decode_key::<K>(bytes).as_ref() == Some(it))
             );
         }
         rising(vec![0_u64, 1, 127, 128, 255, 256, 300, u64::MAX]);

@@ -1,34 +1,41 @@
-//! Collections that many nodes share: like those of the standard library, but all members of a network that
-//! open one under the same name have the same content.
+//! Replicated collections: maps, sets, vectors, queues, cells and counters that have the same
+//! content on every node that opens them under the same name.
 //!
-//! Each collection is a group (see [`mosaik_driver::groups`]): a write that returned `Ok` is committed, all
-//! members see all writes in one order, and a member that was away catches up. Reads are local and may be stale;
-//! a read after [`sync`](Map::sync) is linearizable. `docs/guarantees.md` states the conditions for durability.
+//! Each collection is a Raft group (see [`mosaik_driver::groups`]). A write that returned `Ok` is
+//! committed, and all members apply all writes in the same order. Reads use the local replica and
+//! may be stale; a read after [`sync`](Map::sync) is linearizable. `docs/reference/guarantees.md`
+//! states the conditions for durability.
 //!
-//! A *writer* changes the collection and votes, unless it is [non-voting](CollectionConfig::non_voting). A
-//! *reader* replicates it, never votes and cannot write. [`Admin`] changes the membership.
+//! A *writer* changes the collection and votes, unless it is
+//! [non-voting](CollectionConfig::non_voting). A *reader* replicates the collection, never votes
+//! and cannot write. [`Admin`] changes the membership.
+//!
+//! [`WriteFuture`] describes the order, cancellation and failure of writes.
+//!
+//! The types in [`eventual`] need no leader and no quorum, and merge concurrent writes.
 
-mod binding;
 mod catalog;
 mod cell;
 mod change;
+mod common_methods;
 mod config;
 mod content;
 mod counter;
 mod definition;
 mod error;
+pub mod eventual;
 mod handle;
 mod key;
 mod map;
 mod once;
-mod opened;
 mod outcome;
-mod part;
+mod part_id;
 mod priority_queue;
 mod replica;
 mod set;
-mod shelves;
 mod store;
+mod store_binding;
+mod store_machine;
 mod transaction;
 mod types;
 mod undecodable;

@@ -1,4 +1,4 @@
-//! Keys with values.
+//! The replicated map.
 
 use std::{borrow::Borrow, hash::Hash, ops::RangeBounds, time::Duration};
 
@@ -14,65 +14,61 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Transaction, Value,
     Version, When,
+    common_methods::{collection, impl_into_iterator},
     content::{
         Content as _,
-        entries::{Entries, lend_for},
+        map::{Entries, ttl_step},
     },
     handle::Handle,
-    key::{EncodeError, key, key_of, search_key, value, value_of},
-    opened::{collection, iterates},
+    key::{EncodeError, decode_key, decode_value, encode_key, encode_value, search_key},
     undecodable::Entry,
     write::WriteFuture,
 };
 
-/// Keys with values, shared by all who open a map of this name with the same types.
+/// A replicated map, ordered by key. All nodes that open a map with the same name and types share
+/// its content.
 ///
-/// Looking up a key takes constant time, writing it O(log n) on every member, and going through a map copies nothing.
+/// Reads use the local replica and never wait. Lookups take constant time, writes take O(log n) on
+/// every member, and iteration does not copy the map.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Map;
 ///
-/// # let second = Map::<String, u64>::new(&other, "scores");
 /// let scores = Map::<String, u64>::new(&network, "scores");
 /// scores.when().online().await;
 /// scores.insert("alice".into(), 100).await?;
 /// scores.insert("bob".into(), 90).await?;
 /// assert_eq!(scores.get("alice"), Some(100));
 /// assert!(scores.keys().eq(["alice", "bob"]));
-/// # drop(second);
 /// # Ok(())
 /// # }
 /// ```
 pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true>(pub(crate) Handle<Entries<K, V>>);
 
-/// A map that can be written.
+/// A [`Map`] with read and write access.
 pub type MapWriter<K, V> = Map<K, V, true>;
-/// A map that can only be read.
+/// A read-only [`Map`].
 pub type MapReader<K, V> = Map<K, V, false>;
 
 collection!(Map [K: Key, V: Value] [], MapReader<K, V>, MapWriter<K, V>, K => V);
-iterates!(Map [K: Key, V: Value] (K, V));
+impl_into_iterator!(Map [K: Key, V: Value] (K, V));
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// How many keys there are.
+    /// Returns the number of entries in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.read(|entries| entries.table.len())
     }
 
-    /// True if there is no key.
+    /// Returns `true` if the local replica has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// True if there is this key.
+    /// Returns `true` if the local replica contains `key`.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -81,17 +77,31 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.read(|entries| entries.by_key.contains_key(key))
     }
 
-    /// The value of a key. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
+    /// Returns the value of `key` from the local replica, which may be stale. Call
+    /// [`sync`](Self::sync) first for a linearizable read.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(scores: MapReader<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// scores.sync().await?;
+    /// println!("{:?}", scores.get("alice"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
         let value = self.0.read(|entries| entries.by_key.get(key).cloned())?;
-        value_of(&value)
+        decode_value(&value)
     }
 
-    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
@@ -104,7 +114,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.try_read(find, |value| Entry::of(value).value())
     }
 
-    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_iter(
         &self,
@@ -112,7 +122,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.try_range(..)
     }
 
-    /// As [`range`](Self::range), but yields an error for each entry that does not decode instead of
+    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_range<R: RangeBounds<K>>(
         &self,
@@ -121,58 +131,93 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.try_iter(self.0.range(&range).map(|(key, value)| Entries::decode(&key, &value)))
     }
 
-    /// All keys with their values, in the order of the keys. What is written meanwhile is not seen.
+    /// Returns an iterator over a snapshot of the entries, in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
         self.range(..)
     }
 
-    /// All keys, in order.
+    /// Returns an iterator over a snapshot of the keys, in order.
     pub fn keys(&self) -> impl Iterator<Item = K> + use<K, V, IS_WRITER> {
-        self.frozen().filter_map(|(key, _)| key_of(&key))
+        self.snapshot().filter_map(|(key, _)| decode_key(&key))
     }
 
-    /// All values, in the order of their keys.
+    /// Returns an iterator over a snapshot of the values, in key order.
     pub fn values(&self) -> impl Iterator<Item = V> + use<K, V, IS_WRITER> {
-        self.frozen().filter_map(|(_, value)| value_of(&value))
+        self.snapshot().filter_map(|(_, value)| decode_value(&value))
     }
 
-    /// The keys of a range with their values, in order. Only what is read costs anything, however large the map is, so this
-    /// reads page by page: the next page begins behind the last key of the one before.
+    /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in key order.
     ///
-    /// ```no_run
-    /// # fn page(scores: &mosaik_collections::MapReader<String, u64>, last: String) {
-    /// use std::ops::Bound;
+    /// The iterator is lazy, so it suits pagination: start each page after the last key of the
+    /// previous one.
     ///
-    /// let page: Vec<_> = scores.range((Bound::Excluded(last), Bound::Unbounded)).take(20).collect();
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(scores: MapReader<String, u64>, last: String) -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::ops::Bound::{Excluded, Unbounded};
+    ///
+    /// for (name, score) in scores.range((Excluded(last), Unbounded)).take(20) {
+    ///     println!("{name}: {score}");
+    /// }
+    /// # Ok(())
     /// # }
     /// ```
     pub fn range<R: RangeBounds<K>>(
         &self,
         range: R,
     ) -> impl Iterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
-        self.0.range(&range).filter_map(|(key, value)| Some((key_of(&key)?, value_of(&value)?)))
+        self.0
+            .range(&range)
+            .filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
     }
 
-    fn frozen(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
+    fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
         self.0.read(Entries::entries)
     }
 }
 
 impl<K: Key, V: Value> Map<K, V, true> {
-    /// Sets the value of a key.
+    /// Inserts or replaces the value of `key`, and returns the version of the write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives key and value back.
-    pub fn insert(&self, at: K, to: V) -> WriteFuture<(K, V)> {
-        let command = pair(&at, &to).map(|pair| Command::Insert(vec![pair]));
-        self.0.write((at, to), command)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the key and the value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(scores: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// scores.insert("alice".into(), 100).await?;
+    /// assert_eq!(scores.get("alice"), Some(100));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert(&self, key: K, value: V) -> WriteFuture<(K, V)> {
+        let command = pair(&key, &value).map(|pair| Command::Insert(vec![pair]));
+        self.0.write((key, value), command)
     }
 
-    /// Sets the values of many keys at once: nobody sees some of them without the others. Of one key that comes
-    /// twice the last value counts.
+    /// Inserts or replaces several entries atomically. If a key occurs twice, its last value wins.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives all back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the entries.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(squares: Map<u32, u32>) -> Result<(), Box<dyn std::error::Error>> {
+    /// squares.extend((1..=100).map(|n| (n, n * n))).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn extend(&self, entries: impl IntoIterator<Item = (K, V)>) -> WriteFuture<Vec<(K, V)>> {
         let entries: Vec<_> = entries.into_iter().collect();
         let pairs: Result<Vec<_>, _> =
@@ -180,52 +225,102 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.0.write_many(entries, pairs.map(Command::Insert))
     }
 
-    /// Sets the value of a key, which is removed when this time is over, unless it is written again or
-    /// [renewed](Self::touch) before. It never expires early. The remaining time is checkpointed, so a restart
-    /// does not start it again; time during which all writers are down does not count.
+    /// Inserts or replaces an entry that expires after `ttl`, unless it is written again or
+    /// [renewed](Self::touch).
+    ///
+    /// The entry never expires early. Its age is checkpointed, so a restart does not reset the TTL;
+    /// time during which all writers are down does not count.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives key and value back.
-    pub fn insert_for(&self, at: K, to: V, time: Duration) -> WriteFuture<(K, V)> {
-        let command = pair(&at, &to)
-            .map(|(key, value)| Command::of(Vec::new(), vec![lend_for(key, value, time)]));
-        self.0.write((at, to), command)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the key and the value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    ///
+    /// sessions.insert_for(7, "alice".into(), Duration::from_secs(1800)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert_for(&self, key: K, value: V, ttl: Duration) -> WriteFuture<(K, V)> {
+        let command = pair(&key, &value)
+            .map(|(key, value)| Command::of(Vec::new(), vec![ttl_step(key, value, ttl)]));
+        self.0.write((key, value), command)
     }
 
-    /// Sets the value of a key, which is removed when the leader has had no data from this node for 3 s: it ended,
-    /// left the collection, was paused or cut off. Then it is gone: a node that is back writes it again if it wants to.
+    /// Inserts or replaces an entry that lives as long as this process does.
+    ///
+    /// The entry is removed once the leader has received nothing from this node for 3 s, because
+    /// the node exited, closed the collection, was paused or was partitioned. It is not restored
+    /// when the node returns.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives key and value back.
-    pub fn insert_ephemeral(&self, at: K, to: V) -> WriteFuture<(K, V)> {
-        let command = pair(&at, &to)
-            .map(|(key, value)| Command::of(Vec::new(), vec![self.0.lend_here(key, value)]));
-        self.0.write((at, to), command)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the key and the value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(instances: Map<String, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// instances.insert_ephemeral("web-1".into(), "10.0.0.5:8080".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert_ephemeral(&self, key: K, value: V) -> WriteFuture<(K, V)> {
+        let command = pair(&key, &value)
+            .map(|(key, value)| Command::of(Vec::new(), vec![self.0.ephemeral_step(key, value)]));
+        self.0.write((key, value), command)
     }
 
-    /// Lets the time of a key that was inserted [for a time](Self::insert_for) begin again.
+    /// Restarts the TTL of an entry that was written with [`insert_for`](Self::insert_for).
+    /// [`Exchange::matched`] is `false` if the key does not exist.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back. That there is no such key is no error: see [`Exchange::matched`].
-    pub fn touch(&self, at: &K) -> WriteFuture<K, Exchange> {
-        self.0.touch(at)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the key.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if !sessions.touch(&7).await?.matched() {
+    ///     println!("the session has expired");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn touch(&self, key: &K) -> WriteFuture<K, Exchange> {
+        self.0.touch(key)
     }
 
-    /// Several writes in one step, on conditions or without.
+    /// Starts a [`Transaction`], which applies several writes atomically if its conditions hold.
     ///
-    /// ```no_run
-    /// # async fn pay(money: &mosaik_collections::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
-    /// use mosaik_collections::{Condition, Step};
+    /// # Examples
+    /// Take a lock that is released when this process dies:
     ///
-    /// let (alice, bob) = (String::from("alice"), String::from("bob"));
-    /// let paid = money
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(locks: Map<String, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let lock = locks
     ///     .transact()
-    ///     .when(Condition::Is(alice.clone(), 100))
-    ///     .when(Condition::Absent(bob.clone()))
-    ///     .then(Step::Insert(alice, 70))
-    ///     .then(Step::Insert(bob, 30))
+    ///     .when(Condition::Absent("reindex".into()))
+    ///     .then(Step::InsertEphemeral("reindex".into(), "web-1".into()))
     ///     .await?;
-    /// println!("{}", if paid.matched() { "paid" } else { "alice had another sum, or bob some" });
+    /// if lock.matched() {
+    ///     println!("acquired with fencing token {}", lock.version());
+    /// }
     /// # Ok(())
     /// # }
     /// ```
@@ -233,58 +328,100 @@ impl<K: Key, V: Value> Map<K, V, true> {
         Transaction::new(self.0.clone())
     }
 
-    /// Removes a key, if it is there.
+    /// Removes `key`. Removing a missing key succeeds and changes no entry.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the key back.
-    pub fn remove(&self, at: &K) -> WriteFuture<K> {
-        self.0.write(at.clone(), search_key(at).map(|key| Command::Remove(vec![key])))
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the key.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(sessions: Map<u64, String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// sessions.remove(&7).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn remove(&self, key: &K) -> WriteFuture<K> {
+        self.0.write(key.clone(), search_key(key).map(|key| Command::Remove(vec![key])))
     }
 
-    /// Removes many keys at once.
+    /// Removes several keys atomically.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives them back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the keys.
     pub fn remove_many(&self, keys: impl IntoIterator<Item = K>) -> WriteFuture<Vec<K>> {
         let keys: Vec<_> = keys.into_iter().collect();
         let bytes: Result<Vec<_>, _> = keys.iter().map(search_key).collect();
         self.0.write_many(keys, bytes.map(Command::Remove))
     }
 
-    /// Sets the value of a key, or removes it (`None`), if its value is `expected` (`None`: if there is no such
-    /// key). Values are the same if this program encodes them alike, whichever version wrote the entry.
+    /// Sets `key` to `new` if its value is `expected` (compare-and-swap). `None` stands for an
+    /// absent key in both arguments. [`Exchange::matched`] reports whether the comparison
+    /// succeeded.
+    ///
+    /// Values are equal if this program encodes them identically, whichever version wrote the
+    /// entry.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives all back. That the value was another one is no error: see [`Exchange::matched`].
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the arguments. A mismatch is not an error.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(visits: Map<u32, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// loop {
+    ///     let old = visits.get(&1);
+    ///     if visits.compare_exchange(1, old, Some(old.unwrap_or(0) + 1)).await?.matched() {
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn compare_exchange(
         &self,
-        at: K,
+        key: K,
         expected: Option<V>,
         new: Option<V>,
     ) -> WriteFuture<(K, Option<V>, Option<V>), Exchange> {
         let command = || -> Result<_, EncodeError> {
-            let value = |of: &Option<V>| of.as_ref().map(value).transpose();
-            let key = key(&at)?;
-            let step = match value(&new)? {
+            let encode = |value: &Option<V>| value.as_ref().map(encode_value).transpose();
+            let key = encode_key(&key)?;
+            let step = match encode(&new)? {
                 Some(new) => Step::Set(key.clone(), new),
                 None => Step::Remove(key.clone()),
             };
-            Ok(Command::of(vec![Condition::Is(key, value(&expected)?)], vec![step]))
+            Ok(Command::of(vec![Condition::Is(key, encode(&expected)?)], vec![step]))
         };
         let command = command();
-        let input = (at, expected, new);
+        let input = (key, expected, new);
         self.0.call(input, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 
-    /// Removes all keys.
+    /// Removes all entries.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
     pub fn clear(&self) -> WriteFuture<()> {
         self.0.write((), Ok(Command::Clear))
     }
 }
 
-fn pair<K: Key, V: Value>(at: &K, to: &V) -> Result<(Blob, Blob), EncodeError> {
-    Ok((key(at)?, value(to)?))
+fn pair<K: Key, V: Value>(key: &K, value: &V) -> Result<(Blob, Blob), EncodeError> {
+    Ok((encode_key(key)?, encode_value(value)?))
 }

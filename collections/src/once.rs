@@ -1,4 +1,4 @@
-//! One value that stays.
+//! The replicated write-once cell.
 
 use futures_util::future::select;
 use mosaik_driver::Network;
@@ -9,90 +9,97 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    content::slot::Slot,
+    common_methods::collection,
+    content::cell::CellContent,
     handle::Handle,
-    key::{value, value_of},
-    opened::collection,
+    key::{decode_value, encode_value},
     undecodable::Entry,
     write::WriteFuture,
 };
 
-/// One value, shared by all who open it under this name with the same type: the first that is written stays for
-/// ever.
+/// A replicated value that can be written once: the first committed write wins. All nodes that open
+/// it with the same name and type share it.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Once;
 ///
-/// # let second = Once::<String>::new(&other, "coordinator");
 /// let coordinator = Once::<String>::new(&network, "coordinator");
 /// coordinator.when().online().await;
 /// assert!(coordinator.write("alice".into()).await?.matched());
-/// assert!(!coordinator.write("bob".into()).await?.matched(), "there is one already");
+/// assert!(!coordinator.write("bob".into()).await?.matched());
 /// assert_eq!(coordinator.read().as_deref(), Some("alice"));
-/// # drop(second);
 /// # Ok(())
 /// # }
 /// ```
-pub struct Once<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<Slot<T, true>>);
+pub struct Once<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<CellContent<T, true>>);
 
-/// One that can be written.
+/// A [`Once`] with read and write access.
 pub type OnceWriter<T> = Once<T, true>;
-/// One that can only be read.
+/// A read-only [`Once`].
 pub type OnceReader<T> = Once<T, false>;
 
 collection!(Once [T: Value] [], OnceReader<T>, OnceWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
-    /// The value, if it is written and that is known here.
-    /// A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
+    /// Returns the value, if the local replica has it.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        value_of(&self.0.read(|slot| slot.register.get().cloned())?)
+        decode_value(&self.0.read(|content| content.register.get().cloned())?)
     }
 
-    /// As [`get`](Self::get).
+    /// Alias of [`get`](Self::get).
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
     }
 
-    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|slot| slot.register.get().cloned(), |value| Entry::of(value).value())
+        self.0.try_read(|content| content.register.get().cloned(), |value| Entry::of(value).value())
     }
 
-    /// True if there is a value.
+    /// Returns `true` if the local replica has the value.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.read(|slot| slot.register.get().is_some())
+        self.0.read(|content| content.register.get().is_some())
     }
 
-    /// True if there is no value.
+    /// Returns `true` if the local replica has no value yet.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
     }
 
-    /// True if there is no value.
+    /// Alias of [`is_none`](Self::is_none).
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()
     }
 
-    /// The value, as soon as it is written and known here. Never resolves if it does not decode: see
-    /// [`try_await_value`](Self::try_await_value).
+    /// Waits until the local replica has the value, and returns it. Cancel safe.
+    ///
+    /// Never resolves if the value cannot be decoded; [`try_await_value`](Self::try_await_value)
+    /// returns an error instead.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(coordinator: OnceReader<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// println!("{} coordinates", coordinator.await_value().await);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn await_value(&self) -> T {
         loop {
-            // Listen first, and look then: no write falls in between.
+            // Subscribe before reading, so that no write is missed in between.
             let updated = self.when().updated();
             if let Some(value) = self.get() {
                 return value;
@@ -101,10 +108,10 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         }
     }
 
-    /// As [`await_value`](Self::await_value), but reports a failure instead of waiting for ever.
+    /// Like [`await_value`](Self::await_value), but returns an error instead of waiting forever.
     ///
     /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    /// [`ReadError`] if the value cannot be decoded or the collection is unavailable.
     pub async fn try_await_value(&self) -> Result<T, ReadError> {
         let group = self.0.group_when();
         loop {
@@ -119,20 +126,36 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
 }
 
 impl<T: Value> Once<T, true> {
-    /// Writes the value, unless there is one. [`Exchange::matched`] says whose it is.
+    /// Writes the value unless one is already set. [`Exchange::matched`] is `true` if this write
+    /// won.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn write(&self, new: T) -> WriteFuture<T, Exchange> {
-        let command = value(&new).map(|value| Command::Set(Some(value)));
-        self.0.call(new, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the value. An existing value is not an error.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(coordinator: Once<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if coordinator.write("alice".into()).await?.matched() {
+    ///     println!("alice coordinates");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn write(&self, value: T) -> WriteFuture<T, Exchange> {
+        let command = encode_value(&value).map(|value| Command::Set(Some(value)));
+        self.0.call(value, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 
-    /// As [`write`](Self::write).
+    /// Alias of [`write`](Self::write).
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn set(&self, new: T) -> WriteFuture<T, Exchange> {
-        self.write(new)
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
+    pub fn set(&self, value: T) -> WriteFuture<T, Exchange> {
+        self.write(value)
     }
 }

@@ -1,11 +1,11 @@
-//! What comes of a write.
+//! The results of successful writes.
 
 use std::{cmp::Ordering, fmt, ops::Deref};
 
 use mosaik_proto::{collections::Exchanged, groups::Index};
 
-/// A state of a collection: the number of writes that made it. Later writes make higher ones, and all members
-/// count alike.
+/// The position of a write in a collection's log. Later writes have higher versions, and versions
+/// are the same on all replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(pub Index);
 
@@ -31,14 +31,14 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// True if the value was the expected one, and is the new one since [`version`](Self::version); false if it
-    /// was another one at that version, and stays.
+    /// Returns `true` if the condition held and the write took effect at
+    /// [`version`](Self::version).
     #[must_use]
     pub const fn matched(&self) -> bool {
         matches!(self.exchanged, Exchanged::Yes)
     }
 
-    /// The version in which that was so.
+    /// Returns the version at which the condition was evaluated.
     #[must_use]
     pub const fn version(&self) -> Version {
         self.version
@@ -57,12 +57,12 @@ impl From<Exchange> for Version {
     }
 }
 
-/// Something that was taken out of a collection: no other caller gets it.
+/// The result of popping or removing an item. No other caller receives the same item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Taken<T> {
-    /// What was taken; `None` if there was nothing.
+    /// The removed item, or `None` if there was none.
     pub item: Option<T>,
-    /// The version without it.
+    /// The version of the removal.
     pub version: Version,
 }
 
@@ -78,7 +78,7 @@ impl<T> From<Taken<T>> for Version {
     }
 }
 
-/// Compares what comes of a write with versions, as if it were one.
+/// Implements comparison with [`Version`] for write results.
 macro_rules! compares {
     ($($outcome:ident $(<$item:ident>)?)*) => {$(
         impl $(<$item>)? PartialEq<Version> for $outcome $(<$item>)? {

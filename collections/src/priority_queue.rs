@@ -1,4 +1,4 @@
-//! Keys in the order of their priorities.
+//! The replicated priority queue.
 
 use std::{borrow::Borrow, hash::Hash, ops::RangeBounds};
 
@@ -14,41 +14,34 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, Exchange, Key, OrderedKey, ReadError,
     Taken, Value, Version, When,
+    common_methods::collection,
     content::{
-        entries::bounds,
-        ranks::{Ranks, decoded},
+        map::bounds,
+        priority_queue::{QueueContent, decoded},
     },
     handle::Handle,
-    key::{EncodeError, key, key_of, search_key, value, value_of},
-    opened::collection,
+    key::{EncodeError, decode_key, decode_value, encode_key, encode_value, search_key},
     undecodable::{self, skip},
     write::WriteFuture,
 };
 
-/// Keys in the order of their priorities, each with a value, shared by all who open a queue of this name with the
-/// same types. Of keys with one priority the smaller comes first.
+/// A replicated priority queue of unique keys, each with a priority and a value. All nodes that
+/// open a queue with the same name and types share its content.
 ///
-/// A queue with a capacity `CAP` keeps the highest priorities: of more keys the lowest leave.
+/// Entries are ordered by priority, then by key. A queue that exceeds its capacity `CAP` evicts the
+/// entries with the lowest priority. Lookups by key take constant time, and other operations O(log
+/// n).
 ///
-/// Looking up a key takes constant time, everything else O(log n).
-///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::PriorityQueue;
 ///
-/// # let second = PriorityQueue::<u8, String, u64>::new(&other, "jobs");
 /// let jobs = PriorityQueue::<u8, String, u64>::new(&network, "jobs");
 /// jobs.when().online().await;
-/// jobs.insert(1, "sweep".into(), 7).await?;
-/// jobs.insert(9, "extinguish".into(), 8).await?;
-/// // Whoever takes a key is the only one to have it.
-/// assert_eq!(jobs.pop_max().await?.item, Some((9, "extinguish".into(), 8)));
-/// # drop(second);
+/// jobs.insert(1, "cleanup".into(), 7).await?;
+/// jobs.insert(9, "alert".into(), 8).await?;
+/// assert_eq!(jobs.pop_max().await?.item, Some((9, "alert".into(), 8)));
 /// # Ok(())
 /// # }
 /// ```
@@ -58,18 +51,18 @@ pub struct PriorityQueue<
     V: Value,
     const CAP: u64 = { u64::MAX },
     const IS_WRITER: bool = true,
->(pub(crate) Handle<Ranks<P, K, V, CAP>>);
+>(pub(crate) Handle<QueueContent<P, K, V, CAP>>);
 
-/// A queue that can be written.
+/// A [`PriorityQueue`] with read and write access.
 pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, true>;
-/// A queue that can only be read.
+/// A read-only [`PriorityQueue`].
 pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, false>;
-/// A queue that keeps all keys.
+/// A [`PriorityQueue`] without a capacity limit.
 pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
-/// A queue that keeps `CAP` keys.
+/// A [`PriorityQueue`] that keeps the `CAP` entries with the highest priority.
 pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, CAP, IS_WRITER>;
 
@@ -79,97 +72,100 @@ collection!(PriorityQueue [P: OrderedKey, K: Key, V: Value] [CAP], PriorityQueue
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
-    /// How many keys there are.
+    /// Returns the number of entries in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(|ranks| ranks.ranking.len())
+        self.0.read(|content| content.ranking.len())
     }
 
-    /// True if there is no key.
+    /// Returns `true` if the local replica has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many keys there can be.
+    /// Returns the maximum number of entries.
     #[must_use]
     pub const fn capacity(&self) -> u64 {
         CAP
     }
 
-    /// True if there is this key.
+    /// Returns `true` if the local replica contains `key`.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.0.read(|ranks| ranks.by_key.contains_key(key))
+        self.0.read(|content| content.by_key.contains_key(key))
     }
 
-    /// The value of a key. A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
+    /// Returns the value of `key` from the local replica.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let value = self.0.read(|ranks| Some(ranks.by_key.get(key)?.1.clone()))?;
-        value_of(&value)
+        let value = self.0.read(|content| Some(content.by_key.get(key)?.1.clone()))?;
+        decode_value(&value)
     }
 
-    /// The priority of a key.
+    /// Returns the priority of `key` from the local replica.
     pub fn get_priority<Q>(&self, key: &Q) -> Option<P>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let priority = self.0.read(|ranks| Some(ranks.by_key.get(key)?.0.clone()))?;
-        key_of(&priority)
+        let priority = self.0.read(|content| Some(content.by_key.get(key)?.0.clone()))?;
+        decode_key(&priority)
     }
 
     fn end(&self, highest: bool) -> Option<Ranked> {
-        self.0.read(|ranks| ranks.end(highest))
+        self.0.read(|content| content.end(highest))
     }
 
-    /// The key with the lowest priority.
+    /// Returns the entry with the lowest priority, without removing it.
     #[must_use]
     pub fn get_min(&self) -> Option<(P, K, V)> {
         skip(decoded(&self.end(false)?))
     }
 
-    /// The key with the highest priority.
+    /// Returns the entry with the highest priority, without removing it.
     #[must_use]
     pub fn get_max(&self) -> Option<(P, K, V)> {
         skip(decoded(&self.end(true)?))
     }
 
-    /// The lowest priority.
+    /// Returns the lowest priority, or `None` if the queue is empty.
     #[must_use]
     pub fn min_priority(&self) -> Option<P> {
-        key_of(&self.end(false)?.priority)
+        decode_key(&self.end(false)?.priority)
     }
 
-    /// The highest priority.
+    /// Returns the highest priority, or `None` if the queue is empty.
     #[must_use]
     pub fn max_priority(&self) -> Option<P> {
-        key_of(&self.end(true)?.priority)
+        decode_key(&self.end(true)?.priority)
     }
 
-    /// All keys from the lowest priority on. What is written meanwhile is not seen.
+    /// Returns an iterator over a snapshot of the entries, lowest priority first.
     pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
         self.iter_asc()
     }
 
-    /// As [`iter`](Self::iter).
+    /// Alias of [`iter`](Self::iter).
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.frozen(false).filter_map(|ranked| skip(decoded(&ranked)))
+        self.snapshot(false).filter_map(|ranked| skip(decoded(&ranked)))
     }
 
-    /// All keys from the highest priority on. What is written meanwhile is not seen.
+    /// Returns an iterator over a snapshot of the entries, highest priority first.
     pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.frozen(true).filter_map(|ranked| skip(decoded(&ranked)))
+        self.snapshot(true).filter_map(|ranked| skip(decoded(&ranked)))
     }
 
-    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
@@ -178,13 +174,13 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let find = |ranks: &Ranks<P, K, V, CAP>| ranks.by_key.get(key).cloned();
+        let find = |content: &QueueContent<P, K, V, CAP>| content.by_key.get(key).cloned();
         self.0.try_read(find, |(priority, value)| {
             undecodable::Entry { priority: Some(priority), key: None, value }.value()
         })
     }
 
-    /// As [`get_priority`](Self::get_priority), but reports a failure instead of returning `None`.
+    /// Like [`get_priority`](Self::get_priority), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the priority does not decode or the collection is unavailable.
@@ -193,72 +189,89 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let find = |ranks: &Ranks<P, K, V, CAP>| ranks.by_key.get(key).cloned();
+        let find = |content: &QueueContent<P, K, V, CAP>| content.by_key.get(key).cloned();
         self.0.try_read(find, |(priority, value)| {
             undecodable::Entry { priority: Some(priority), key: None, value }.priority()
         })
     }
 
-    /// As [`get_min`](Self::get_min), but reports a failure instead of returning `None`.
+    /// Like [`get_min`](Self::get_min), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the entry does not decode or the collection is unavailable.
     pub fn try_get_min(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
-        self.0.try_read(|ranks| ranks.end(false), decoded)
+        self.0.try_read(|content| content.end(false), decoded)
     }
 
-    /// As [`get_max`](Self::get_max), but reports a failure instead of returning `None`.
+    /// Like [`get_max`](Self::get_max), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the entry does not decode or the collection is unavailable.
     pub fn try_get_max(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
-        self.0.try_read(|ranks| ranks.end(true), decoded)
+        self.0.try_read(|content| content.end(true), decoded)
     }
 
-    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_iter(
         &self,
     ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
     {
-        self.0.try_iter(self.frozen(false).map(|ranked| decoded(&ranked)))
+        self.0.try_iter(self.snapshot(false).map(|ranked| decoded(&ranked)))
     }
 
-    /// As [`iter_desc`](Self::iter_desc), but yields an error for each entry that does not decode instead of
+    /// Like [`iter_desc`](Self::iter_desc), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_iter_desc(
         &self,
     ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
     {
-        self.0.try_iter(self.frozen(true).map(|ranked| decoded(&ranked)))
+        self.0.try_iter(self.snapshot(true).map(|ranked| decoded(&ranked)))
     }
 
-    fn frozen(
+    fn snapshot(
         &self,
         descending: bool,
     ) -> impl Iterator<Item = Ranked> + use<P, K, V, CAP, IS_WRITER> {
-        self.0.read(|ranks| ranks.ranking.clone()).into_pages(descending).flatten()
+        self.0.read(|content| content.ranking.clone()).into_pages(descending).flatten()
     }
 }
 
 type Entry<P, K, V> = (P, K, V);
 
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
-    /// Sets priority and value of a key. If the queue is full then, the key with the lowest priority leaves, which
-    /// may be this one.
+    /// Inserts `key`, or replaces its priority and value. If the queue then exceeds its capacity,
+    /// the entry with the lowest priority is evicted, which may be the new one.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives all back.
-    pub fn insert(&self, priority: P, at: K, to: V) -> WriteFuture<Entry<P, K, V>> {
-        let entry = (priority, at, to);
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
+    /// arguments.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(jobs: PriorityQueue<u8, String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// jobs.insert(9, "alert".into(), 8).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert(&self, priority: P, key: K, value: V) -> WriteFuture<Entry<P, K, V>> {
+        let entry = (priority, key, value);
         let command = ranked(&entry).map(|ranked| Command::Insert(vec![ranked]));
         self.0.write(entry, command)
     }
 
-    /// Sets many keys at once, one after the other.
+    /// Inserts several entries in order, as one atomic write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives all back.
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
+    /// entries.
     pub fn extend(
         &self,
         entries: impl IntoIterator<Item = (P, K, V)>,
@@ -268,99 +281,139 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.0.write_many(entries, command)
     }
 
-    /// Gives a key another priority, if it is there.
+    /// Changes the priority of `key`. Does nothing if the key does not exist.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the key back.
-    pub fn update_priority(&self, at: &K, priority: P) -> WriteFuture<K> {
-        let command = || Ok(Command::Prioritize(key(at)?, key(&priority)?));
-        self.0.write(at.clone(), command())
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the key.
+    pub fn update_priority(&self, key: &K, priority: P) -> WriteFuture<K> {
+        let command = || Ok(Command::Prioritize(encode_key(key)?, encode_key(&priority)?));
+        self.0.write(key.clone(), command())
     }
 
-    /// Gives a key another value, if it is there.
+    /// Changes the value of `key`. Does nothing if the key does not exist.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the key back.
-    pub fn update_value(&self, at: &K, to: V) -> WriteFuture<K> {
-        let command = || Ok(Command::Update(key(at)?, value(&to)?));
-        self.0.write(at.clone(), command())
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the key.
+    pub fn update_value(&self, key: &K, value: V) -> WriteFuture<K> {
+        let command = || Ok(Command::Update(encode_key(key)?, encode_value(&value)?));
+        self.0.write(key.clone(), command())
     }
 
-    /// Gives a key another value, or removes it (`None`), if its value is `expected`. Its priority stays.
+    /// Sets the value of `key` to `new` if it is `expected`, keeping its priority. `None` removes
+    /// the entry. [`Exchange::matched`] reports whether the comparison succeeded.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the key back. That the value was another one is no error: see [`Exchange::matched`].
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the key.
+    /// A mismatch is not an error.
     pub fn compare_exchange_value(
         &self,
-        at: &K,
+        key: &K,
         expected: V,
         new: Option<V>,
     ) -> WriteFuture<K, Exchange> {
         let command = || -> Result<_, EncodeError> {
-            let new = new.as_ref().map(value).transpose()?;
-            Ok(Command::Exchange { key: key(at)?, expected: value(&expected)?, new })
+            let new = new.as_ref().map(encode_value).transpose()?;
+            Ok(Command::Exchange { key: encode_key(key)?, expected: encode_value(&expected)?, new })
         };
-        self.0.call(at.clone(), command(), |version, came, _| {
-            let exchanged = if let Came::Exchanged(it) = came { it } else { Exchanged::No };
+        self.0.call(key.clone(), command(), |version, outcome, _| {
+            let exchanged = if let Came::Exchanged(it) = outcome { it } else { Exchanged::No };
             Ok(Exchange { version, exchanged })
         })
     }
 
-    /// Removes a key, if it is there.
+    /// Removes `key`. Removing a missing key succeeds.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the key back.
-    pub fn remove(&self, at: &K) -> WriteFuture<K> {
-        self.0.write(at.clone(), search_key(at).map(|key| Command::Remove(vec![key])))
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the key.
+    pub fn remove(&self, key: &K) -> WriteFuture<K> {
+        self.0.write(key.clone(), search_key(key).map(|key| Command::Remove(vec![key])))
     }
 
-    /// Removes many keys at once.
+    /// Removes several keys atomically.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives them back.
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the keys.
     pub fn remove_keys(&self, keys: impl IntoIterator<Item = K>) -> WriteFuture<Vec<K>> {
         let keys: Vec<_> = keys.into_iter().collect();
         let command = keys.iter().map(search_key).collect::<Result<_, _>>().map(Command::Remove);
         self.0.write_many(keys, command)
     }
 
-    /// Removes all keys whose priority is in a range.
+    /// Removes all entries whose priority is in the range.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] says why not.
+    /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn remove_range(&self, priorities: impl RangeBounds<P>) -> WriteFuture<()> {
         self.0.write((), bounds(&priorities).map(|(from, to)| Command::RemoveRange(from, to)))
     }
 
-    /// Takes the key with the lowest priority: no other caller gets it.
+    /// Removes and returns the entry with the lowest priority. No other caller receives it.
+    ///
+    /// Resolves once the removal is committed and applied on this node. **Not cancel safe:** if the
+    /// future is dropped, the item is still removed, and is lost.
     ///
     /// # Errors
-    /// [`Error`] says why not.
-    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
+    /// [`Error`] if the write fails. [`Error::Undecodable`] contains the bytes of an item that was
+    /// removed but cannot be decoded.
     pub fn pop_min(&self) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
         self.pop(Command::PopMin)
     }
 
-    /// Takes the key with the highest priority: no other caller gets it.
+    /// Removes and returns the entry with the highest priority. No other caller receives it.
+    ///
+    /// Resolves once the removal is committed and applied on this node. **Not cancel safe:** if the
+    /// future is dropped, the item is still removed, and is lost.
     ///
     /// # Errors
-    /// [`Error`] says why not.
-    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
+    /// [`Error`] if the write fails. [`Error::Undecodable`] contains the bytes of an item that was
+    /// removed but cannot be decoded.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(jobs: PriorityQueue<u8, String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// while let Some((priority, name, _)) = jobs.pop_max().await?.item {
+    ///     println!("running {name} with priority {priority}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn pop_max(&self) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
         self.pop(Command::PopMax)
     }
 
-    /// Removes all keys.
+    /// Removes all entries.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] says why not.
+    /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn clear(&self) -> WriteFuture<()> {
         self.remove_range(..)
     }
 
     fn pop(&self, command: Command) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
-        self.0.call((), Ok(command), |version, came, ()| {
-            let taken = if let Came::Popped(taken) = came { taken } else { None };
+        self.0.call((), Ok(command), |version, outcome, ()| {
+            let taken = if let Came::Popped(taken) = outcome { taken } else { None };
             let item = taken.as_ref().map(decoded).transpose();
             Ok(Taken { item: item.map_err(|error| Error::Undecodable(version, error))?, version })
         })
@@ -368,7 +421,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
 }
 
 fn ranked<P: OrderedKey, K: Key, V: Value>(
-    (priority, at, to): &(P, K, V),
+    (priority, key, value): &(P, K, V),
 ) -> Result<Ranked, EncodeError> {
-    Ok(Ranked { priority: key(priority)?, key: key(at)?, value: value(to)? })
+    Ok(Ranked {
+        priority: encode_key(priority)?,
+        key: encode_key(key)?,
+        value: encode_value(value)?,
+    })
 }

@@ -1,4 +1,4 @@
-//! The machine of a collection on one member.
+//! The state machine of one collection.
 
 #[cfg(test)]
 mod tests;
@@ -16,22 +16,22 @@ use mosaik_proto::{
 };
 
 use crate::{
-    content::{Content, Held, SessionNumber},
+    content::{Content, RawChange, SessionNumber},
     types::Types,
 };
 
-/// The machine of a collection on one member.
+/// The state machine of one collection: its content, and a journal of recent changes for watchers.
 pub(crate) struct Replica<C: Content> {
     content: C,
     writes: bool,
-    /// The last changes. `None` until there is one behind the snapshot that this came from.
-    journal: Option<Journal<Held<C>>>,
-    /// How often this member began anew.
-    copy: u64,
+    /// The recent changes. `None` until the first command after a restore.
+    journal: Option<Journal<RawChange<C>>>,
+    /// How often this member has discarded its replica and started empty.
+    generation: u64,
     session: SessionNumber,
-    /// The last command since the snapshot that this came from.
+    /// The index of the last command applied since the latest restore.
     written: Index,
-    /// `None` in a store.
+    /// The types of a standalone collection. `None` for a collection in a store.
     types: Option<Arc<Types>>,
 }
 
@@ -39,17 +39,25 @@ pub(crate) struct Replica<C: Content> {
 pub(crate) type Recent = (Box<dyn Any>, Index);
 
 impl<C: Content> Replica<C> {
-    pub(crate) fn new(writes: bool, copy: u64, session: SessionNumber) -> Self {
+    pub(crate) fn new(writes: bool, generation: u64, session: SessionNumber) -> Self {
         let content = C::empty(session);
-        Self { content, writes, journal: None, copy, session, written: Index::ZERO, types: None }
+        Self {
+            content,
+            writes,
+            journal: None,
+            generation,
+            session,
+            written: Index::ZERO,
+            types: None,
+        }
     }
 
-    /// Makes this the machine of a standalone collection.
+    /// Makes this the state machine of a standalone collection.
     pub(crate) fn with_types(self, types: Types) -> Self {
         Self { types: Some(Arc::new(types)), ..self }
     }
 
-    /// Starts the journal: the content has not changed since `from`.
+    /// Starts an empty change journal at index `from`, since which the content has not changed.
     pub(crate) fn start_journal(&mut self, from: Index) {
         self.journal.get_or_insert_with(|| Journal::new(from));
     }
@@ -58,7 +66,7 @@ impl<C: Content> Replica<C> {
         (Box::new(self.journal.take()), self.written)
     }
 
-    /// Continues the journal of a replica of the same kind.
+    /// Takes over the change journal from another replica of the same kind of collection.
     pub(crate) fn set_recent(&mut self, (journal, written): Recent) {
         self.journal = journal.downcast().map_or(None, |journal| *journal);
         self.written = written;
@@ -68,11 +76,11 @@ impl<C: Content> Replica<C> {
         self.written
     }
 
-    /// One that begins with this snapshot, and knows what this member alone knows.
+    /// Creates a replica from a snapshot, keeping this member's local state.
     ///
     /// # Errors
-    /// If it is none of this kind.
-    pub(crate) fn of_snapshot(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+    /// Fails if `bytes` is not a snapshot of this kind of collection.
+    pub(crate) fn restored(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
         let content = self.content.restore(bytes)?;
         Ok(Self {
             content,
@@ -83,8 +91,8 @@ impl<C: Content> Replica<C> {
         })
     }
 
-    /// Carries out a command, and notes its changes.
-    pub(crate) fn carry_out(
+    /// Applies a command and records its changes in the journal.
+    pub(crate) fn apply_command(
         &mut self,
         command: C::Command,
         context: &dyn ApplyContext,
@@ -92,16 +100,19 @@ impl<C: Content> Replica<C> {
         let at = context.index();
         self.written = at;
         let journal = self.journal.get_or_insert_with(|| Journal::new(context.committed().index()));
-        let told = |change: Held<C>| {
+        let on_change = |change: RawChange<C>| {
             let bytes = [&change.before, &change.after].into_iter().flatten().map(C::size).sum();
             journal.push(at, bytes, change);
         };
-        self.content.apply(command, at, told)
+        self.content.apply(command, at, on_change)
     }
 
-    /// One with nothing in it, for another history.
-    pub(crate) fn anew(&self) -> Self {
-        Self { types: self.types.clone(), ..Self::new(self.writes, self.copy + 1, self.session) }
+    /// Returns an empty replica of the next generation.
+    pub(crate) fn next_generation(&self) -> Self {
+        Self {
+            types: self.types.clone(),
+            ..Self::new(self.writes, self.generation + 1, self.session)
+        }
     }
 
     pub(crate) const fn content_mut(&mut self) -> &mut C {
@@ -112,13 +123,13 @@ impl<C: Content> Replica<C> {
         &self.content
     }
 
-    /// Changes when this member leaves a history for another.
-    pub(crate) const fn copy(&self) -> u64 {
-        self.copy
+    /// Returns a number that increases whenever this member discards its replica.
+    pub(crate) const fn generation(&self) -> u64 {
+        self.generation
     }
 
-    /// The changes behind a place until the present one. `None` if they are not known here any more.
-    pub(crate) fn since(&self, seen: Index, present: Index) -> Option<Vec<(Index, Held<C>)>> {
+    /// Returns the changes after index `seen`, or `None` if the journal no longer has them all.
+    pub(crate) fn since(&self, seen: Index, present: Index) -> Option<Vec<(Index, RawChange<C>)>> {
         match &self.journal {
             Some(journal) => {
                 Some(journal.since(seen)?.map(|(at, change)| (at, change.clone())).collect())
@@ -143,7 +154,7 @@ impl<C: Content> StateMachine for Replica<C> {
     }
 
     fn apply(&mut self, command: C::Command, context: &dyn ApplyContext) {
-        if let Some(answer) = self.carry_out(command, context) {
+        if let Some(answer) = self.apply_command(command, context) {
             context.answer::<Self>(&answer);
         }
     }
@@ -163,7 +174,7 @@ impl<C: Content> StateMachine for Replica<C> {
     }
 
     fn fresh(&self) -> Option<Self> {
-        Some(self.anew())
+        Some(self.next_generation())
     }
 
     fn collection_type() -> Option<String> {
@@ -185,6 +196,6 @@ impl<C: Content> SnapshotMachine for Replica<C> {
     }
 
     fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn StdError + Send + Sync>> {
-        Ok(self.of_snapshot(bytes)?)
+        Ok(self.restored(bytes)?)
     }
 }

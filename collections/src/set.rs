@@ -1,4 +1,4 @@
-//! Elements, each once.
+//! The replicated set.
 
 use std::{borrow::Borrow, hash::Hash, ops::RangeBounds, time::Duration};
 
@@ -10,60 +10,56 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Version, When,
-    content::entries::{Entries, lend_for},
+    common_methods::{collection, impl_into_iterator},
+    content::map::{Entries, ttl_step},
     handle::Handle,
-    key::{key, key_of, search_key},
-    opened::{collection, iterates},
+    key::{decode_key, encode_key, search_key},
     undecodable::Entry,
     write::WriteFuture,
 };
 
-/// Elements, each once, shared by all who open a set of this name with the same type.
+/// A replicated ordered set. All nodes that open a set with the same name and type share its
+/// content.
 ///
-/// Looking for an element takes constant time, adding and removing one O(log n) on every member.
+/// Reads use the local replica and never wait. Lookups take constant time, and writes take O(log n)
+/// on every member.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Set;
 ///
-/// # let second = Set::<String>::new(&other, "guests");
 /// let guests = Set::<String>::new(&network, "guests");
 /// guests.when().online().await;
 /// guests.extend(["bob", "alice", "bob"].map(String::from)).await?;
 /// assert!(guests.contains("alice") && guests.iter().eq(["alice", "bob"]));
-/// # drop(second);
 /// # Ok(())
 /// # }
 /// ```
 pub struct Set<T: Key, const IS_WRITER: bool = true>(pub(crate) Handle<Entries<T, ()>>);
 
-/// A set that can be written.
+/// A [`Set`] with read and write access.
 pub type SetWriter<T> = Set<T, true>;
-/// A set that can only be read.
+/// A read-only [`Set`].
 pub type SetReader<T> = Set<T, false>;
 
 collection!(Set [T: Key] [], SetReader<T>, SetWriter<T>, T => ());
-iterates!(Set [T: Key] T);
+impl_into_iterator!(Set [T: Key] T);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// How many elements there are.
+    /// Returns the number of elements in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.read(|entries| entries.table.len())
     }
 
-    /// True if there is no element.
+    /// Returns `true` if the local replica has no elements.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// True if there is this element.
+    /// Returns `true` if the local replica contains `element`.
     pub fn contains<Q>(&self, element: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -72,7 +68,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.read(|entries| entries.by_key.contains_key(element))
     }
 
-    /// True if the other set has all elements of this one, as far as both are known here.
+    /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
     #[must_use]
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
         let (mine, others) = (
@@ -82,26 +78,27 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
     }
 
-    /// All elements, in order. What is written meanwhile is not seen.
+    /// Returns an iterator over a snapshot of the elements, in order.
     pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
         self.range(..)
     }
 
-    /// The elements of a range, in order: see [`Map::range`](crate::Map::range).
+    /// Returns an iterator over the elements in `range`, in order. See
+    /// [`Map::range`](crate::Map::range).
     pub fn range<R: RangeBounds<T>>(
         &self,
         range: R,
     ) -> impl Iterator<Item = T> + use<T, R, IS_WRITER> {
-        self.0.range(&range).filter_map(|(key, _)| key_of(&key))
+        self.0.range(&range).filter_map(|(key, _)| decode_key(&key))
     }
 
-    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
         self.try_range(..)
     }
 
-    /// As [`range`](Self::range), but yields an error for each entry that does not decode instead of
+    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_range<R: RangeBounds<T>>(
         &self,
@@ -112,69 +109,135 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
 }
 
 impl<T: Key> Set<T, true> {
-    /// Adds an element, which is removed when this time is over, unless it is added again or
-    /// [renewed](Self::touch) before: see [`Map::insert_for`](crate::Map::insert_for).
+    /// Adds an element that expires after `ttl`, unless it is added again or
+    /// [renewed](Self::touch). See [`Map::insert_for`](crate::Map::insert_for).
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the element back.
-    pub fn insert_for(&self, element: T, time: Duration) -> WriteFuture<T> {
-        let command = key(&element)
-            .map(|key| Command::of(Vec::new(), vec![lend_for(key, Blob::new(), time)]));
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the element.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(banned: Set<std::net::IpAddr>) -> Result<(), Box<dyn std::error::Error>> {
+    /// banned.insert_for("192.0.2.7".parse()?, std::time::Duration::from_secs(600)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert_for(&self, element: T, ttl: Duration) -> WriteFuture<T> {
+        let command = encode_key(&element)
+            .map(|key| Command::of(Vec::new(), vec![ttl_step(key, Blob::new(), ttl)]));
         self.0.write(element, command)
     }
 
-    /// Adds an element, which is removed when this node leaves: see
+    /// Adds an element that is removed when this process exits or becomes unreachable. See
     /// [`Map::insert_ephemeral`](crate::Map::insert_ephemeral).
     ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
+    ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the element back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the element.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(online: Set<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// online.insert_ephemeral("alice".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn insert_ephemeral(&self, element: T) -> WriteFuture<T> {
-        let command = key(&element)
-            .map(|key| Command::of(Vec::new(), vec![self.0.lend_here(key, Blob::new())]));
+        let command = encode_key(&element)
+            .map(|key| Command::of(Vec::new(), vec![self.0.ephemeral_step(key, Blob::new())]));
         self.0.write(element, command)
     }
 
-    /// Lets the time of an element that was added [for a time](Self::insert_for) begin again.
+    /// Restarts the TTL of an element that was added with [`insert_for`](Self::insert_for).
+    /// [`Exchange::matched`] is `false` if the element does not exist.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the element back. That there is none is no error: see [`Exchange::matched`].
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the element.
     pub fn touch(&self, element: &T) -> WriteFuture<T, Exchange> {
         self.0.touch(element)
     }
 
-    /// Adds an element, if it is not there.
+    /// Adds an element, and returns the version of the write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the element.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(guests: Set<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// guests.insert("alice".into()).await?;
+    /// assert!(guests.contains("alice"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn insert(&self, element: T) -> WriteFuture<T> {
-        let command = key(&element).map(|key| Command::Insert(vec![(key, Blob::new())]));
+        let command = encode_key(&element).map(|key| Command::Insert(vec![(key, Blob::new())]));
         self.0.write(element, command)
     }
 
-    /// Adds many elements at once.
+    /// Adds several elements atomically.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives them back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the elements.
     pub fn extend(&self, elements: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>> {
         let elements: Vec<_> = elements.into_iter().collect();
-        let pairs = elements.iter().map(|element| Ok((key(element)?, Blob::new())));
+        let pairs = elements.iter().map(|element| Ok((encode_key(element)?, Blob::new())));
         let command = pairs.collect::<Result<_, _>>().map(Command::Insert);
         self.0.write_many(elements, command)
     }
 
-    /// Removes an element, if it is there.
+    /// Removes an element. Removing a missing element succeeds.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the element.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(ports: Set<u16>) -> Result<(), Box<dyn std::error::Error>> {
+    /// ports.remove(&8080).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn remove<Q: Borrow<T> + ?Sized>(&self, element: &Q) -> WriteFuture<T> {
         let element = element.borrow();
         self.0.write(element.clone(), search_key(element).map(|key| Command::Remove(vec![key])))
     }
 
-    /// Removes many elements at once.
+    /// Removes several elements atomically.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives them back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the elements.
     pub fn remove_many(&self, elements: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>> {
         let elements: Vec<_> = elements.into_iter().collect();
         let command =
@@ -184,8 +247,11 @@ impl<T: Key> Set<T, true> {
 
     /// Removes all elements.
     ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
+    ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.
     pub fn clear(&self) -> WriteFuture<()> {
         self.0.write((), Ok(Command::Clear))
     }

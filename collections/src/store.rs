@@ -1,4 +1,4 @@
-//! Several collections under one name.
+//! Stores: several collections that share one Raft group.
 
 use std::{
     any::TypeId,
@@ -23,87 +23,91 @@ use mosaik_proto::{
 use crate::{
     Cell, CollectionConfig, CollectionFromDef, Condition, Counter, Error, Exchange, Key, Map, Once,
     OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
-    binding::{Binding, Refusal},
-    content::{Content, entries::Entries},
+    content::{Content, map::Entries},
     handle::{Handle, join, session, sync},
     key::EncodeError,
-    part::Part,
-    shelves::{Command, Shelves},
-    write::{WriteFuture, answered},
+    part_id::Part,
+    store_binding::{Binding, Refusal},
+    store_machine::{Command, StoreMachine},
+    write::{WriteFuture, call_result},
 };
 
-/// Several collections under one name: they change in one order, a transaction can change several of them in one step,
-/// and all together cost this node as much as a single one.
+/// Several named collections that share one Raft group.
 ///
-/// Each has a name of its own in the store. Nodes need not open the same ones.
+/// All writes to a store have a single order, a transaction can change several collections
+/// atomically, and the whole store costs a node as much as one standalone collection. Nodes do not
+/// have to open the same collections.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
-/// use mosaik_collections::{Condition, Step, Store};
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::Store;
 ///
-/// # let second = <Store>::new(&other, "shop");
 /// let shop = <Store>::new(&network, "shop");
 /// let (stock, orders) = (shop.map::<String, u64>("stock"), shop.vec::<String>("orders"));
 /// shop.when().online().await;
 /// stock.insert("apples".into(), 3).await?;
-///
-/// let sold = shop
-///     .transact()
-///     .when(&stock, Condition::Is("apples".into(), 3))
-///     .then(&stock, Step::Insert("apples".into(), 2))
-///     .then(&orders, "an apple for alice".into())
-///     .await?;
-/// assert!(sold.matched() && orders.len() == 1);
-/// # drop(second);
+/// orders.push_back("an apple for alice".into()).await?;
 /// # Ok(())
 /// # }
 /// ```
 pub struct Store<const IS_WRITER: bool = true> {
     peer: PeerId,
-    group: Group<Shelves>,
+    group: Group<StoreMachine>,
     when: When,
     renames: Vec<(String, String)>,
     /// The collections that were opened, by name and type.
     bindings: Mutex<HashMap<(StoreId, TypeId), Arc<Binding>>>,
 }
 
-/// A store that can be written.
+/// A [`Store`] with read and write access.
 pub type StoreWriter = Store<true>;
-/// A store that can only be read.
+/// A read-only [`Store`].
 pub type StoreReader = Store<false>;
 
 impl Store<true> {
-    /// As [`writer`](Self::writer).
+    /// Opens the store for reading and writing. Alias of [`writer`](Self::writer).
     pub fn new(network: &Network, store: impl Into<StoreId>) -> Self {
         Self::writer(network, store)
     }
 
-    /// Several writes to collections of this store in one step, on conditions or without.
+    /// Starts a transaction that can check and change several collections of this store atomically.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(shop: Store) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (stock, orders) = (shop.map::<String, u64>("stock"), shop.vec::<String>("orders"));
+    /// let sold = shop
+    ///     .transact()
+    ///     .when(&stock, Condition::Is("apples".into(), 3))
+    ///     .then(&stock, Step::Insert("apples".into(), 2))
+    ///     .then(&orders, "an apple for alice".into())
+    ///     .await?;
+    /// println!("sold: {}", sold.matched());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn transact(&self) -> StoreTransaction {
         let (when, then, or_else) = (Vec::new(), Vec::new(), Vec::new());
-        StoreTransaction(Box::new(Terms {
+        StoreTransaction(Box::new(Inner {
             group: self.group.clone(),
             when,
             then,
             or_else,
-            wrong: None,
+            error: None,
         }))
     }
 }
 
 impl<const IS_WRITER: bool> Store<IS_WRITER> {
-    /// Opens the store of this name to read and write. Returns at once; the content comes when others are found, see
-    /// [`When::online`].
+    /// Opens the store for reading and writing. Returns immediately; the store looks empty until it
+    /// is [loaded](When::loaded) or [online](When::online).
     pub fn writer(network: &Network, store: impl Into<StoreId>) -> StoreWriter {
         Self::writer_with_config(network, store, CollectionConfig::default())
     }
 
-    /// As [`writer`](Self::writer), configured.
+    /// Like [`writer`](Self::writer), with the given configuration.
     pub fn writer_with_config(
         network: &Network,
         store: impl Into<StoreId>,
@@ -113,12 +117,12 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Self::open_writer(network, id, config)
     }
 
-    /// Opens the store of this name to read.
+    /// Opens a read-only replica of the store, which does not vote.
     pub fn reader(network: &Network, store: impl Into<StoreId>) -> StoreReader {
         Self::reader_with_config(network, store, CollectionConfig::default())
     }
 
-    /// As [`reader`](Self::reader), configured.
+    /// Like [`reader`](Self::reader), with the given configuration.
     pub fn reader_with_config(
         network: &Network,
         store: impl Into<StoreId>,
@@ -128,37 +132,37 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Self::open_reader(network, id, config)
     }
 
-    /// The map of this name. Maps whose types have other names are different maps.
+    /// Opens the map `name` in this store. Maps with different type names are different maps.
     pub fn map<K: Key, V: Value>(&self, name: impl Into<StoreId>) -> Map<K, V, IS_WRITER> {
         Map(self.part(name))
     }
 
-    /// The set of this name.
+    /// Opens the set `name` in this store.
     pub fn set<T: Key>(&self, name: impl Into<StoreId>) -> Set<T, IS_WRITER> {
         Set(self.part(name))
     }
 
-    /// The vector of this name.
+    /// Opens the vector `name` in this store.
     pub fn vec<T: Value>(&self, name: impl Into<StoreId>) -> crate::Vec<T, IS_WRITER> {
         crate::Vec(self.part(name))
     }
 
-    /// The cell of this name.
+    /// Opens the cell `name` in this store.
     pub fn cell<T: Value>(&self, name: impl Into<StoreId>) -> Cell<T, IS_WRITER> {
         Cell(self.part(name))
     }
 
-    /// The value of this name that is written once.
+    /// Opens the write-once cell `name` in this store.
     pub fn once<T: Value>(&self, name: impl Into<StoreId>) -> Once<T, IS_WRITER> {
         Once(self.part(name))
     }
 
-    /// The counter of this name.
+    /// Opens the counter `name` in this store.
     pub fn counter(&self, name: impl Into<StoreId>) -> Counter<IS_WRITER> {
         Counter(self.part(name))
     }
 
-    /// The queue of this name, without a limit.
+    /// Opens the unbounded priority queue `name` in this store.
     pub fn priority_queue<P: OrderedKey, K: Key, V: Value>(
         &self,
         name: impl Into<StoreId>,
@@ -179,17 +183,17 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     #[cfg(test)]
-    pub(crate) const fn group(&self) -> &Group<Shelves> {
+    pub(crate) const fn group(&self) -> &Group<StoreMachine> {
         &self.group
     }
 
-    /// Futures for what becomes of the store.
+    /// Returns futures that wait for the store to reach a state, such as online.
     #[must_use]
     pub const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The version that is here.
+    /// Returns the version of the local replica.
     #[must_use]
     pub fn version(&self) -> Version {
         Version(self.group.committed())
@@ -210,7 +214,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         self.group.admin()
     }
 
-    /// The group that has the store.
+    /// Returns the id of the group that replicates the store.
     #[must_use]
     pub fn group_id(&self) -> &GroupId {
         self.group.id()
@@ -218,7 +222,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
 
     fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
         let renames = config.renames.clone();
-        let group = join(network, store, config, Shelves::new(IS_WRITER, session(network)));
+        let group = join(network, store, config, StoreMachine::new(IS_WRITER, session(network)));
         let (peer, when) = (network.local().id(), When::new(group.when()));
         Self { peer, group, when, renames, bindings: Mutex::default() }
     }
@@ -246,32 +250,32 @@ impl<const IS_WRITER: bool> fmt::Debug for Store<IS_WRITER> {
     }
 }
 
-/// A collection that transactions of its store can change.
+/// A collection that a [`StoreTransaction`] can change.
 pub trait Transactional {
-    /// A change: a [`Step`] for maps and sets, what is appended to a vector, added to a counter, written to a cell (`None`
-    /// clears it).
+    /// One write: a [`Step`] for a map or set, the value to append to a vector, the amount to add
+    /// to a counter, or the new content of a cell (`None` clears it).
     type Step;
 
-    /// The change as the store takes it.
+    /// Encodes a step for the store's log.
     #[doc(hidden)]
     fn step(&self, step: Self::Step) -> Encoded;
 }
 
-/// A change or a condition as a store takes it; an error if there is none.
+/// An encoded step or condition with the collection that it addresses, or the encoding error.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>);
 
-const ELSEWHERE: &str = "this collection is in another store";
+const WRONG_STORE: &str = "the transaction refers to a collection of a different store";
 
 /// A collection whose keys can be conditions of a [`StoreTransaction`]: a map, or a set, whose values are `()`.
 pub trait Keyed {
-    /// The keys.
+    /// The collection's key type.
     type Key: Key;
-    /// The values.
+    /// The collection's value type.
     type Value: Value;
 
-    /// The condition as the store takes it.
+    /// Encodes a condition for the store's log.
     #[doc(hidden)]
     fn condition(&self, condition: &Condition<Self::Key, Self::Value>)
     -> Encoded<table::Condition>;
@@ -286,7 +290,7 @@ impl<K: Key, V: Value> Keyed for Map<K, V, true> {
         if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
             self.0.read(|entries: &Entries<K, V>| entries.match_condition(condition));
         }
-        placed(&self.0, condition)
+        address_to(&self.0, condition)
     }
 }
 
@@ -295,20 +299,23 @@ impl<T: Key> Keyed for Set<T, true> {
     type Value = ();
 
     fn condition(&self, condition: &Condition<T, ()>) -> Encoded<table::Condition> {
-        placed(&self.0, condition.encoded())
+        address_to(&self.0, condition.encoded())
     }
 }
 
-/// Something for a collection, with its place in a store.
-fn placed<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> Encoded<T> {
+/// Addresses an encoded step or condition to the collection of `handle`. Fails if the collection is
+/// standalone.
+fn address_to<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> Encoded<T> {
     Encoded(it.and_then(|it| {
-        let (group, part) = handle.store().ok_or("this collection is in no store")?;
+        let (group, part) = handle.store().ok_or(
+            "the transaction refers to a standalone collection; open it through the `Store`",
+        )?;
         Ok((*group.id(), Arc::clone(part), it))
     }))
 }
 
 fn encoded<C: Content>(handle: &Handle<C>, command: Result<C::Command, EncodeError>) -> Encoded {
-    placed(handle, command.and_then(|command| Ok(command.encode()?)))
+    address_to(handle, command.and_then(|command| Ok(command.encode()?)))
 }
 
 impl<K: Key, V: Value> Transactional for Map<K, V, true> {
@@ -335,7 +342,7 @@ impl<T: Value> Transactional for crate::Vec<T, true> {
     fn step(&self, value: T) -> Encoded {
         encoded(
             &self.0,
-            crate::key::value(&value).map(|value| sequence::Command::Extend(vec![value])),
+            crate::key::encode_value(&value).map(|value| sequence::Command::Extend(vec![value])),
         )
     }
 }
@@ -344,7 +351,7 @@ impl<T: Value> Transactional for Cell<T, true> {
     type Step = Option<T>;
 
     fn step(&self, value: Option<T>) -> Encoded {
-        let value = value.as_ref().map(crate::key::value).transpose();
+        let value = value.as_ref().map(crate::key::encode_value).transpose();
         encoded(&self.0, value.map(register::Command::Set))
     }
 }
@@ -357,26 +364,27 @@ impl Transactional for Counter<true> {
     }
 }
 
-/// Several writes to collections of a [`Store`] in one step: nobody sees some of them without the others, and nothing comes
-/// in between.
+/// A set of conditions and writes that a [`Store`] evaluates and applies atomically, across its
+/// collections.
 ///
-/// It is sent when it is awaited or [committed](Self::commit). An error gives it back, to be committed again.
+/// Created by [`Store::transact`]. Nothing is sent until the transaction is awaited or
+/// [committed](Self::commit).
 #[must_use = "a transaction is sent when it is awaited"]
-pub struct StoreTransaction(Box<Terms>);
+pub struct StoreTransaction(Box<Inner>);
 
-/// A transaction, and where it belongs.
-struct Terms {
-    group: Group<Shelves>,
+/// The contents of a [`StoreTransaction`], boxed to keep errors that return it small.
+struct Inner {
+    group: Group<StoreMachine>,
     when: Vec<(Arc<Binding>, table::Condition)>,
     then: Vec<(Arc<Binding>, Bytes)>,
     or_else: Vec<(Arc<Binding>, Bytes)>,
-    /// Why it cannot be sent.
-    wrong: Option<String>,
+    /// The first error from adding a condition or step, reported on commit.
+    error: Option<String>,
 }
 
-impl Terms {
-    fn note(&mut self, wrong: impl fmt::Display) {
-        self.wrong.get_or_insert_with(|| wrong.to_string());
+impl Inner {
+    fn fail(&mut self, error: impl fmt::Display) {
+        self.error.get_or_insert_with(|| error.to_string());
     }
 
     fn step(&mut self, Encoded(step): Encoded) -> Option<(Arc<Binding>, Bytes)> {
@@ -384,15 +392,16 @@ impl Terms {
             Ok((group, part, command)) if group == *self.group.id() => {
                 return Some((part, command));
             }
-            Ok(_) => self.note(ELSEWHERE),
-            Err(error) => self.note(error),
+            Ok(_) => self.fail(WRONG_STORE),
+            Err(error) => self.fail(error),
         }
         None
     }
 
-    /// The command, in which both branches begin with the declarations that are still needed.
+    /// Builds the command. Both branches begin with the type declarations that the store still
+    /// lacks.
     fn command(&self) -> Result<Command, Refusal> {
-        if let Some(why) = &self.wrong {
+        if let Some(why) = &self.error {
             return Err(Refusal::Encoding(why.as_str().into()));
         }
         let mut declarations = Vec::new();
@@ -405,7 +414,7 @@ impl Terms {
     }
 }
 
-/// Resolves the part of each condition or step, and collects the declarations that they need.
+/// Resolves the collection id of each condition or step, and collects the declarations that they need.
 fn addressed<T: Clone>(
     terms: &[(Arc<Binding>, T)],
     declarations: &mut Vec<(Part, Bytes)>,
@@ -434,7 +443,7 @@ impl StoreTransaction {
         key: K,
         expected: Option<Version>,
     ) -> Self {
-        self.when_encoded(placed(&map.0, map.0.version_is(&key, expected)))
+        self.when_encoded(address_to(&map.0, map.0.version_is(&key, expected)))
     }
 
     fn when_encoded(mut self, Encoded(condition): Encoded<table::Condition>) -> Self {
@@ -442,37 +451,43 @@ impl StoreTransaction {
             Ok((group, part, condition)) if group == *self.0.group.id() => {
                 self.0.when.push((part, condition));
             }
-            Ok(_) => self.0.note(ELSEWHERE),
-            Err(error) => self.0.note(error),
+            Ok(_) => self.0.fail(WRONG_STORE),
+            Err(error) => self.0.fail(error),
         }
         self
     }
 
-    /// Adds a step that is taken if all conditions hold, behind those that were added before.
+    /// Appends a step that runs if all conditions hold.
     pub fn then<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
         let step = self.0.step(collection.step(step));
         self.0.then.extend(step);
         self
     }
 
-    /// Adds a step that is taken if one of the conditions does not hold.
+    /// Appends a step that runs if any condition does not hold.
     pub fn or_else<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
         let step = self.0.step(collection.step(step));
         self.0.or_else.extend(step);
         self
     }
 
-    /// Sends the transaction, at once. [`Exchange::matched`] says whether the conditions held.
+    /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
+    /// held.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the transaction back.
+    /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a
+    /// collection does not belong to this store. The error contains the transaction, so that it can
+    /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let sent = match self.0.command() {
             Ok(command) => self.0.group.call(command),
             Err(refusal) => return refusal.fail(&self.0.group.clone(), self),
         };
-        Box::pin(answered(self, sent, |version, answer: Bytes, this| {
-            if let Some(why) = Shelves::refusal(&answer) {
+        Box::pin(call_result(self, sent, |version, answer: Bytes, this| {
+            if let Some(why) = StoreMachine::refusal(&answer) {
                 return Err(Error::Unavailable(this, why));
             }
             match Exchanged::decode(&answer) {

@@ -1,4 +1,4 @@
-//! Several writes of a map in one step, on conditions.
+//! Conditional, atomic transactions on one map.
 
 use std::{fmt, future::IntoFuture, time::Duration, vec::Vec};
 
@@ -6,47 +6,49 @@ use mosaik_proto::collections::table::v2::{self as table, Command};
 
 use crate::{
     Exchange, Key, Value, Version,
-    content::entries::{Entries, lend_for},
+    content::map::{Entries, ttl_step},
     handle::Handle,
-    key::{EncodeError, key, value},
+    key::{EncodeError, encode_key, encode_value},
     write::WriteFuture,
 };
 
 /// A condition of a [`Transaction`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition<K, V> {
-    /// The key has this value. Values are the same if they are encoded alike.
+    /// The key has this value. Values are compared by their encoding.
     Is(K, V),
-    /// There is such a key.
+    /// The key exists.
     Present(K),
-    /// There is no such key.
+    /// The key does not exist.
     Absent(K),
 }
 
-/// A step of a [`Transaction`].
+/// One write in a [`Transaction`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step<K, V> {
-    /// Sets the value of a key.
+    /// Inserts or replaces an entry.
     Insert(K, V),
-    /// Sets the value of a key for a time, as [`Map::insert_for`](crate::Map::insert_for) does.
+    /// Inserts an entry with a TTL, like [`Map::insert_for`](crate::Map::insert_for).
     InsertFor(K, V, Duration),
-    /// Sets the value of a key for as long as this node is there, as
-    /// [`Map::insert_ephemeral`](crate::Map::insert_ephemeral) does.
+    /// Inserts an entry that lives as long as this process, like
+    /// [`Map::insert_ephemeral`](crate::Map::insert_ephemeral).
     InsertEphemeral(K, V),
-    /// Gives a key that is there another value. If it is there for a time, that goes on.
+    /// Replaces the value of an existing key. Its TTL, if any, keeps running.
     Update(K, V),
-    /// Lets the time of a key begin again.
+    /// Restarts the TTL of a key.
     Touch(K),
-    /// Removes a key, if it is there.
+    /// Removes a key, if it exists.
     Remove(K),
 }
 
 impl<K: Key, V: Value> Condition<K, V> {
     pub(crate) fn encoded(&self) -> Result<table::Condition, EncodeError> {
         Ok(match self {
-            Self::Is(of, is) => table::Condition::Is(key(of)?, Some(value(is)?)),
-            Self::Present(of) => table::Condition::Present(key(of)?),
-            Self::Absent(of) => table::Condition::Is(key(of)?, None),
+            Self::Is(key, expected) => {
+                table::Condition::Is(encode_key(key)?, Some(encode_value(expected)?))
+            }
+            Self::Present(key) => table::Condition::Present(encode_key(key)?),
+            Self::Absent(key) => table::Condition::Is(encode_key(key)?, None),
         })
     }
 }
@@ -54,25 +56,29 @@ impl<K: Key, V: Value> Condition<K, V> {
 impl<K: Key, V: Value> Step<K, V> {
     pub(crate) fn encoded(&self, map: &Handle<Entries<K, V>>) -> Result<table::Step, EncodeError> {
         Ok(match self {
-            Self::Insert(at, to) => table::Step::Set(key(at)?, value(to)?),
-            Self::InsertFor(at, to, time) => lend_for(key(at)?, value(to)?, *time),
-            Self::InsertEphemeral(at, to) => map.lend_here(key(at)?, value(to)?),
-            Self::Update(at, to) => table::Step::Update(key(at)?, value(to)?),
-            Self::Touch(at) => table::Step::Renew(key(at)?),
-            Self::Remove(at) => table::Step::Remove(key(at)?),
+            Self::Insert(key, value) => table::Step::Set(encode_key(key)?, encode_value(value)?),
+            Self::InsertFor(key, value, ttl) => {
+                ttl_step(encode_key(key)?, encode_value(value)?, *ttl)
+            }
+            Self::InsertEphemeral(key, value) => {
+                map.ephemeral_step(encode_key(key)?, encode_value(value)?)
+            }
+            Self::Update(key, value) => table::Step::Update(encode_key(key)?, encode_value(value)?),
+            Self::Touch(key) => table::Step::Renew(encode_key(key)?),
+            Self::Remove(key) => table::Step::Remove(encode_key(key)?),
         })
     }
 }
 
-/// Several writes of a map in one step: nobody sees some of them without the others, and nothing comes in between.
+/// A set of conditions and writes that a map evaluates and applies atomically.
 ///
-/// Made by [`Map::transact`](crate::Map::transact), and sent when it is awaited or [committed](Self::commit). An error
-/// gives it back, to be committed again.
+/// Created by [`Map::transact`](crate::Map::transact). Nothing is sent until the transaction is
+/// awaited or [committed](Self::commit).
 #[must_use = "a transaction is sent when it is awaited"]
-pub struct Transaction<K: Key, V: Value>(Box<Terms<K, V>>);
+pub struct Transaction<K: Key, V: Value>(Box<Inner<K, V>>);
 
-/// A transaction, and where it belongs.
-struct Terms<K: Key, V: Value> {
+/// The contents of a [`Transaction`], boxed to keep errors that return it small.
+struct Inner<K: Key, V: Value> {
     map: Handle<Entries<K, V>>,
     when: Vec<Condition<K, V>>,
     versions: Vec<(K, Option<Version>)>,
@@ -83,7 +89,7 @@ struct Terms<K: Key, V: Value> {
 impl<K: Key, V: Value> Transaction<K, V> {
     pub(crate) fn new(map: Handle<Entries<K, V>>) -> Self {
         let (when, then, or_else) = (Vec::new(), Vec::new(), Vec::new());
-        Self(Box::new(Terms { map, when, versions: Vec::new(), then, or_else }))
+        Self(Box::new(Inner { map, when, versions: Vec::new(), then, or_else }))
     }
 
     /// Adds a condition. All of them must hold.
@@ -99,22 +105,27 @@ impl<K: Key, V: Value> Transaction<K, V> {
         self
     }
 
-    /// Adds a step that is taken if all conditions hold, behind those that were added before.
+    /// Appends a step that runs if all conditions hold.
     pub fn then(mut self, step: Step<K, V>) -> Self {
         self.0.then.push(step);
         self
     }
 
-    /// Adds a step that is taken if one of the conditions does not hold.
+    /// Appends a step that runs if any condition does not hold.
     pub fn or_else(mut self, step: Step<K, V>) -> Self {
         self.0.or_else.push(step);
         self
     }
 
-    /// Sends the transaction, at once. [`Exchange::matched`] says whether the conditions held.
+    /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
+    /// held.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the transaction back.
+    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
+    /// contains the transaction, so that it can be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let command = self.command();
         let map = self.0.map.clone();
@@ -123,7 +134,8 @@ impl<K: Key, V: Value> Transaction<K, V> {
 
     fn command(&self) -> Result<Command, EncodeError> {
         let step = |step: &Step<K, V>| step.encoded(&self.0.map);
-        let versions = self.0.versions.iter().map(|(key, is)| self.0.map.version_is(key, *is));
+        let versions =
+            self.0.versions.iter().map(|(key, expected)| self.0.map.version_is(key, *expected));
         Ok(Command::Transact {
             when: self
                 .0

@@ -23,19 +23,19 @@ pub(crate) struct Types {
 /// A type parameter of a collection.
 #[derive(Debug)]
 pub(crate) struct Parameter {
-    /// `key`, `value` or `priority`.
+    /// The role of the parameter: `key`, `value` or `priority`.
     role: &'static str,
     path: &'static str,
-    /// The name in ids: without modules, and as it was before any rename.
+    /// The type name that is hashed into ids. It has no module path, and ignores renames.
     name: String,
-    fields: fn(&Cuts<'_>) -> u64,
+    fields: fn(&VariantCounts<'_>) -> u64,
     describe: fn(&str, &mut Schema),
 }
 
-/// Enums by their variants, and how many of them an earlier version had.
-type Cuts<'a> = [(&'a [String], usize)];
+/// For each enum, its variant names and how many of them an earlier version had.
+type VariantCounts<'a> = [(&'a [String], usize)];
 
-/// Present and former names of renamed types.
+/// Pairs of the current and the former name of each renamed type.
 pub(crate) type Renames = [(String, String)];
 
 impl Types {
@@ -65,7 +65,8 @@ impl Types {
         self
     }
 
-    /// The signature of this version of the types. It is part of released ids.
+    /// Returns the signature of this version of the types. Group ids depend on it, so it must not
+    /// change.
     pub(crate) fn signature(&self) -> UniqueId {
         self.signature_with(|it| (it.fields)(&[]).to_be_bytes())
     }
@@ -76,7 +77,8 @@ impl Types {
         signature(self.kind, &ids.collect::<Vec<_>>())
     }
 
-    /// Removes last variants breadth first, so that the most recent versions are tried.
+    /// Computes the signatures of earlier versions by removing trailing enum variants, breadth
+    /// first so that recent versions come first.
     fn find_predecessors(&self) -> Vec<UniqueId> {
         let mut enums: Vec<_> = self.schema.enums().map(|all| (all, all.len())).collect();
         enums.sort_unstable();
@@ -93,7 +95,8 @@ impl Types {
                 }
             }
         }
-        let signature = |cuts: &Cuts<'_>| self.signature_with(|it| (it.fields)(cuts).to_be_bytes());
+        let signature =
+            |cuts: &VariantCounts<'_>| self.signature_with(|it| (it.fields)(cuts).to_be_bytes());
         versions.iter().skip(1).map(|(cuts, _)| signature(cuts)).collect()
     }
 }
@@ -131,7 +134,7 @@ impl Parameter {
     }
 }
 
-/// Combines the name of a kind with ids.
+/// Hashes the name of a collection kind together with `ids`.
 pub(crate) fn signature(kind: &str, ids: &[UniqueId]) -> UniqueId {
     let mut parts = Vec::from([kind.as_bytes()]);
     parts.extend(ids.iter().map(|it| &it.as_bytes()[..]));
@@ -143,7 +146,7 @@ pub(crate) fn bare_name<T: ?Sized>() -> String {
     without_modules(type_name::<T>(), &[]).chars().take_while(|c| is_word(*c)).collect()
 }
 
-/// `a::B<c::D>` as `B<D>`.
+/// Strips module paths from a type name (`a::B<c::D>` becomes `B<D>`) and applies `renames`.
 fn without_modules(path: &str, renames: &Renames) -> String {
     let former = |from: usize, to: usize| {
         let word = &path[from..to];

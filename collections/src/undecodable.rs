@@ -5,7 +5,7 @@ use std::{any::type_name, fmt};
 use bytes::Bytes;
 use mosaik_driver::{Datum, groups::Blocked};
 
-/// Why a `try_` read has no result. The collection is unchanged.
+/// The error of a `try_` read. The collection is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -82,7 +82,7 @@ impl fmt::Debug for Undecodable {
 
 impl std::error::Error for Undecodable {}
 
-/// The encoded parts of one entry. A failure to decode any of them carries all.
+/// The encoded priority, key and value of one entry. A decoding error includes all three.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry<'a> {
     pub(crate) priority: Option<&'a [u8]>,
@@ -128,7 +128,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Logs a failure that the caller's method cannot return.
+/// Logs and discards a decoding error, for methods that cannot return it.
 pub(crate) fn skip<T>(decoded: Result<T, Undecodable>) -> Option<T> {
     decoded.inspect_err(log_skipped).ok()
 }

@@ -1,4 +1,4 @@
-//! Values in a row.
+//! The replicated vector.
 
 use mosaik_driver::Network;
 use mosaik_proto::{
@@ -11,130 +11,132 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, ReadError, Taken, Value, Version, When,
+    common_methods::{collection, impl_into_iterator},
     content::{
         Content as _,
-        row::{Row, decoded},
+        vector::{VecContent, decoded},
     },
     handle::Handle,
-    key::{value, value_of},
-    opened::{collection, iterates},
+    key::{decode_value, encode_value},
     undecodable::Entry,
     write::WriteFuture,
 };
 
-/// Values in a row, shared by all who open a vector of this name with the same type.
+/// A replicated vector that also works as a double-ended queue. All nodes that open a vector with
+/// the same name and type share its content.
 ///
-/// Reading, adding and removing take constant time at both ends; elsewhere they take the longer, the more thousands of values
-/// there are.
+/// Reads use the local replica and never wait. Operations at either end take constant time; in the
+/// middle their cost grows with the length.
 ///
+/// # Examples
 /// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let id = mosaik_proto::NetworkId::random();
-/// # let network = mosaik_driver_tokio::Network::new(id).await?;
-/// # let other = mosaik_driver_tokio::Network::new(id).await?;
-/// # other.discovery().sync_with(network.local().addr()).await?;
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Vec;
 ///
-/// # let second = Vec::<String>::new(&other, "lines");
 /// let lines = Vec::<String>::new(&network, "lines");
 /// lines.when().online().await;
 /// lines.push_back("first".into()).await?;
 /// lines.push_back("second".into()).await?;
-/// // Whoever takes a value is the only one to have it.
 /// assert_eq!(lines.pop_front().await?.item.as_deref(), Some("first"));
 /// assert!(lines.iter().eq(["second"]));
-/// # drop(second);
 /// # Ok(())
 /// # }
 /// ```
-pub struct Vec<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<Row<T>>);
+pub struct Vec<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<VecContent<T>>);
 
-/// A vector that can be written.
+/// A [`Vec`] with read and write access.
 pub type VecWriter<T> = Vec<T, true>;
-/// A vector that can only be read.
+/// A read-only [`Vec`].
 pub type VecReader<T> = Vec<T, false>;
 
 collection!(Vec [T: Value] [], VecReader<T>, VecWriter<T>, u64 => T);
-iterates!(Vec [T: Value] T);
+impl_into_iterator!(Vec [T: Value] T);
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    /// How many values there are.
+    /// Returns the number of values in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(|row| row.values.len())
+        self.0.read(|content| content.values.len())
     }
 
-    /// True if there is no value.
+    /// Returns `true` if the local replica has no values.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The value at a place, from 0 on.
-    /// A value that does not decode is logged and gives `None`: see [`try_get`](Self::try_get).
+    /// Returns the value at `index` from the local replica, or `None` if the index is out of
+    /// bounds.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
     #[must_use]
-    pub fn get(&self, at: u64) -> Option<T> {
-        value_of(&self.0.read(|row| row.values.get(at).cloned())?)
+    pub fn get(&self, index: u64) -> Option<T> {
+        decode_value(&self.0.read(|content| content.values.get(index).cloned())?)
     }
 
-    /// The first value.
+    /// Returns the first value, or `None` if the vector is empty.
     #[must_use]
     pub fn front(&self) -> Option<T> {
         self.get(0)
     }
 
-    /// The first value.
+    /// Alias of [`front`](Self::front).
     #[must_use]
     pub fn head(&self) -> Option<T> {
         self.front()
     }
 
-    /// The last value.
+    /// Returns the last value, or `None` if the vector is empty.
     #[must_use]
     pub fn back(&self) -> Option<T> {
-        value_of(&self.0.read(last)?)
+        decode_value(&self.0.read(last)?)
     }
 
-    /// The last value.
+    /// Alias of [`back`](Self::back).
     #[must_use]
     pub fn last(&self) -> Option<T> {
         self.back()
     }
 
-    /// True if this value is there. Looks at all of them.
+    /// Returns `true` if the vector contains `value`. Takes linear time.
     #[must_use]
-    pub fn contains(&self, wanted: &T) -> bool
+    pub fn contains(&self, value: &T) -> bool
     where
         T: PartialEq,
     {
-        self.iter().any(|value| value == *wanted)
+        self.iter().any(|item| item == *value)
     }
 
-    /// The first place of a value. Looks at all before it.
+    /// Returns the index of the first occurrence of `value`. Takes linear time.
     #[must_use]
-    pub fn index_of(&self, wanted: &T) -> Option<u64>
+    pub fn index_of(&self, value: &T) -> Option<u64>
     where
         T: PartialEq,
     {
-        let mut entries = self.0.read(Row::entries);
-        entries.find(|(_, value)| value_of::<T>(value).as_ref() == Some(wanted)).map(|(at, _)| at)
+        let mut entries = self.0.read(VecContent::entries);
+        entries
+            .find(|(_, bytes)| decode_value::<T>(bytes).as_ref() == Some(value))
+            .map(|(index, _)| index)
     }
 
-    /// All values. What is written meanwhile is not seen.
+    /// Returns an iterator over a snapshot of the values.
     pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
-        decoded(self.0.read(|row| row.values.clone()))
+        decoded(self.0.read(|content| content.values.clone()))
     }
 
-    /// As [`get`](Self::get), but reports a failure instead of returning `None`.
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self, at: u64) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|row| row.values.get(at).cloned(), |value| Entry::of(value).value())
+    pub fn try_get(&self, index: u64) -> Result<Option<T>, ReadError> {
+        self.0.try_read(
+            |content| content.values.get(index).cloned(),
+            |value| Entry::of(value).value(),
+        )
     }
 
-    /// As [`front`](Self::front), but reports a failure instead of returning `None`.
+    /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
@@ -142,7 +144,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.try_get(0)
     }
 
-    /// As [`back`](Self::back), but reports a failure instead of returning `None`.
+    /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
@@ -150,105 +152,170 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.0.try_read(last, |value| Entry::of(value).value())
     }
 
-    /// As [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
     /// skipping it.
     pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.0.try_iter(self.0.read(Row::entries).map(|(_, value)| Entry::of(&value).value()))
+        self.0
+            .try_iter(self.0.read(VecContent::entries).map(|(_, value)| Entry::of(&value).value()))
     }
 }
 
-fn last<T>(row: &Row<T>) -> Option<Blob> {
-    row.values.get((row.values.len() as u64).checked_sub(1)?).cloned()
+fn last<T>(content: &VecContent<T>) -> Option<Blob> {
+    content.values.get((content.values.len() as u64).checked_sub(1)?).cloned()
 }
 
 impl<T: Value> Vec<T, true> {
-    /// Appends a value.
+    /// Appends a value, and returns the version of the write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn push_back(&self, new: T) -> WriteFuture<T> {
-        let command = value(&new).map(|value| Command::Extend(vec![value]));
-        self.0.write(new, command)
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
+    /// value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(log: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// log.push_back("started".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn push_back(&self, value: T) -> WriteFuture<T> {
+        let command = encode_value(&value).map(|value| Command::Extend(vec![value]));
+        self.0.write(value, command)
     }
 
-    /// Puts a value in front of all.
+    /// Prepends a value, and returns the version of the write.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back.
-    pub fn push_front(&self, new: T) -> WriteFuture<T> {
-        let command = value(&new).map(Command::PushFront);
-        self.0.write(new, command)
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
+    /// value.
+    pub fn push_front(&self, value: T) -> WriteFuture<T> {
+        let command = encode_value(&value).map(Command::PushFront);
+        self.0.write(value, command)
     }
 
-    /// Appends many values at once: nobody sees some of them without the others.
+    /// Appends several values atomically.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives them back.
+    /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
+    /// values.
     pub fn extend(&self, values: impl IntoIterator<Item = T>) -> WriteFuture<std::vec::Vec<T>> {
         let values: std::vec::Vec<_> = values.into_iter().collect();
-        let command = values.iter().map(value).collect::<Result<_, _>>().map(Command::Extend);
+        let command =
+            values.iter().map(encode_value).collect::<Result<_, _>>().map(Command::Extend);
         self.0.write_many(values, command)
     }
 
-    /// Puts a value in front of the one at this place, or at the end.
+    /// Inserts a value at `index`, shifting later values back.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives it back; [`Error::OutOfRange`](crate::Error::OutOfRange) if the vector is shorter by then.
-    pub fn insert(&self, at: u64, new: T) -> WriteFuture<T> {
-        let command = value(&new).map(|value| Command::Insert(at, value));
-        self.0.call(new, command, |version, came, new| match came {
-            Came::Nowhere => Err(Error::OutOfRange(new)),
+    /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::OutOfRange`] if
+    /// `index` is greater than the length when the write is applied. The error contains the value.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(steps: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// steps.insert(0, "preheat".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn insert(&self, index: u64, value: T) -> WriteFuture<T> {
+        let command = encode_value(&value).map(|value| Command::Insert(index, value));
+        self.0.call(value, command, |version, outcome, value| match outcome {
+            Came::Nowhere => Err(Error::OutOfRange(value)),
             Came::Out(_) => Ok(version),
         })
     }
 
-    /// Exchanges two values, if both places are there.
+    /// Swaps the values at two indexes. Does nothing if either index is out of bounds.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn swap(&self, a: u64, b: u64) -> WriteFuture<()> {
         self.0.write((), Ok(Command::Swap(a, b)))
     }
 
-    /// Takes the last value: no other caller gets it.
+    /// Removes and returns the last value. No other caller receives it.
+    ///
+    /// Resolves once the removal is committed and applied on this node. **Not cancel safe:** if the
+    /// future is dropped, the item is still removed, and is lost.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
-    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
+    /// [`Error`] if the write fails. [`Error::Undecodable`] contains the bytes of an item that was
+    /// removed but cannot be decoded.
     pub fn pop_back(&self) -> WriteFuture<(), Taken<T>> {
         self.take((), Command::PopBack)
     }
 
-    /// Takes the first value: no other caller gets it.
+    /// Removes and returns the first value. No other caller receives it.
+    ///
+    /// Resolves once the removal is committed and applied on this node. **Not cancel safe:** if the
+    /// future is dropped, the item is still removed, and is lost.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
-    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
+    /// [`Error`] if the write fails. [`Error::Undecodable`] contains the bytes of an item that was
+    /// removed but cannot be decoded.
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik_collections::*;
+    /// # async fn example(tasks: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// while let Some(task) = tasks.pop_front().await?.item {
+    ///     println!("running {task}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn pop_front(&self) -> WriteFuture<(), Taken<T>> {
         self.take((), Command::PopFront)
     }
 
-    /// Takes the value at a place, if there is one: no other caller gets it.
+    /// Removes and returns the value at `index`, if there is one. No other caller receives it.
+    ///
+    /// Resolves once the removal is committed and applied on this node. **Not cancel safe:** if the
+    /// future is dropped, the item is still removed, and is lost.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) gives the place back.
-    /// [`Error::Undecodable`] has the bytes of an item that was removed but does not decode.
-    pub fn remove(&self, at: u64) -> WriteFuture<u64, Taken<T>> {
-        self.take(at, Command::Remove(at))
+    /// [`Error`] if the write fails. [`Error::Undecodable`] contains the bytes of an item that was
+    /// removed but cannot be decoded.
+    pub fn remove(&self, index: u64) -> WriteFuture<u64, Taken<T>> {
+        self.take(index, Command::Remove(index))
     }
 
-    /// Removes all values from this place on.
+    /// Shortens the vector to `len` values. Does nothing if it is already shorter.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
-    pub fn truncate(&self, to: usize) -> WriteFuture<()> {
-        self.0.write((), Ok(Command::Truncate(to as u64)))
+    /// [`Error`] if the write fails, for example for lack of a quorum.
+    pub fn truncate(&self, len: usize) -> WriteFuture<()> {
+        self.0.write((), Ok(Command::Truncate(len as u64)))
     }
 
     /// Removes all values.
     ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
+    ///
     /// # Errors
-    /// [`Error`](crate::Error) says why not.
+    /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn clear(&self) -> WriteFuture<()> {
         self.truncate(0)
     }
@@ -258,8 +325,8 @@ impl<T: Value> Vec<T, true> {
         input: I,
         command: Command,
     ) -> WriteFuture<I, Taken<T>> {
-        self.0.call(input, Ok(command), |version, came, _| {
-            let taken = if let Came::Out(taken) = came { taken } else { None };
+        self.0.call(input, Ok(command), |version, outcome, _| {
+            let taken = if let Came::Out(taken) = outcome { taken } else { None };
             let item = taken.map(|bytes| Entry::of(&bytes).value()).transpose();
             Ok(Taken { item: item.map_err(|error| Error::Undecodable(version, error))?, version })
         })

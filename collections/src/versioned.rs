@@ -7,16 +7,16 @@ use mosaik_proto::collections::table::v2::{Command, Condition, Step};
 
 use crate::{
     Error, Exchange, Key, Map, SyncError, Value, Version, WriteFuture,
-    content::entries::Entries,
+    content::map::Entries,
     handle::Handle,
-    key::{EncodeError, key, value},
-    shelves,
+    key::{EncodeError, encode_key, encode_value},
+    store_machine,
 };
 
 /// A value of a map with the version of its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Versioned<V> {
-    /// The value.
+    /// The entry's value.
     pub value: V,
     /// The version that the last write of the key returned, like etcd's `mod_revision`.
     pub version: Version,
@@ -47,8 +47,8 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// # Errors
     /// [`VersionError::NotEnabled`] until a writer has called [`enable_versions`](Map::enable_versions)
     /// and this replica has caught up with that.
-    pub fn get_versioned(&self, at: &K) -> Result<Option<Versioned<V>>, VersionError> {
-        let key = key(at).map_err(VersionError::Key)?;
+    pub fn get_versioned(&self, key: &K) -> Result<Option<Versioned<V>>, VersionError> {
+        let key = encode_key(key).map_err(VersionError::Key)?;
         let found = self.0.read(|Entries { table, .. }| {
             table.has_versions().then(|| table.get(&key).cloned().zip(table.version(&key)))
         });
@@ -95,28 +95,34 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.0.enable_versions().await.map_err(VersionError::Write)
     }
 
-    /// Sets the value of a key, or removes it (`None`), if its [version](Self::get_versioned) is
-    /// `expected`, or if it is absent and `expected` is `None`. Unlike
-    /// [`compare_exchange`](Self::compare_exchange), this also detects a value that was changed and
-    /// changed back, and does not depend on how values are encoded.
+    /// Sets `key` to `new` if its [version](Self::get_versioned) is `expected`. `None` stands for
+    /// an absent key in both arguments. [`Exchange::matched`] reports whether the comparison
+    /// succeeded.
+    ///
+    /// Unlike [`compare_exchange`](Self::compare_exchange), this detects a value that was changed
+    /// and changed back, and does not depend on how values are encoded.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
     ///
     /// # Errors
-    /// [`Error`] gives the key and the value back, also if versions are not [enabled](Self::enable_versions).
-    /// Another version is no error: see [`Exchange::matched`].
+    /// [`Error`] if the write fails or versions are not [enabled](Self::enable_versions). The error
+    /// contains the key and the value. A mismatch is not an error.
     pub fn compare_exchange_version(
         &self,
-        at: K,
+        key: K,
         expected: Option<Version>,
         new: Option<V>,
     ) -> WriteFuture<(K, Option<V>), Exchange> {
-        let command = self.0.version_is(&at, expected).and_then(|condition| {
+        let command = self.0.version_is(&key, expected).and_then(|condition| {
             let step = match &new {
-                Some(new) => Step::Set(key(&at)?, value(new)?),
-                None => Step::Remove(key(&at)?),
+                Some(new) => Step::Set(encode_key(&key)?, encode_value(new)?),
+                None => Step::Remove(encode_key(&key)?),
             };
             Ok(Command::of(vec![condition], vec![step]))
         });
-        self.0.call((at, new), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.0
+            .call((key, new), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
     }
 }
 
@@ -125,15 +131,15 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
     /// members that cannot decode it may be present until then.
     pub(crate) fn version_is(
         &self,
-        at: &K,
+        key: &K,
         expected: Option<Version>,
     ) -> Result<Condition, EncodeError> {
         if !self.has_versions() {
             return Err(VersionError::NotEnabled.into());
         }
         Ok(match expected {
-            Some(version) => Condition::Version(key(at)?, version.0),
-            None => Condition::Is(key(at)?, None),
+            Some(version) => Condition::Version(encode_key(key)?, version.0),
+            None => Condition::Is(encode_key(key)?, None),
         })
     }
 
@@ -142,12 +148,13 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
     }
 
     async fn enable_versions(&self) -> Result<(), Error<()>> {
-        // Released versions skip an undecodable step of a store, but stop at an undecodable
-        // condition. So one that gets these commands despite all checks cannot diverge.
+        // Older releases skip an undecodable step of a store, but stop at an undecodable condition.
+        // Sending such a condition first stops an old member before it can diverge.
         if let Some((group, binding)) = self.store() {
-            let part = group.read(|shelves| binding.part(shelves));
+            let part = group.read(|machine| binding.part(machine));
             let when = vec![(part, Condition::HasVersions)];
-            let guard = shelves::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
+            let guard =
+                store_machine::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
             group.execute(guard).await.map_err(|error| Error::of_command(error, ()))?;
         }
         self.write((), Ok(Command::EnableVersions)).await.map(drop)

@@ -1,4 +1,4 @@
-//! Waiting for what becomes of a collection.
+//! Futures that wait for a collection to reach a state.
 
 use std::{
     future::pending,
@@ -9,10 +9,12 @@ use std::{
 use futures_util::future::{Either, select};
 use mosaik_driver::groups::{self, GroupFuture};
 
-use crate::{Version, binding::Binding};
+use crate::{Version, store_binding::Binding};
 
-/// Makes futures that resolve when a collection is in some state. They hold no borrow of its handle, and never
-/// resolve once the node ended, but for [`offline`](Self::offline).
+/// Creates futures that resolve when a collection reaches a state.
+///
+/// The futures do not borrow the collection and are cancel safe. After the node has shut down, only
+/// [`offline`](Self::offline) resolves.
 #[derive(Clone, Debug)]
 pub struct When(groups::When, Weak<Binding>);
 
@@ -29,12 +31,13 @@ impl When {
         Self(when.clone(), Arc::downgrade(binding))
     }
 
-    /// The difference between the collection's types and those in its store, if they are incompatible.
+    /// Describes how the collection's types differ from those in its store, if they are
+    /// incompatible.
     pub(crate) fn mismatch(&self) -> Option<String> {
         self.1.upgrade()?.mismatch()
     }
 
-    /// Waits for `ready`, and for ever if the types are incompatible by then.
+    /// Waits for `ready`, then stays pending forever if the types are incompatible.
     fn if_compatible(&self, ready: GroupFuture<()>) -> GroupFuture<()> {
         let this = self.clone();
         Box::pin(async move {
@@ -58,7 +61,8 @@ impl When {
         self.if_compatible(self.0.online())
     }
 
-    /// Resolves when that is not so, at once if it is not. What is here can be read all the same.
+    /// Resolves when the collection is not [`online`](Self::online), immediately if it is offline
+    /// now. Local reads keep working.
     pub fn offline(&self) -> GroupFuture<()> {
         if self.1.strong_count() == 0 {
             return self.0.offline();
@@ -77,8 +81,8 @@ impl When {
         })
     }
 
-    /// Resolves with the next version that is another than at the call. In a [`Store`](crate::Store),
-    /// writes to other collections do not count.
+    /// Resolves with the new version once the collection has changed after this call. In a
+    /// [`Store`](crate::Store), writes to other collections do not count.
     pub fn updated(&self) -> GroupFuture<Version> {
         let (committed, binding) = (self.0.committed(), self.1.clone());
         let revision = move || Some(binding.upgrade()?.revision());
@@ -97,7 +101,8 @@ impl When {
         })
     }
 
-    /// Resolves when this version is here, at once if it is: then reads see whatever was written until it.
+    /// Resolves once the local replica has applied all writes up to `version`, immediately if it
+    /// already has.
     pub fn reaches(&self, version: impl Into<Version>) -> GroupFuture<()> {
         let reached = self.0.committed().reaches(version.into().0);
         self.if_compatible(Box::pin(async move {

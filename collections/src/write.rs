@@ -1,4 +1,4 @@
-//! Sending the command of a write, and turning its outcome into the caller's result.
+//! Submits writes to the group and converts their outcomes to results.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -10,17 +10,22 @@ use mosaik_driver::{
 
 use crate::{
     Error, Version,
-    binding::{Binding, Refusal},
     key::EncodeError,
-    shelves::{self, DECLARED, Shelves},
+    store_binding::{Binding, Refusal},
+    store_machine::{self, DECLARED, StoreMachine},
 };
 
-/// A pending write. Resolves when it is committed and applied on this node, so that local reads see it.
+/// A pending write. Resolves when the write is committed and applied on this node, so that local
+/// reads see it.
 ///
-/// The write is queued when the method is called, in call order, and continues if the future is dropped.
-/// If a write fails whose future was dropped without being polled, the next awaited write fails with
-/// [`Error::Refused`], so it is enough to await the last of a series. Beyond
-/// [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) writes are refused.
+/// Writes are queued when the method is called and are applied in call order. If a write fails
+/// whose future was dropped without being polled, the next awaited write fails with
+/// [`Error::Refused`], so it is enough to await the last of a series. Writes are refused while more
+/// than [`COMMANDS_QUEUED_BYTES`](mosaik_proto::limits::COMMANDS_QUEUED_BYTES) are queued.
+///
+/// # Cancel safety
+/// Dropping the future does not cancel the write: it may still be committed, and its result is
+/// lost.
 pub type WriteFuture<T, R = Version> =
     Pin<Box<dyn Future<Output = Result<R, Error<T>>> + Send + Sync + 'static>>;
 
@@ -42,8 +47,8 @@ where
     )
 }
 
-/// The result of a command that has a response.
-pub(crate) async fn answered<M: Answering, T, R>(
+/// Awaits a command's response and converts it with `result`.
+pub(crate) async fn call_result<M: Answering, T, R>(
     input: T,
     sent: CallFuture<M, M::Answer>,
     result: impl FnOnce(Version, M::Answer, T) -> Result<R, Error<T>>,
@@ -56,8 +61,8 @@ pub(crate) async fn answered<M: Answering, T, R>(
 
 /// Writes to a collection in a store.
 impl Binding {
-    /// Sends a command, with the declaration if that is still needed. `result` gets the encoded
-    /// response, or `None` if that is unknown.
+    /// Sends a command, together with the type declaration if the store lacks it. `result` receives
+    /// the encoded response, or `None` if the response is unavailable.
     pub(crate) fn call<T: Send + Sync + 'static, R: 'static>(
         self: &Arc<Self>,
         input: T,
@@ -66,17 +71,17 @@ impl Binding {
     ) -> WriteFuture<T, R> {
         let command = command.and_then(|command| Ok(command.encode()?)).map_err(Refusal::Encoding);
         let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
-            Ok((command, (part, None))) => (shelves::Command::Write(part, command), None),
+            Ok((command, (part, None))) => (store_machine::Command::Write(part, command), None),
             Ok((command, (part, Some(declaration)))) => (
-                shelves::Command::declaring(declaration, part, command),
+                store_machine::Command::declaring(declaration, part, command),
                 Some(Arc::downgrade(self)),
             ),
             Err(refusal) => return refusal.fail(&self.group, input),
         };
         let sent = self.group.call(command);
-        Box::pin(answered(input, sent, move |version, answer: Bytes, input| {
+        Box::pin(call_result(input, sent, move |version, answer: Bytes, input| {
             let Some(binding) = declares else { return result(version, Some(&answer), input) };
-            if let Some(why) = Shelves::refusal(&answer) {
+            if let Some(why) = StoreMachine::refusal(&answer) {
                 binding.upgrade().inspect(|binding| binding.review());
                 return Err(Error::Unavailable(input, why));
             }
@@ -85,7 +90,7 @@ impl Binding {
         }))
     }
 
-    /// As [`call`](Self::call), for a command without a response.
+    /// Like [`call`](Self::call), for a command without a response.
     pub(crate) fn execute<T: Send + Sync + 'static>(
         self: &Arc<Self>,
         input: T,
@@ -107,7 +112,8 @@ impl Binding {
 }
 
 impl Refusal {
-    /// The failed write. If nobody awaits it, the next awaited write fails instead.
+    /// Returns a future that fails with this error. If it is never polled, the next awaited write
+    /// fails instead.
     pub(crate) fn fail<T: Send + Sync + 'static, R>(
         self,
         group: &Group<impl StateMachine>,

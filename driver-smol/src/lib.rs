@@ -1,9 +1,9 @@
-//! mosaik on smol: the runtime adapter and the constructors. Everything else is in
-//! `mosaik-driver`.
+//! mosaik on smol: the runtime adapter and the constructors. Everything else is in `mosaik-driver`.
 //!
-//! Timers are those of `async-io`. Tasks run on a pool of a few threads that all nodes of the process share and that waits
-//! for their sockets, or with sockets of `async-io` where [`Smol`] is told; so a node
-//! starts anywhere: in `smol::block_on`, in a task of `smol::spawn`, in any other executor.
+//! Timers come from `async-io`. By default, tasks run on a small thread pool that all nodes of the
+//! process share and that also polls their sockets. [`Smol`] can select another executor, in which
+//! case `async-io` polls the sockets. So a node can be started in `smol::block_on`, in a
+//! `smol::spawn` task or in any other executor.
 
 mod runtime;
 mod socket;
@@ -49,14 +49,13 @@ pub struct Smol {
 }
 
 impl Smol {
-    /// Runs the node's tasks on this executor. The node stands still while no thread runs the
-    /// executor.
+    /// Runs the node's tasks on this executor. The node makes progress only while a thread runs it.
     #[must_use]
     pub fn on(executor: Arc<Executor<'static>>) -> Self {
         Self { tasks: Tasks::Executor(executor) }
     }
 
-    /// Hands the node's tasks to this function, for instance `|task| smol::spawn(task).detach()`.
+    /// Spawns the node's tasks with this function, for example `|task| smol::spawn(task).detach()`.
     #[must_use]
     pub fn spawning(
         spawn: impl Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync + 'static,
@@ -64,7 +63,7 @@ impl Smol {
         Self { tasks: Tasks::Function(Arc::new(spawn)) }
     }
 
-    /// The runtime on which nodes are started by this value.
+    /// Returns the runtime that nodes started with this value use.
     #[must_use]
     pub fn runtime(self) -> SmolRuntime {
         SmolRuntime::new(self.tasks)

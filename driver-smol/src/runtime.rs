@@ -1,4 +1,4 @@
-//! smol as a runtime of the event loop, and of quinn.
+//! Implements the runtime traits of the event loop and of quinn for smol.
 
 use std::{
     fmt,
@@ -20,7 +20,7 @@ use quinn::{AsyncTimer, AsyncUdpSocket};
 
 use crate::{socket::Socket, tasks::Tasks, timer::CoarseTimer};
 
-/// The reactor of `async-io`, and a place for tasks.
+/// The smol runtime: the `async-io` reactor and an executor for tasks.
 #[derive(Clone, Debug)]
 pub struct SmolRuntime {
     tasks: Tasks,
@@ -32,7 +32,7 @@ impl SmolRuntime {
         Self { tasks, origin: StdInstant::now() }
     }
 
-    /// The same runtime, for quinn.
+    /// Returns this runtime as a [`quinn::Runtime`].
     #[must_use]
     pub fn quinn(&self) -> Arc<dyn quinn::Runtime> {
         Arc::new(self.clone())
@@ -43,7 +43,7 @@ impl Runtime for SmolRuntime {
     type Timer = SmolTimer;
 
     fn now(&self) -> Now {
-        // A clock before 1970 is as wrong as one that stands still at 1970.
+        // Treat a wall clock before 1970 as the Unix epoch.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now { mono: self.mono(), wall: UnixMillis(wall.as_millis() as u64) }
     }
@@ -90,8 +90,7 @@ impl AsyncTimer for CoarseTimer {
     }
 }
 
-/// A timer of the event loop. It has the resolution of a millisecond and fires late rather than
-/// early.
+/// The event loop's timer on smol. It has millisecond resolution and never fires early.
 pub struct SmolTimer {
     inner: CoarseTimer,
     origin: StdInstant,

@@ -1,4 +1,4 @@
-//! The readiness of a UDP socket on `async-io`.
+//! Waits for a UDP socket to become readable or writable on `async-io`.
 
 use std::{
     io,
@@ -10,14 +10,14 @@ use std::{
 use async_io::Async;
 use mosaik_driver::quic::udp::{Readiness, Received, SockRef};
 
-/// A socket that asks the reactor only when the system would block.
+/// A socket that tries to receive first, and uses the reactor only if that would block.
 ///
-/// In `async-io` every wait for readiness is a system call, and one that begins while another
-/// thread waits in the reactor may have to be repeated. Most receives find a packet at once.
+/// In `async-io` every wait for readiness is a system call, which may have to be repeated if
+/// another thread is in the reactor. Most receives find a packet at once.
 #[derive(Debug)]
 pub(crate) struct Socket {
     io: Async<UdpSocket>,
-    /// Set if the last receive found a lone packet, so that the next one would most likely block.
+    /// True if the last receive found a single packet, so that the next one would probably block.
     lone: AtomicBool,
 }
 
@@ -45,8 +45,8 @@ impl Readiness for Socket {
                 return Poll::Ready(Ok(count));
             }
         }
-        // Ready may still mean a packet that was just taken. Waiting again begins a new wait, which
-        // sees packets that come while it begins.
+        // Readiness may refer to a packet that was just received. Polling until `Pending` starts a
+        // new wait, which also sees packets that arrive meanwhile.
         while let Poll::Ready(seen) = self.io.poll_readable(cx) {
             seen?;
         }

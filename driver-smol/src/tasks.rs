@@ -1,4 +1,4 @@
-//! The place where tasks of nodes run.
+//! Selects the executor that runs a node's tasks.
 
 use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
@@ -7,20 +7,20 @@ use async_executor::Executor;
 /// A boxed task.
 pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A place for tasks. Clones are the same place.
+/// The executor of a node's tasks. Clones refer to the same executor.
 #[derive(Clone, Default)]
 pub(crate) enum Tasks {
     /// The pool that all nodes of the process share.
     #[default]
     Pool,
-    /// An executor that the program runs.
+    /// An executor that the application runs.
     Executor(Arc<Executor<'static>>),
-    /// A function of the program that runs tasks.
+    /// A spawn function that the application provides.
     Function(Arc<dyn Fn(Task) + Send + Sync>),
 }
 
 impl Tasks {
-    /// Runs a task to its end. A panic ends this task only.
+    /// Spawns a detached task. A panic ends only this task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         match self {
             Self::Pool => mosaik_smol_pool::executor().spawn(task).detach(),

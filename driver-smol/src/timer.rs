@@ -1,4 +1,4 @@
-//! Timers that are cheap to move.
+//! A timer that is cheap to reset.
 
 use std::{
     future::Future,
@@ -7,57 +7,58 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A timer of the reactor that is late by up to a millisecond and never early.
+/// A reactor timer that fires up to a millisecond late and never early.
 ///
-/// QUIC moves its timers with every packet, nearly always to a later moment. Telling the reactor
-/// costs it a system call, and often a turn for nothing. So a later moment is only noted: the
-/// reactor fires at the earlier one, and the timer goes on from there. That is one useless wake-up
-/// per timeout instead of one per packet.
+/// QUIC resets its timers on every packet, nearly always to a later time, and updating the reactor
+/// costs a system call and often a wake-up. So a later deadline is only recorded: the reactor fires
+/// at the earlier one, and the timer is then armed again. That costs one spurious wake-up per
+/// timeout instead of one per packet.
 #[derive(Debug)]
 pub(crate) struct CoarseTimer {
     reactor: async_io::Timer,
-    /// Moments are whole milliseconds from here, so that timers fire together.
+    /// Deadlines are rounded up to whole milliseconds from this instant, so that timers fire
+    /// together.
     origin: Instant,
-    /// The moment at which the reactor will fire.
-    told: Option<Instant>,
+    /// The deadline that the reactor's timer is armed with.
+    armed_at: Option<Instant>,
     due: Option<Instant>,
 }
 
 impl CoarseTimer {
-    /// A timer that is off.
+    /// Creates a disarmed timer.
     pub(crate) fn new(origin: Instant) -> Self {
-        Self { reactor: async_io::Timer::never(), origin, told: None, due: None }
+        Self { reactor: async_io::Timer::never(), origin, armed_at: None, due: None }
     }
 
-    /// Moves the timer, or switches it off.
+    /// Sets the deadline, or disarms the timer with `None`.
     pub(crate) fn reset(&mut self, due: Option<Instant>) {
         self.due = due.and_then(|due| self.round_up(due));
         if let Some(due) = self.due
-            && self.told.is_none_or(|told| due < told)
+            && self.armed_at.is_none_or(|armed_at| due < armed_at)
         {
-            self.tell(due);
+            self.arm_reactor(due);
         }
     }
 
-    /// Ready once when the timer is due, which also switches it off.
+    /// Returns `Ready` once when the timer is due, which disarms it.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Some(due) = self.due {
             ready!(Pin::new(&mut self.reactor).poll(cx));
-            if self.told.take().is_none_or(|told| due <= told) {
+            if self.armed_at.take().is_none_or(|armed_at| due <= armed_at) {
                 self.due = None;
                 return Poll::Ready(());
             }
-            self.tell(due);
+            self.arm_reactor(due);
         }
         Poll::Pending
     }
 
-    fn tell(&mut self, at: Instant) {
-        self.told = Some(at);
+    fn arm_reactor(&mut self, at: Instant) {
+        self.armed_at = Some(at);
         self.reactor.set_at(at);
     }
 
-    /// The next whole millisecond; `None` if the clock cannot show it.
+    /// Rounds up to a whole millisecond. Returns `None` if the result overflows `Instant`.
     fn round_up(&self, at: Instant) -> Option<Instant> {
         let millis = at.saturating_duration_since(self.origin).as_nanos().div_ceil(1_000_000);
         self.origin.checked_add(Duration::from_millis(u64::try_from(millis).ok()?))

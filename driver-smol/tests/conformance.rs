@@ -1,7 +1,7 @@
-//! The conformance suite on smol, over QUIC on loopback: on the shared pool, driven by tasks and by the event loop, and with
-//! everything in one thread.
+//! Runs the conformance suite on smol over loopback QUIC: on the shared pool with both transports,
+//! and on a single thread.
 
-use std::{future::Future, sync::Arc};
+use std::sync::Arc;
 
 use mosaik_driver::{
     Config,
@@ -10,53 +10,32 @@ use mosaik_driver::{
 };
 use mosaik_driver_smol::{Executor, Smol, SmolRuntime, block_on};
 
-fn bound(runtime: &SmolRuntime, config: &Config) -> QuicTransport {
-    QuicTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+/// Defines a harness that runs this transport on the shared pool.
+macro_rules! pool_harness {
+    ($name:ident, $transport:ident) => {
+        struct $name;
+
+        impl Harness for $name {
+            type Runtime = SmolRuntime;
+            type Transport = $transport;
+
+            fn run<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(Self) -> F) {
+                block_on(scenario(Self));
+            }
+
+            fn runtime(&self) -> SmolRuntime {
+                Smol::default().runtime()
+            }
+
+            fn transport(&self, runtime: &SmolRuntime, config: &Config) -> $transport {
+                $transport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+            }
+        }
+    };
 }
 
-struct Pool;
-
-impl Harness for Pool {
-    type Runtime = SmolRuntime;
-    type Transport = QuicTransport;
-
-    fn run<F>(scenario: impl FnOnce(Self) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        block_on(scenario(Self));
-    }
-
-    fn runtime(&self) -> SmolRuntime {
-        Smol::default().runtime()
-    }
-
-    fn transport(&self, runtime: &SmolRuntime, config: &Config) -> QuicTransport {
-        bound(runtime, config)
-    }
-}
-
-struct Polled;
-
-impl Harness for Polled {
-    type Runtime = SmolRuntime;
-    type Transport = PolledTransport;
-
-    fn run<F>(scenario: impl FnOnce(Self) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        block_on(scenario(Self));
-    }
-
-    fn runtime(&self) -> SmolRuntime {
-        Smol::default().runtime()
-    }
-
-    fn transport(&self, runtime: &SmolRuntime, config: &Config) -> PolledTransport {
-        PolledTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
-    }
-}
+pool_harness!(Pool, QuicTransport);
+pool_harness!(Polled, PolledTransport);
 
 struct OneThread(Arc<Executor<'static>>);
 
@@ -64,10 +43,7 @@ impl Harness for OneThread {
     type Runtime = SmolRuntime;
     type Transport = QuicTransport;
 
-    fn run<F>(scenario: impl FnOnce(Self) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
+    fn run<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(Self) -> F) {
         let executor = Arc::new(Executor::new());
         block_on(executor.run(scenario(Self(Arc::clone(&executor)))));
     }
@@ -77,7 +53,7 @@ impl Harness for OneThread {
     }
 
     fn transport(&self, runtime: &SmolRuntime, config: &Config) -> QuicTransport {
-        bound(runtime, config)
+        QuicTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Nodes on every executor that a program may have.
+//! Tests that nodes run on each kind of executor that an application may use.
 
 use std::{
     collections::BTreeSet,
@@ -23,22 +23,22 @@ async fn node(network: NetworkId, runtime: Smol) -> Network {
         .expect("a node")
 }
 
-/// Runs two nodes that meet, exchange an item each way, and leave; returns the names of the threads
-/// they ran on.
+/// Runs two nodes that connect, exchange an item each way and shut down. Returns the names of the
+/// threads that they ran on.
 async fn two_nodes(runtime: Smol) -> BTreeSet<Option<String>> {
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let network = NetworkId::random();
     let (a, b) = (node(network, runtime.clone()).await, node(network, runtime).await);
-    b.discovery().sync_with(a.local().addr()).await.expect("they meet");
+    b.discovery().sync_with(a.local().addr()).await.expect("the nodes connect");
     for (from, to) in [(&a, &b), (&b, &a)] {
-        let looks = Arc::clone(&seen);
+        let recorded = Arc::clone(&seen);
         let producer = from
             .streams()
             .producer::<u64>()
             // The predicate runs in the event loop.
             .require(move |_| {
                 let name = thread::current().name().map(str::to_owned);
-                looks.lock().expect("no panic").insert(name);
+                recorded.lock().expect("no panic").insert(name);
                 true
             })
             .build()
@@ -58,7 +58,7 @@ fn this_thread() -> BTreeSet<Option<String>> {
     BTreeSet::from([thread::current().name().map(str::to_owned)])
 }
 
-fn are_of_the_pool(seen: &BTreeSet<Option<String>>) -> bool {
+fn are_pool_threads(seen: &BTreeSet<Option<String>>) -> bool {
     !seen.is_empty()
         && seen.iter().all(|name| name.as_ref().is_some_and(|name| name.starts_with("mosaik-smol")))
 }
@@ -66,17 +66,17 @@ fn are_of_the_pool(seen: &BTreeSet<Option<String>>) -> bool {
 #[test]
 fn in_block_on_tasks_run_on_the_shared_pool() {
     let seen = smol::block_on(two_nodes(Smol::default()));
-    assert!(are_of_the_pool(&seen), "{seen:?}");
+    assert!(are_pool_threads(&seen), "{seen:?}");
 }
 
 #[test]
-fn in_a_task_of_smol() {
+fn nodes_run_inside_a_smol_task() {
     let seen = smol::block_on(smol::spawn(two_nodes(Smol::default())));
-    assert!(are_of_the_pool(&seen), "{seen:?}");
+    assert!(are_pool_threads(&seen), "{seen:?}");
 }
 
 #[test]
-fn on_an_executor_of_the_caller_everything_runs_in_its_thread() {
+fn nodes_run_on_the_thread_of_a_custom_executor() {
     let executor = Arc::new(Executor::new());
     let here = Smol::on(Arc::clone(&executor));
     let seen = smol::block_on(executor.run(two_nodes(here)));
@@ -84,7 +84,7 @@ fn on_an_executor_of_the_caller_everything_runs_in_its_thread() {
 }
 
 #[test]
-fn on_the_global_executor_of_smol() {
+fn nodes_run_on_the_global_smol_executor() {
     let smol = Smol::spawning(|task: Pin<Box<dyn Future<Output = ()> + Send>>| {
         smol::spawn(task).detach();
     });
@@ -93,10 +93,10 @@ fn on_the_global_executor_of_smol() {
 }
 
 #[test]
-fn inside_of_another_runtime_without_timers_and_sockets() {
+fn nodes_run_inside_a_runtime_without_timers_or_io() {
     let other = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let seen = other.block_on(two_nodes(Smol::default()));
-    assert!(are_of_the_pool(&seen), "{seen:?}");
+    assert!(are_pool_threads(&seen), "{seen:?}");
 }
 
 /// A task that blocks stops neither the pool nor other nodes.
@@ -106,10 +106,10 @@ fn a_task_that_blocks_does_not_stop_the_pool() {
     for _ in 0..3 {
         let (go, stop) = std::sync::mpsc::channel();
         let (done, end) = futures::channel::oneshot::channel();
-        runtime.spawn(async move { done.send(stop.recv()).expect("somebody waits") });
-        runtime.spawn(async move { go.send(()).expect("it is blocked") });
+        runtime.spawn(async move { done.send(stop.recv()).expect("the receiver is alive") });
+        runtime.spawn(async move { go.send(()).expect("the other task is waiting") });
         assert_eq!(smol::block_on(end).expect("no panic"), Ok(()));
-        // Sockets and timers go on.
+        // Sockets and timers still work.
         smol::block_on(two_nodes(Smol::default()));
     }
 }

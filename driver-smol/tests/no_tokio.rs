@@ -1,5 +1,5 @@
-//! No tokio runs in a process whose nodes are on smol. The test is a program of its own, because it
-//! looks at the whole process.
+//! Checks that nodes on smol start no tokio runtime. This is a separate test binary because it
+//! inspects the whole process.
 
 #![cfg(target_os = "linux")]
 
@@ -26,7 +26,7 @@ async fn node(network: NetworkId) -> Network {
         .expect("a node")
 }
 
-/// The names of all threads of this process, as far as the system keeps them.
+/// Returns the names of all threads of this process, as truncated by the kernel.
 fn threads() -> Vec<String> {
     let tasks = fs::read_dir("/proc/self/task").expect("a process has threads");
     let name = |task: fs::DirEntry| fs::read_to_string(task.path().join("comm"));
@@ -34,7 +34,7 @@ fn threads() -> Vec<String> {
     names.map(|name| name.trim_end().to_owned()).collect()
 }
 
-/// The number of reactors: files through which this process waits for sockets.
+/// Returns the number of epoll descriptors that this process has open.
 fn reactors() -> usize {
     let files = fs::read_dir("/proc/self/fd").expect("a process has files");
     let target = |file: fs::DirEntry| fs::read_link(file.path());
@@ -43,20 +43,20 @@ fn reactors() -> usize {
 }
 
 #[test]
-fn no_tokio_runtime_and_no_reactor_of_tokio_exists() {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let judge = {
-        let asked = Arc::clone(&asked);
+fn no_tokio_runtime_or_reactor_is_started() {
+    let checks = Arc::new(AtomicUsize::new(0));
+    let check = {
+        let checks = Arc::clone(&checks);
         move || {
-            assert!(Handle::try_current().is_err(), "a tokio runtime runs this");
-            asked.fetch_add(1, Ordering::Relaxed);
+            assert!(Handle::try_current().is_err(), "this code must not run in a tokio runtime");
+            checks.fetch_add(1, Ordering::Relaxed);
         }
     };
     smol::block_on(async {
         let network = NetworkId::random();
         let (a, b) = (node(network).await, node(network).await);
-        b.discovery().sync_with(a.local().addr()).await.expect("they meet");
-        let in_loop = judge.clone();
+        b.discovery().sync_with(a.local().addr()).await.expect("the nodes connect");
+        let in_loop = check.clone();
         let producer = a
             .streams()
             .producer::<u64>()
@@ -70,15 +70,22 @@ fn no_tokio_runtime_and_no_reactor_of_tokio_exists() {
         producer.when().subscribed().await;
         producer.send(1).await.expect("sent");
         assert_eq!(consumer.next().await, Some(1));
-        judge();
+        check();
 
         let names = threads();
         let ours = |name: &String| name.starts_with("mosaik-smol");
         assert!(names.iter().any(ours), "{names:?}");
         assert!(!names.iter().any(|name| name.starts_with("tokio")), "{names:?}");
-        assert_eq!(reactors(), 3, "that of async-io, and two descriptors of the pool's");
+        assert_eq!(
+            reactors(),
+            3,
+            "expected one epoll descriptor for async-io and two for the pool"
+        );
         a.shutdown().await;
         b.shutdown().await;
     });
-    assert!(asked.load(Ordering::Relaxed) >= 2, "a handler was asked in the loop, and we were");
+    assert!(
+        checks.load(Ordering::Relaxed) >= 2,
+        "the check must run in the event loop and in the test"
+    );
 }

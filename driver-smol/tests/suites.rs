@@ -1,4 +1,4 @@
-//! The suites of `mosaik-driver` on smol.
+//! Runs the shared test suites of `mosaik-driver` on smol.
 
 #[path = "../../driver/tests/suites/mod.rs"]
 mod suites;
@@ -10,11 +10,11 @@ mod on {
 
     thread_local! {
         /// The runtime for the test of this thread.
-        static HERE: RefCell<Smol> = RefCell::default();
+        static CURRENT: RefCell<Smol> = RefCell::default();
     }
 
     pub(crate) fn runtime() -> SmolRuntime {
-        HERE.with_borrow(Clone::clone).runtime()
+        CURRENT.with_borrow(Clone::clone).runtime()
     }
 
     pub(crate) fn quinn() -> Arc<dyn quinn::Runtime> {
@@ -24,7 +24,7 @@ mod on {
     /// Runs a test and its nodes in this thread.
     pub(crate) fn one_thread(test: impl Future<Output = ()>) {
         let executor = Arc::new(Executor::new());
-        HERE.set(Smol::on(Arc::clone(&executor)));
+        CURRENT.set(Smol::on(Arc::clone(&executor)));
         block_on(executor.run(test));
     }
 
@@ -34,12 +34,12 @@ mod on {
     }
 
     /// A runtime whose only thread can be stopped at any point.
-    pub(crate) struct Mortal {
+    pub(crate) struct KillableRuntime {
         runtime: SmolRuntime,
         end: futures::channel::oneshot::Sender<()>,
     }
 
-    impl Mortal {
+    impl KillableRuntime {
         pub(crate) fn new() -> Self {
             let executor = Arc::new(Executor::new());
             let runtime = Smol::on(Arc::clone(&executor)).runtime();
@@ -53,8 +53,8 @@ mod on {
         }
 
         pub(crate) fn kill(self) {
-            self.end.send(()).expect("it lives");
-            // The tasks stay unfinished, so the node says no farewell.
+            self.end.send(()).expect("the executor thread is running");
+            // The tasks are never finished, so the node sends no leave message.
         }
     }
 }

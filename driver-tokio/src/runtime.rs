@@ -1,4 +1,4 @@
-//! tokio as a runtime of the event loop, and of quinn.
+//! Implements the runtime traits of the event loop and of quinn for tokio.
 
 use std::{
     fmt,
@@ -24,11 +24,12 @@ use tokio::{
 
 use crate::socket::Registered;
 
-/// A moment further away than any timer that matters; tokio's own limit is about two years.
-const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The maximum timer duration. It exceeds any real deadline and is below tokio's limit of about two
+/// years.
+const MAX_SLEEP: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// A tokio runtime, by its handle: tasks and timers also start where no runtime is entered, for
-/// instance in a destructor on a foreign thread.
+/// A handle of a tokio runtime. It can start tasks and timers outside the runtime's context, such
+/// as in a destructor on another thread.
 #[derive(Clone, Debug)]
 pub struct TokioRuntime {
     handle: Handle,
@@ -36,7 +37,7 @@ pub struct TokioRuntime {
 }
 
 impl TokioRuntime {
-    /// The runtime that runs the caller.
+    /// Returns the runtime that the caller is running on.
     ///
     /// # Panics
     /// Outside of a tokio runtime; see [`with_handle`](Self::with_handle).
@@ -51,20 +52,21 @@ impl TokioRuntime {
         Self { handle, origin: StdInstant::now() }
     }
 
-    /// The same runtime, for quinn.
+    /// Returns this runtime as a [`quinn::Runtime`].
     #[must_use]
     pub fn quinn(&self) -> Arc<dyn quinn::Runtime> {
         Arc::new(QuinnRuntime { handle: self.handle.clone() })
     }
 }
 
-/// What blocks stays in the driver's own pool. That of tokio drops what waits when the runtime ends, which may be
-/// the last writes of a store, and disks that hang would take all its threads from the program.
+/// Blocking work uses the driver's own pool. tokio's pool drops queued work at shutdown, which
+/// could lose a store's last writes, and a hung disk would take all its threads from the
+/// application.
 impl Runtime for TokioRuntime {
     type Timer = TokioTimer;
 
     fn now(&self) -> Now {
-        // A clock before 1970 is as wrong as one that stands still at 1970.
+        // Treat a wall clock before 1970 as the Unix epoch.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now { mono: self.mono(), wall: UnixMillis(wall.as_millis() as u64) }
     }
@@ -75,7 +77,7 @@ impl Runtime for TokioRuntime {
 
     fn timer(&self) -> TokioTimer {
         let _entered = self.handle.enter();
-        let sleep = Box::pin(sleep_until((self.origin + FAR).into()));
+        let sleep = Box::pin(sleep_until((self.origin + MAX_SLEEP).into()));
         TokioTimer { sleep, origin: self.origin, armed: false }
     }
 
@@ -92,7 +94,7 @@ impl Runtime for TokioRuntime {
     }
 }
 
-/// A timer of tokio. It has the resolution of a millisecond and fires late rather than early.
+/// The event loop's timer on tokio. It has millisecond resolution and never fires early.
 pub struct TokioTimer {
     sleep: Pin<Box<Sleep>>,
     origin: StdInstant,
@@ -103,7 +105,7 @@ impl Timer for TokioTimer {
     fn arm(&mut self, at: Option<Instant>) {
         self.armed = at.is_some();
         if let Some(at) = at {
-            let at = at.since(Instant::ZERO).min(self.origin.elapsed() + FAR);
+            let at = at.since(Instant::ZERO).min(self.origin.elapsed() + MAX_SLEEP);
             self.sleep.as_mut().reset((self.origin + at).into());
         }
     }
@@ -124,7 +126,8 @@ impl fmt::Debug for TokioTimer {
     }
 }
 
-/// quinn's own runtime for tokio, entered before every use, with a socket of ours.
+/// Wraps quinn's tokio runtime, to enter the runtime's context for each call and to use mosaik's
+/// UDP socket.
 #[derive(Debug)]
 struct QuinnRuntime {
     handle: Handle,

@@ -1,4 +1,4 @@
-//! The readiness of a UDP socket on tokio.
+//! Waits for a UDP socket to become readable or writable on tokio.
 
 #[cfg(not(unix))]
 mod portable;
@@ -33,7 +33,8 @@ impl Readiness for Registered {
             let received = self.try_read(|| {
                 let Received { count, emptied } = read()?;
                 last = emptied.then_some(count);
-                // This error makes tokio forget that the socket was readable, unless it became so again since.
+                // `WouldBlock` clears tokio's readiness flag, unless another packet has arrived
+                // since.
                 if emptied { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
             });
             match (received, last) {
@@ -50,6 +51,6 @@ impl Readiness for Registered {
     }
 
     async fn writable(&self) -> io::Result<()> {
-        self.room().await
+        self.wait_writable().await
     }
 }

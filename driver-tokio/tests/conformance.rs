@@ -1,6 +1,5 @@
-//! The conformance suite on tokio, over QUIC on loopback: driven by tasks, and by the event loop.
-
-use std::future::Future;
+//! Runs the conformance suite on tokio over loopback QUIC, with the task-based and the polled
+//! transport.
 
 use mosaik_driver::{
     Config,
@@ -19,49 +18,32 @@ fn run<F: Future<Output = ()>>(scenario: impl FnOnce() -> F) {
     runtime.block_on(scenario());
 }
 
-struct Tokio;
+/// Defines a harness that runs this transport.
+macro_rules! harness {
+    ($name:ident, $transport:ident) => {
+        struct $name;
 
-impl Harness for Tokio {
-    type Runtime = TokioRuntime;
-    type Transport = QuicTransport;
+        impl Harness for $name {
+            type Runtime = TokioRuntime;
+            type Transport = $transport;
 
-    fn run<F>(scenario: impl Fn(Self) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        run(|| scenario(Self));
-    }
+            fn run<F: Future<Output = ()> + Send + 'static>(scenario: impl Fn(Self) -> F) {
+                run(|| scenario(Self));
+            }
 
-    fn runtime(&self) -> TokioRuntime {
-        TokioRuntime::current()
-    }
+            fn runtime(&self) -> TokioRuntime {
+                TokioRuntime::current()
+            }
 
-    fn transport(&self, runtime: &TokioRuntime, config: &Config) -> QuicTransport {
-        QuicTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
-    }
+            fn transport(&self, runtime: &TokioRuntime, config: &Config) -> $transport {
+                $transport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+            }
+        }
+    };
 }
 
-struct Polled;
-
-impl Harness for Polled {
-    type Runtime = TokioRuntime;
-    type Transport = PolledTransport;
-
-    fn run<F>(scenario: impl Fn(Self) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        run(|| scenario(Self));
-    }
-
-    fn runtime(&self) -> TokioRuntime {
-        TokioRuntime::current()
-    }
-
-    fn transport(&self, runtime: &TokioRuntime, config: &Config) -> PolledTransport {
-        PolledTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
-    }
-}
+harness!(Tokio, QuicTransport);
+harness!(Polled, PolledTransport);
 
 mosaik_driver::conformance!(Tokio);
 

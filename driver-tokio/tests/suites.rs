@@ -1,4 +1,4 @@
-//! The suites of `mosaik-driver` on tokio.
+//! Runs the shared test suites of `mosaik-driver` on tokio.
 
 #[path = "../../driver/tests/suites/mod.rs"]
 mod suites;
@@ -25,9 +25,9 @@ mod on {
         Builder::new_multi_thread().enable_all().build().expect("a runtime").block_on(test);
     }
 
-    pub(crate) struct Mortal(Runtime);
+    pub(crate) struct KillableRuntime(Runtime);
 
-    impl Mortal {
+    impl KillableRuntime {
         pub(crate) fn new() -> Self {
             Self(Builder::new_multi_thread().enable_all().build().expect("a runtime"))
         }

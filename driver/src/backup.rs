@@ -24,6 +24,9 @@
 //! Empty hosts that were started first, and hosts restored from the same file, also merge into one
 //! cluster, unless they accept writes before they meet.
 //!
+//! An eventual collection is restored as it was, and then merges with the members that are still
+//! running. That undoes no write or removal which one of them has seen.
+//!
 //! ```no_run
 //! # use mosaik_driver::backup::{self, RestoreOptions};
 //! backup::save("data", "monday.backup", |_| {})?;
@@ -38,6 +41,7 @@
 //! the time of the restore in microseconds since 1970. That exceeds every earlier index, provided that
 //! the clock is right and a previously restored cluster averaged under a million writes per second.
 
+mod dir_reader;
 mod error;
 mod file;
 mod item;
@@ -46,7 +50,6 @@ mod online;
 mod rebuild;
 mod restoring;
 mod saving;
-mod source;
 
 #[cfg(feature = "conformance")]
 pub use self::rebuild::restore_disk;

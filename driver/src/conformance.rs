@@ -1,7 +1,7 @@
-//! The test suite that every driver passes: scenarios that run on any runtime and transport.
+//! The conformance test suite for drivers: scenarios that run on any runtime and transport.
 //!
-//! A driver implements [`Harness`] in a test and calls the macro [`conformance!`](macro@crate::conformance),
-//! which makes one `#[test]` of each scenario:
+//! A driver implements [`Harness`] in a test and calls the macro
+//! [`conformance!`](macro@crate::conformance), which generates one `#[test]` per scenario:
 //!
 //! ```text
 //! struct Tokio;
@@ -9,56 +9,55 @@
 //! mosaik_driver::conformance!(Tokio);
 //! ```
 //!
-//! A scenario starts nodes on a [`Bench`], which stands between them and the harness. The bench
-//! knows all links and can cut them, can make a node's wall clock jump, counts the tasks of every
-//! node, and keeps nodes of the scenario apart from all others (address books of their own). So
-//! nothing has to be asked of the operating system, and a scenario is the same on sockets and in a
-//! simulator.
-//! The name of a scenario begins with the rule of `docs/spec` that it holds.
+//! A scenario starts its nodes on a [`Bench`], which wraps the harness. The bench can drop
+//! connections, move a node's wall clock and count its tasks, and it isolates the scenario's nodes
+//! with their own discovery sources. So a scenario needs no privileges, and behaves the same on
+//! sockets and in a simulator. Its name starts with the id of the rule in `docs/spec` that it
+//! checks.
 //!
-//! No scenario sleeps in order to wait: it waits for a condition, by the runtime's own clock no
-//! longer than [`Bench::LIMIT`].
+//! Scenarios do not sleep to synchronize. They wait for a condition, for at most [`Bench::LIMIT`]
+//! on the runtime's clock.
 //!
-//! [`Tap`] shows the events and actions of a node as they happen. The [`scripts`] use it to compare
-//! a node's actions on this runtime with those on every other, line by line.
+//! [`Tap`] records the events and actions of a node. The [`scripts`] use it to check that a node's
+//! actions are identical on every runtime.
 
-mod bench;
 mod clock;
+mod fixture;
+mod partitions;
 pub mod scenarios;
 pub mod scripts;
-mod stores;
-mod tap;
+mod standalone;
 mod transcript;
-mod wires;
 
 use std::future::Future;
 
+#[doc(hidden)]
+pub use self::standalone::{StandaloneChannel, StandaloneLink, StandaloneTransport};
 pub use self::{
-    bench::{Bench, NodeOptions},
     clock::{BenchRuntime, BenchTimer},
-    stores::Stores,
-    tap::Tap,
-    wires::{BenchLink, BenchRead, BenchTransport, BenchWrite},
+    fixture::{Bench, NodeOptions},
+    partitions::{BenchLink, BenchRead, BenchTransport, BenchWrite},
 };
 use crate::{Config, runtime::Runtime, transport::Transport};
+pub use crate::{shared::event_tap::Tap, storage::store_factory::Stores};
 
 /// A runtime and a transport to be tested.
 pub trait Harness: Send + Sync + Sized + 'static {
-    /// The runtime.
+    /// The runtime under test.
     type Runtime: Runtime;
-    /// The transport.
+    /// The transport under test.
     type Transport: Transport;
 
-    /// Makes a harness and runs a scenario on its runtime to the end, once or several times. A panic
-    /// of the scenario is a panic of this call.
+    /// Creates a harness and runs a scenario to completion on its runtime, once or several times. A
+    /// panic in the scenario must propagate to the caller.
     fn run<F>(scenario: impl Fn(Self) -> F)
     where
         F: Future<Output = ()> + Send + 'static;
 
-    /// The runtime, for one node.
+    /// Creates the runtime handle for one node.
     fn runtime(&self) -> Self::Runtime;
 
-    /// A transport for a node with this configuration, on loopback or something like it.
+    /// Creates a transport for a node with this configuration, on loopback or a simulated network.
     fn transport(&self, runtime: &Self::Runtime, config: &Config) -> Self::Transport;
 }
 
@@ -70,8 +69,8 @@ where
     H::run(|harness| scenario(Bench::new(harness)));
 }
 
-/// One `#[test]` for each scenario of the [conformance suite](mod@crate::conformance), run by a
-/// [`Harness`](crate::conformance::Harness).
+/// Generates one `#[test]` for each scenario of the [conformance suite](mod@crate::conformance),
+/// run by a [`Harness`](crate::conformance::Harness).
 #[macro_export]
 macro_rules! conformance {
     ($harness:ty) => {

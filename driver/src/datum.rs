@@ -1,11 +1,12 @@
-//! Types whose values can travel on a stream.
+//! The [`Datum`] trait: how values are serialized for streams, functions (RPC) and groups.
 
 mod cbor;
-mod fields;
+mod field_hash;
+mod forward_macros;
 mod ordered;
-mod shape;
-mod staged;
-mod strict;
+mod schema_probe;
+mod stack_buffer;
+mod strict_serializer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
@@ -16,23 +17,27 @@ use mosaik_proto::{
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::cbor::Cbor;
-use self::fields::fields;
+use self::field_hash::fields;
 
-/// A type whose values can travel.
+/// A type whose values can be sent between nodes.
 ///
-/// Implemented for everything that is `Serialize + DeserializeOwned + Send + 'static`, with
-/// postcard as the encoding: small and fast, but without names, so both ends need the same type, and
-/// values with parts that are left out are refused. [`Cbor`] is for types that change. Implement it by hand
-/// for another encoding. Encoding and decoding run in the caller's task, not in the event loop.
+/// It is implemented for every `Serialize + DeserializeOwned + Send + 'static` type, using
+/// postcard. That encoding is compact and fast but has no field names, so both ends need the same
+/// type, and values with skipped fields are rejected. Use [`Cbor`] for types that evolve, or
+/// implement this trait by hand for another encoding.
+///
+/// Encoding and decoding run in the caller's task, not in the event loop.
 pub trait Datum: Sized + Send + 'static {
-    /// Why a value could not be encoded.
+    /// The error returned when a value cannot be encoded.
     type EncodeError: std::error::Error + Send + Sync + 'static;
-    /// Why bytes could not be decoded.
+    /// The error returned when bytes cannot be decoded.
     type DecodeError: std::error::Error + Send + Sync + 'static;
 
-    /// The stream of this type when no other is named: the id of its path. Programs that declare the
-    /// same type each for themselves meet as well if its name and its fields are the same and the crate
-    /// is another one. Name a stream to keep it apart, or to share it whatever becomes of the type.
+    /// Returns the default stream id of this type: a hash of its path.
+    ///
+    /// Programs that each declare the type in their own crate also connect, if its name and fields
+    /// are the same. Set an explicit stream id to separate streams of one type, or to keep the id
+    /// when the type is renamed.
     #[must_use]
     fn derived_stream_id() -> StreamId {
         core::any::type_name::<Self>().into()
@@ -61,24 +66,24 @@ pub trait Datum: Sized + Send + 'static {
     /// Encodes a value.
     ///
     /// # Errors
-    /// If this value has no encoding.
+    /// If the value cannot be represented in this encoding.
     fn encode(&self) -> Result<Bytes, Self::EncodeError>;
 
     /// Decodes a value from exactly these bytes.
     ///
     /// # Errors
-    /// If the bytes are not such a value.
+    /// If the bytes are not the encoding of one value.
     fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError>;
 
-    /// Decodes as [`decode`](Self::decode) does, for callers that do not want the reason of a failure. A result that may
-    /// hold a small error is copied in unaligned pieces, which takes longer than decoding a small value.
+    /// Like [`decode`](Self::decode), without the error. Copying a `Result` with a small error uses
+    /// unaligned moves, which cost more than decoding a small value.
     #[doc(hidden)]
     #[must_use]
     fn decode_or_none(bytes: &[u8]) -> Option<Self> {
         Self::decode(bytes).ok()
     }
 
-    /// Appends the encoding to `into`; what is there stays. On an error `into` may have grown.
+    /// Appends the encoding to `into`. After an error, `into` may hold a partial encoding.
     ///
     /// # Errors
     /// As [`encode`](Self::encode).
@@ -89,41 +94,42 @@ pub trait Datum: Sized + Send + 'static {
         Ok(())
     }
 
-    /// Encodes a value so that bytes have the order of values, where the type has the order of its parts.
+    /// Encodes a value so that the bytes sort like the values, provided that the type's `Ord` is
+    /// derived.
     ///
     /// # Errors
-    /// If this value has no such encoding.
+    /// If the value has no order-preserving encoding.
     #[doc(hidden)]
     fn encode_ordered(&self) -> Result<Bytes, Self::EncodeError> {
         self.encode()
     }
 
-    /// Decodes what [`encode_ordered`](Self::encode_ordered) made.
+    /// Decodes the output of [`encode_ordered`](Self::encode_ordered).
     ///
     /// # Errors
-    /// If the bytes are no such value.
+    /// If the bytes are not the ordered encoding of one value.
     #[doc(hidden)]
     fn decode_ordered(bytes: &[u8]) -> Result<Self, Self::DecodeError> {
         Self::decode(bytes)
     }
 
-    /// Fails if this encoding is known to be unreadable. Senders ask for the first value, in debug
-    /// builds for each.
+    /// Checks that an encoded value can be decoded. Senders call it for their first value, and in
+    /// debug builds for every value.
     ///
     /// # Errors
-    /// If such bytes do not decode.
+    /// If the bytes cannot be decoded.
     #[doc(hidden)]
     fn prove(_encoding: &[u8]) -> Result<(), Self::EncodeError> {
         Ok(())
     }
 
-    /// Advice about values that have no encoding; follows the error in messages.
+    /// Advice that is appended to encoding and decoding errors.
     #[doc(hidden)]
     const ADVICE: &'static str = "";
 }
 
-/// The type that names this stream; `None` if something else names it, or if the type's path is the
-/// same in all programs.
+/// Returns the path and field hash of `D` if `stream` is its default stream id. Returns `None` for
+/// another id, or if the type's path is the same in all programs.
 pub(crate) fn type_of<D: Datum>(stream: &StreamId) -> Option<StreamType> {
     let path = core::any::type_name::<D>();
     if *stream != StreamId::from(path) {
@@ -142,11 +148,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn former_fields(enums: &[(&[String], usize)]) -> u64 {
-        fields::former_fields::<T>(enums)
+        field_hash::former_fields::<T>(enums)
     }
 
     fn describe(root: &str, schema: &mut Schema) {
-        shape::describe::<T>(root, schema);
+        schema_probe::describe::<T>(root, schema);
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {
@@ -172,7 +178,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     #[inline]
     fn encode_into(&self, into: &mut BytesMut) -> Result<(), postcard::Error> {
-        staged::encode(self, into)
+        stack_buffer::encode(self, into)
     }
 
     fn encode_ordered(&self) -> Result<Bytes, postcard::Error> {
@@ -187,8 +193,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         Self::decode(encoding).map(drop)
     }
 
-    const ADVICE: &'static str = "; nobody could read it back: types with `skip_serializing_if`, `flatten`, \
-        `untagged` or `tag`, and values like those of `serde_json`, need an encoding with names, `Cbor<T>`";
+    const ADVICE: &'static str = "; the default encoding does not support `skip_serializing_if`, `flatten`, `untagged`, `tag` or `serde_json::Value`: wrap such types in `Cbor<T>`";
 }
 
 #[cfg(test)]
@@ -205,9 +210,9 @@ mod tests {
         c: Vec<u8>,
     }
 
-    /// A value that decodes as another one if its first field is left out.
+    /// Without its first field, this value would silently decode as a different one.
     #[test]
-    fn a_part_that_is_left_out_is_refused() {
+    fn a_skipped_field_is_rejected() {
         let skips = Skips { a: None, b: 1, c: vec![9, 0] };
         assert!(Skips::decode(&postcard::to_stdvec(&skips).unwrap()).is_ok());
         assert_eq!(skips.encode(), Err(postcard::Error::SerdeSerCustom));
@@ -218,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_decode_is_proved_so() {
+    fn prove_detects_an_undecodable_encoding() {
         #[derive(Serialize, Deserialize)]
         #[serde(untagged)]
         enum Untagged {

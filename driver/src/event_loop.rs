@@ -1,28 +1,32 @@
-//! The event loop: one task owns the node.
+//! The event loop: the single task that owns and drives the node.
 //!
 //! # Theory of operation
 //!
-//! Everything that can happen waits in bounded places (a channel's slot, a producer's lane, …), and
-//! each place that has news stands once in the inbox, by its id. The loop works in rounds. A round reads the clock,
-//! tells the node if a deadline has passed, and has a few turns. A turn takes the next id from the queue, asks the
-//! *side* that it belongs to (links, streams, functions, groups) for one event after the other, feeds each to the node,
-//! and has the sides carry out the actions of that step before the next. Places come round in order, so a
-//! loud peer fills its own slots only. After a bounded number of rounds the loop yields.
+//! Inputs wait in bounded queues (a channel's receive buffer, a producer's send queue, …). Each
+//! queue with pending input appears once in the inbox, by its id. The loop works in rounds. A round
+//! reads the clock, notifies the node of an expired deadline, and runs a few turns. A turn pops the
+//! next id from the inbox and asks the handler for links, streams, functions or groups for events.
+//! It feeds each event to the node and executes the resulting actions before the next one. Queues
+//! are served round-robin, so a busy peer fills only its own buffers. The loop yields after a
+//! bounded number of rounds.
 //!
-//! A side answers with events and takes what it is told to do. It never calls the node, nor another side:
-//! `execute.rs` is the table between them.
+//! A handler returns events and executes actions. It never calls the node or another handler;
+//! `execute.rs` dispatches between them.
 //!
-//! Whether a deadline passed is decided by the clock; the timer only wakes the loop.
+//! The clock decides whether a deadline has passed; the timer only wakes the loop.
 //!
-//! A transport may leave its sockets to the loop (`quic/polled.rs`). Then there are no tasks and no slots between a packet and
-//! the node: a round begins with the events of what has arrived, and ends by sending all answers together.
+//! A transport can let the loop poll its sockets directly (`quic/direct.rs`). Packets then reach
+//! the node without tasks or buffers: a round starts with the received events and ends by sending
+//! all output together.
 
-mod clocked;
-mod ending;
+mod deferred_start;
 mod execute;
-mod host;
-mod late;
+mod link_handler;
+mod node_requests;
+mod shutdown;
 mod start;
+pub(crate) mod start_quic;
+mod timer;
 
 use std::{
     future::Future,
@@ -39,52 +43,54 @@ use mosaik_proto::{
 };
 
 pub use self::start::start;
-use self::{clocked::Clocked, ending::Ending, host::Host};
+use self::{node_requests::NodeRequests, shutdown::Shutdown, timer::LoopTimer};
 use crate::{
-    book, functions, gateway, groups, links,
-    quic::Polled,
-    reach,
+    bootstrap, eventual, functions, groups,
+    quic::PolledDriver,
     runtime::{Runtime, Timer},
     streams,
-    sync::source::Source,
-    transport::Transport,
+    sync::event_source::Source,
+    transport::{Transport, nat_traversal, portmap},
 };
 
-/// Rounds before the loop lets others run. Few, so that applications read bulk while it is in the processor's cache.
+/// The number of rounds after which the loop yields. It is small, so that applications read bulk
+/// data while it is still in the CPU cache.
 const ROUNDS: usize = 3;
-/// Turns of a round, which share one reading of the clock and whose packets leave together.
+/// The maximum turns per round. They share one clock reading, and their packets are sent together.
 const TURNS: usize = 8;
-/// Events of a transport that are handled before the loop sends all answers.
+/// The maximum transport events that are handled before the loop flushes its output.
 const EVENTS: usize = 64;
-/// Events between two looks at the sockets: handshakes and signs of life do not wait for slow events.
+/// The number of events between two socket reads, so that slow events do not delay handshakes and
+/// keep-alives.
 const RECEIVE_EVERY: usize = 8;
-/// Time for the transport to close its links, after the node said its farewell.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// The grace period for the transport to close its connections after the leave message is sent.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// The event loop, as a future that ends when the node has stopped.
 struct EventLoop<R: Runtime, T> {
-    clock: Clocked<R>,
+    clock: LoopTimer<R>,
     node: Node,
     out: Outbox<node::Output>,
-    host: Host,
-    links: links::side::Side<R, T>,
-    streams: streams::side::Side,
-    functions: functions::side::Side<R>,
-    groups: groups::side::Side<R>,
-    books: book::side::Side,
-    members: Option<book::members::SavedMembers>,
-    reach: reach::side::Side<T>,
-    /// The end of the node, from its request until everything is delivered.
-    ending: Option<Ending>,
+    requests: NodeRequests,
+    links: link_handler::LinkHandler<R, T>,
+    streams: streams::loop_handler::LoopHandler,
+    functions: functions::loop_handler::LoopHandler<R>,
+    groups: groups::loop_handler::LoopHandler<R>,
+    eventual: eventual::loop_handler::LoopHandler,
+    books: bootstrap::loop_handler::Handler,
+    members: Option<bootstrap::saved_members::SavedMembers>,
+    reach: nat_traversal::loop_handler::Handler<T>,
+    /// The graceful shutdown in progress, from its request until everything is delivered.
+    shutdown: Option<Shutdown>,
     stopped: bool,
     #[cfg(feature = "conformance")]
-    tap: Option<Arc<dyn crate::conformance::Tap>>,
+    tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
 impl<R: Runtime, T: Transport> EventLoop<R, T> {
-    /// Has the node handle an event, and carries out all its actions.
+    /// Feeds one event to the node and executes the resulting actions.
     fn step(&mut self, event: node::Event) {
-        self.foretell(&event);
+        self.observe(&event);
         #[cfg(feature = "conformance")]
         if let Some(tap) = &self.tap {
             tap.event(self.clock.now, &event);
@@ -104,7 +110,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     fn turn(&mut self, source: Source) {
         let now = self.clock.now.mono;
         match source {
-            Source::Host => self.on_host(),
+            Source::Node => self.on_node_requests(),
             Source::Link(id) => {
                 let Some(mut turn) = self.links.link(id) else { return };
                 while let Some(event) = self.links.next_of_link(&mut turn, now) {
@@ -141,46 +147,54 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
                     self.step(event);
                 }
             }
+            Source::Eventual(collection) => {
+                for input in self.eventual.turn(collection) {
+                    self.step(node::Event::Eventual { collection, input });
+                }
+            }
         }
     }
 
-    /// Handles requests, our own entry, address books and shutdown.
-    fn on_host(&mut self) {
-        let end = self.host.take();
-        while let Some(event) = self.host.next().or_else(|| self.reach.next()) {
+    /// Handles node-wide input: requests, changes to the local entry, address lookups and shutdown.
+    fn on_node_requests(&mut self) {
+        let end = self.requests.take();
+        while let Some(event) = self.requests.next().or_else(|| self.reach.next()) {
             self.step(event);
         }
-        self.host.answer(&self.node, self.clock.now);
-        if let Some((farewell, by)) = end {
-            self.begin_end(farewell, by);
+        self.requests.answer(&self.node, self.clock.now);
+        if let Some((tombstone, by)) = end {
+            self.begin_shutdown(tombstone, by);
         }
     }
 
-    /// Ends the node: every handle resolves, and the transport closes its links.
+    /// Stops the node: resolves every pending handle and closes the transport's connections.
     fn stop(&mut self) {
         if std::mem::replace(&mut self.stopped, true) {
             return;
         }
         let publication = self.books.end();
-        self.host.shared.end();
+        self.requests.shared.end();
         self.streams.end();
         self.functions.end();
+        self.eventual.publish(&self.node, self.clock.now.mono);
+        let stored = self.eventual.stop();
         let closing = futures_util::future::join(self.links.close(), self.groups.stop());
-        let shared = Arc::clone(&self.host.shared);
+        let shared = Arc::clone(&self.requests.shared);
         let mut timer = self.clock.runtime.timer();
-        timer.arm(Some(self.clock.now.mono + LAST_WORDS));
+        timer.arm(Some(self.clock.now.mono + SHUTDOWN_GRACE));
         let unmapped =
-            gateway::unmapped(Arc::clone(&self.clock.runtime), Arc::clone(self.reach.cell()));
+            portmap::unmapped(Arc::clone(&self.clock.runtime), Arc::clone(self.reach.state()));
         self.clock.runtime.spawn(async move {
             drop(publication);
-            let patience = std::future::poll_fn(move |cx| timer.poll_fired(cx));
-            futures_util::future::select(pin!(closing), patience).await;
+            let timeout = std::future::poll_fn(move |cx| timer.poll_fired(cx));
+            futures_util::future::select(pin!(closing), timeout).await;
+            stored.await;
             unmapped.await;
             shared.stopped();
         });
     }
 
-    /// Does everything that is due by the clock.
+    /// Runs all timers that have expired.
     fn on_clock(&mut self) {
         let now = self.clock.now.mono;
         if self.node.deadline().is_some_and(|at| at <= now) {
@@ -191,18 +205,19 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             self.step(event);
         }
         self.groups.on_time(now);
+        self.eventual.on_time(now);
         if let Some(event) = self.reach.on_time(self.clock.now) {
             self.step(event);
         }
-        if self.ending.is_some() {
-            self.look_at_end();
+        if self.shutdown.is_some() {
+            self.check_shutdown();
         }
     }
 
-    /// Does what is due, what has arrived and what waits in the inbox, and sends what comes of it. True if there may be more
-    /// at once.
+    /// Runs one round: expired timers, received packets and the inbox, then flushes output. Returns
+    /// `true` if more work may be ready.
     fn round(&mut self) -> bool {
-        self.clock.look();
+        self.clock.read_clocks();
         if self.clock.may_be_due() {
             self.on_clock();
         }
@@ -210,49 +225,62 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         let mut turns = 0;
         while turns < TURNS
             && !self.stopped
-            && let Some(source) = self.host.shared.inbox.pop()
+            && let Some(source) = self.requests.shared.inbox.pop()
         {
             self.turn(source);
             turns += 1;
         }
-        if self.ending.is_some() && !self.stopped {
-            self.look_at_end();
+        if self.shutdown.is_some() && !self.stopped {
+            self.check_shutdown();
         }
         // Writes and closes have events of their own.
         more |= self.on_transport();
         more |= self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        self.eventual.publish(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));
+        self.requests.update_memory_gauge(if self.stopped {
+            0
+        } else {
+            self.node.memory_reserved()
+        });
         more || turns == TURNS
     }
 
-    /// Takes packets, if the loop drives the transport itself. True if there may be more at once.
+    /// Receives packets if the loop polls the transport directly. Returns `true` if more may be
+    /// ready.
     fn receive(&mut self) -> bool {
         self.links.polled().is_some_and(|polled| polled.receive(self.clock.now.mono))
     }
 
-    /// Feeds the events of a polled transport to the node. True if there may be more at once.
+    /// Feeds the events of a polled transport to the node. Returns `true` if more may be ready.
     fn on_transport(&mut self) -> bool {
         let mut more = false;
         for handled in 1..=EVENTS {
-            let Some(event) = self.links.polled().and_then(Polled::next) else { return more };
+            let Some(event) = self.links.polled().and_then(PolledDriver::next) else { return more };
             self.step(event);
-            // The event may be the last that the end of the node waits for.
-            more |= self.ending.is_some();
+            // This may be the last event that the shutdown was waiting for.
+            more |= self.shutdown.is_some();
             if handled % RECEIVE_EVERY == 0 {
-                self.clock.look();
+                self.clock.read_clocks();
                 more |= self.receive();
             }
         }
         true
     }
 
-    /// Arms the timer for the next deadline. True if it fired or the moment has passed.
+    /// Requeues the sources that yielded to other tasks. Returns `true` if there were any.
+    fn reschedule(&mut self) -> bool {
+        self.groups.reschedule() | self.eventual.reschedule()
+    }
+
+    /// Arms the timer for the next deadline. Returns `true` if it has fired.
     fn poll_deadline(&mut self, cx: &mut Context<'_>) -> bool {
-        let end = self.ending.as_ref().map(Ending::deadline);
+        let end = self.shutdown.as_ref().map(Shutdown::deadline);
         let polled = self.links.polled().and_then(|polled| polled.deadline());
         let all =
             [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];
-        self.clock.poll(earliest([earliest(all), Some(self.reach.deadline())]), cx)
+        let reach = Some(self.reach.deadline());
+        self.clock.poll(earliest([earliest(all), self.eventual.deadline(), reach]), cx)
     }
 }
 
@@ -261,11 +289,12 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
 impl<R: Runtime, T> Drop for EventLoop<R, T> {
     fn drop(&mut self) {
         if !self.stopped {
-            self.host.shared.end();
+            self.requests.shared.end();
             self.streams.end();
             self.functions.end();
             self.groups.end();
-            self.host.shared.stopped();
+            drop(self.eventual.stop());
+            self.requests.shared.stopped();
         }
     }
 }
@@ -277,19 +306,20 @@ impl<R: Runtime, T: Transport> Future for EventLoop<R, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        this.host.shared.inbox.register(cx.waker());
+        this.requests.shared.inbox.register(cx.waker());
         this.links.polled().iter().for_each(|polled| polled.watch(cx.waker()));
         for _ in 0..ROUNDS {
             let more = !this.stopped && this.round();
             if this.stopped {
                 return Poll::Ready(());
             }
-            // The waker is registered, so every later push wakes this task. `look_again` pushes, and so has it run once
-            // more behind all tasks that are ready now.
-            if !more && (this.groups.look_again() || !this.poll_deadline(cx)) {
+            // The waker is registered, so every later push wakes this task. `reschedule` pushes
+            // too, which runs the loop again after all tasks that are ready now.
+            if !more && (this.reschedule() || !this.poll_deadline(cx)) {
                 return Poll::Pending;
             }
         }
+        this.eventual.reschedule();
         cx.waker().wake_by_ref();
         Poll::Pending
     }

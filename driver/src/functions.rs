@@ -1,65 +1,68 @@
-//! Functions: typed calls to whoever serves them, without an address.
+//! Functions (RPC): typed calls that are routed by function id to any node that serves them.
 //!
 //! ```no_run
 //! # async fn example(network: &mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-//! // On any node, and on as many as you like:
+//! // On one or more nodes:
 //! let handler = network
 //!     .functions()
 //!     .handler()
 //!     .with_function_id("double")
 //!     .serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) })?;
 //!
-//! // On any other:
+//! // On any other node:
 //! let double = network.functions().caller::<u64, u64, ()>().with_function_id("double").build();
 //! assert_eq!(double.call(21).await?, 42);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! A call goes to the handler from which the answer is expected first, by the answers before and by the calls that are
-//! under way. If that one refuses it or is lost, the next one gets it. The function's own error is an answer: nobody else
-//! is asked then.
+//! Calls are load balanced: each goes to the handler that is expected to respond first, based on
+//! recent response times and calls in flight. If that handler rejects the call or disconnects, the
+//! call is retried on the next one. An error that the function returns is a response and is not
+//! retried.
 //!
-//! # Once or more
+//! # Retries and idempotency
 //!
-//! A handler that is lost with a call may have run it, and the next one runs it again. Where that matters use
-//! [`Caller::call_once`]: a retry with the same key does not run again, and [`CallError::may_have_run`] says what is not known.
+//! A handler that disconnects during a call may already have run it, and the retry runs it again.
+//! If that is not acceptable, use [`Caller::call_once`]: a retry with the same idempotency key does
+//! not run again. [`CallError::may_have_run`] tells whether a failed call may have had effects.
 //!
 //! # Compared with mosaik 0.4.2
 //!
-//! Programs written for that version compile. Validators of tickets are no part of a function's id any more, so keys may
-//! change while nodes run; each end judges the other by its own. All calls of two nodes share one link.
+//! Programs written for that version compile. Ticket validators are no longer part of a function's
+//! id, so keys can be rotated while nodes run; each side checks the other with its own validators.
+//! All calls between two nodes share one connection.
 
-mod answers;
+mod byte_pipe;
 pub mod caller;
-mod cell;
+mod caller_state;
 mod definition;
 mod error;
-mod flow;
 mod handle;
 pub mod handler;
+pub(crate) mod loop_handler;
 mod metrics;
 mod outbox;
 pub(crate) mod registry;
-mod requests;
-pub(crate) mod side;
 mod stats;
-mod streamed;
-mod when;
+mod streaming_client;
+mod streaming_server;
+mod upload_stream;
+mod wait_conditions;
 
 pub use mosaik_proto::ids::FunctionId;
 
 pub use self::{
-    answers::Answers,
     caller::Caller,
     definition::{CallContext, Function, FunctionDef},
     error::{CallError, Rejection},
     handle::Functions,
     handler::Handler,
-    requests::{Requests, UploadError},
+    streaming_client::Answers,
+    upload_stream::{Requests, UploadError},
 };
 
-/// States of callers, and futures that wait for them.
+/// The status of a caller, and futures that wait for it to change.
 pub mod status {
-    pub use super::when::{HandlerConditions, When};
+    pub use super::wait_conditions::{HandlerConditions, When};
 }

@@ -1,53 +1,56 @@
-//! The runtime-neutral half of mosaik: one event loop, one QUIC transport, all handles.
+//! The runtime-neutral part of mosaik: the event loop, the QUIC transport and all handles.
 //!
-//! A driver crate adds a runtime: [`runtime::Runtime`] (a clock, a timer, a spawn) and the
-//! constructors. This crate names no runtime, nor its channels; it uses one through that trait and
-//! [`transport`] only. Decisions of the protocols are in `mosaik-proto`: the loop feeds events to a
-//! [`Node`](mosaik_proto::node::Node) and carries out its actions.
+//! An adapter crate adds constructors and implements [`runtime::Runtime`] (a clock, a timer and
+//! spawning). This crate depends on no async runtime, and uses one only through that trait and
+//! [`transport`]. Protocol decisions are made in `mosaik-proto`: the event loop feeds events to a
+//! [`Node`](mosaik_proto::node::Node) and executes its actions.
 //!
-//! # Reading order
+//! # Source layout
 //!
-//! 1. [`runtime`] and [`transport`]: the two seams to the outside; [`quic`], the transport we ship.
-//! 2. `event_loop`: its turns; `event_loop/execute.rs`, where actions become calls; `links`, the pumps.
-//! 3. [`streams`], [`groups`], [`discovery`] and `network`: what applications hold, each feature with what
-//!    it shares with the loop; `sync`, the primitives between them.
-//! 4. `background`: where all that blocks is done. [`book`]: how nodes of one host find each other. [`storage`]: what groups keep on disk. `home`: the
-//!    data directory of a node. [`backup`]: saving and restoring it.
+//! Each module imports only modules that are listed above it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `sync` | queues and notifications between handles and the event loop |
+//! | [`runtime`] | the interface to an async runtime, clocks, and the pool for blocking work |
+//! | `datum` | serialization of the application's types |
+//! | `telemetry` | metrics, the Prometheus exporter and distributed tracing |
+//! | [`storage`] | the write-ahead log and snapshot files |
+//! | `shared` | the state that a node's handles share: peer catalog, zones, data directory |
+//! | [`transport`] | the interface to a transport, I/O tasks, NAT traversal and port mapping |
+//! | [`quic`] | the two QUIC transports: `direct` (the default) and `tasks` |
+//! | [`discovery`], [`streams`], [`functions`], [`groups`] | the handles of each feature |
+//! | `eventual` | the untyped replicas of eventual collections |
+//! | `bootstrap` | finding the first peers: address books ([`book`]), DNS seeds and the DHT |
+//! | `network` | [`Network`], its builder, and [`inspect`] |
+//! | [`backup`] | backup and restore |
+//! | `event_loop` | the task that drives the node; `event_loop/execute.rs` executes its actions |
+//! | `conformance` | the test suite for runtimes and transports |
+//!
+//! There are two exceptions: a hidden method of `Transport` returns the sockets of the default QUIC
+//! transport, and `quic` re-exports the function that starts a node on it.
 #![forbid(unsafe_code)]
 
-mod background;
 pub mod backup;
-pub mod book;
-mod buffers;
-mod clock;
+mod bootstrap;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod datum;
 pub mod discovery;
 mod event_loop;
+#[doc(hidden)]
+pub mod eventual;
 pub mod functions;
-mod gateway;
 pub mod groups;
-mod guard;
-mod home;
-pub mod inspect;
-mod links;
-mod metrics;
 mod network;
-mod one_or_many;
-#[cfg(feature = "prometheus")]
-mod prometheus;
 pub mod quic;
-mod reach;
 pub mod runtime;
 mod shared;
 pub mod storage;
 pub mod streams;
-mod switch;
 mod sync;
-mod trace;
+mod telemetry;
 pub mod transport;
-mod zones;
 
 pub use self::{
     datum::{Cbor, Datum},
@@ -59,8 +62,11 @@ pub use self::{
         config::Config,
         error::Error,
     },
-    one_or_many::{OneOrMany, Variant},
+    shared::one_or_many::{OneOrMany, Variant},
 };
+
+#[doc(inline)]
+pub use self::{bootstrap::address_book as book, network::inspect};
 
 pub use mosaik_proto::tickets;
 #[cfg(feature = "otel")]

@@ -1,11 +1,13 @@
-//! A running node.
+//! The handle of a running node, [`Network`].
 
 pub(crate) mod admission;
 pub(crate) mod builder;
 pub(crate) mod config;
+mod diagnose;
 pub(crate) mod error;
+pub mod inspect;
 mod retire;
-mod why;
+pub(crate) mod secrets;
 
 use std::{
     fmt,
@@ -19,47 +21,51 @@ use std::{
 use futures_util::future::{Either, select};
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits, reach::Reachability};
 
-use self::admission::Admission;
-use crate::{
-    discovery::handle::Discovery,
-    functions::{self, Functions},
-    groups::{self, Groups},
+use self::{
+    admission::Admission,
     inspect::{
         Inspection, Report, Request,
         reporter::{Reporter, Served},
     },
-    reach::cell::ReachCell,
-    shared::{Life, Shared},
+};
+use crate::{
+    discovery::handle::Discovery,
+    eventual,
+    functions::{self, Functions},
+    groups::{self, Groups},
+    shared::{Lifecycle, Shared},
     streams::{self, Streams},
-    sync::cell::Watched,
+    sync::watch::Watched,
+    transport::nat_traversal::state::ReachState,
 };
 
-/// A running node on any runtime. Driver crates start it as their
-/// [`NetworkOn`](builder::NetworkOn). Clones are the same node.
+/// A running node, independent of the async runtime. Driver crates start one as a
+/// [`NetworkOn`](builder::NetworkOn). Clones refer to the same node.
 ///
-/// Dropping the last clone ends the node: accepted items are delivered, a signed farewell is sent and
-/// the links are cut, in the background. [`shutdown`](Self::shutdown) does the same at once, even if
-/// there are other clones, and can be awaited: a program that ends right behind it has to do that.
-/// Producers, consumers and other handles may outlive the node; they resolve as closed.
+/// Dropping the last clone shuts the node down in the background: it delivers accepted items, sends
+/// a signed leave message and closes its connections. [`shutdown`](Self::shutdown) does the same
+/// even if other clones exist, and can be awaited. A program must await it before it exits, or the
+/// last items may be lost. Producers, consumers and other handles may outlive the node; they then
+/// report that they are closed.
 #[derive(Clone)]
 pub struct Network {
     shared: Arc<Shared>,
-    /// Dropped with the last clone.
-    _owned: Arc<Owned>,
+    /// Shuts the node down when the last clone is dropped.
+    _shutdown_guard: Arc<ShutdownGuard>,
     local: LocalNode,
     discovery: Discovery,
     streams: Streams,
     functions: Functions,
     groups: Groups,
     admission: Admission,
-    reach: Arc<ReachCell>,
+    reach: Arc<ReachState>,
     reporter: Arc<Reporter>,
 }
 
 impl Network {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        reach: Arc<ReachCell>,
+        reach: Arc<ReachState>,
         inspection: Option<Inspection>,
         streams: Arc<streams::registry::Registry>,
         functions: Arc<functions::registry::Registry>,
@@ -71,6 +77,7 @@ impl Network {
             reach: Arc::clone(&reach),
             streams: Streams { registry: streams },
             functions: Functions { registry: functions },
+            eventual: Arc::new(eventual::Registry::new(&groups)),
             groups: Groups { registry: groups },
         });
         Self {
@@ -81,87 +88,117 @@ impl Network {
             groups: reporter.groups.clone(),
             admission: Admission { shared: Arc::clone(&shared) },
             reach,
-            _owned: Arc::new(Owned { shared: Arc::clone(&shared), _reports: reporter.serve() }),
+            _shutdown_guard: Arc::new(ShutdownGuard {
+                shared: Arc::clone(&shared),
+                _reports: reporter.serve(),
+            }),
             reporter,
             shared,
         }
     }
 
-    /// The network that the node is in.
+    /// Returns the id of the network that this node belongs to.
     #[must_use]
     pub fn network_id(&self) -> &NetworkId {
         &self.shared.network
     }
 
-    /// The node itself.
+    /// Returns this node's identity and addresses.
     #[must_use]
     pub const fn local(&self) -> &LocalNode {
         &self.local
     }
 
-    /// The catalog of peers, and our own entry.
+    /// Returns the discovery API: the catalog of known peers, and this node's own entry.
     #[must_use]
     pub const fn discovery(&self) -> &Discovery {
         &self.discovery
     }
 
-    /// Producers and consumers.
+    /// Returns the streams (pub/sub) API, which creates producers and consumers.
     #[must_use]
     pub const fn streams(&self) -> &Streams {
         &self.streams
     }
 
-    /// Functions that nodes serve and call.
+    /// Returns the functions (RPC) API, which creates handlers and callers.
     #[must_use]
     pub const fn functions(&self) -> &Functions {
         &self.functions
     }
 
-    /// Groups of nodes that agree on one order of commands.
+    /// Returns the groups API, which joins Raft clusters that replicate a state machine.
     #[must_use]
     pub const fn groups(&self) -> &Groups {
         &self.groups
     }
 
-    /// The rules for peers that want a link with this node.
+    /// Returns the registry of eventual collections, for `mosaik-collections`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn eventual(&self) -> &Arc<eventual::Registry> {
+        &self.reporter.eventual
+    }
+
+    /// Returns the admission rules, which decide which peers may connect to this node.
     #[must_use]
     pub const fn admission(&self) -> &Admission {
         &self.admission
     }
 
-    /// The node's belief about how others reach it, and the way of each of its links. As text it gives the reason.
+    /// Returns whether this node is publicly reachable, as far as it knows, and the path that each
+    /// of its connections takes. The `Display` output includes the reason.
     #[must_use]
     pub fn reachability(&self) -> Reachability {
         self.reach.status.read(Reachability::clone)
     }
 
-    /// Resolves when the node can be reached by others. This is at once, because its sockets are
-    /// bound when it exists; only a node that waits for its data directory takes longer.
+    /// Resolves when peers can connect to this node. Cancel safe.
+    ///
+    /// This is normally immediate, because the sockets are bound when the node is built. It takes
+    /// longer only while the node waits for another process to release its data directory.
     pub async fn online(&self) {
-        self.shared.begun().await;
+        self.shared.started().await;
     }
 
-    /// The report that `mosaik top` would get of this node, whoever may inspect it. `None` once the node has ended.
-    /// Cancel safe.
+    /// Returns the report that `mosaik top` would show for this node, even if remote inspection is
+    /// disabled. Returns `None` once the node has shut down. Cancel safe.
     pub async fn inspect(&self) -> Option<Report> {
         self.reporter.report(Request::FULL).await
     }
 
-    /// Ends the node. Resolves when calls in flight have finished, accepted items were delivered, peers
-    /// have been told and nothing of the node runs any more: a program may end right behind it. Later calls wait for the same
-    /// end. Cancel safe: the end goes on.
+    /// Shuts the node down gracefully.
     ///
-    /// New calls go to other handlers. Calls in flight, in both directions, and consumers that do not
-    /// take their items are waited for [`limits::DELIVERY`] long. Functions that still run are then
-    /// stopped; the log and the producers' events tell which consumer missed what.
-    /// [`shutdown_within`](Self::shutdown_within) sets another time.
+    /// Resolves when calls in flight have finished, accepted items have been delivered, peers have
+    /// been notified and all of the node's tasks have stopped. The program can then exit. Calling
+    /// this again waits for the same shutdown.
+    ///
+    /// New calls go to other handlers. Incoming and outgoing calls in flight and slow consumers get
+    /// [`limits::DELIVERY`] to finish; [`shutdown_within`](Self::shutdown_within) sets a different
+    /// timeout. After that, running functions are cancelled, and the log and the producers' events
+    /// report which consumers missed which items.
+    ///
+    /// # Cancel safety
+    /// The shutdown starts when this method is called, and continues if the future is dropped.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let producer = network.streams().produce::<u64>();
+    /// producer.send(42).await?;
+    /// network.shutdown().await; // Delivers the item before the program exits.
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn shutdown(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.shutdown_within(limits::DELIVERY)
     }
 
-    /// Ends the node as [`shutdown`](Self::shutdown) does, with this much time for calls and deliveries; with
-    /// zero none are waited for. The farewells behind them take up to a second or two more. A later
-    /// call can make the time shorter, not longer.
+    /// Like [`shutdown`](Self::shutdown), but waits at most `deliveries` for calls in flight and
+    /// undelivered items. Zero does not wait for them.
+    ///
+    /// Notifying peers afterwards takes up to two more seconds. A later call can shorten the
+    /// timeout, but cannot extend it.
     pub fn shutdown_within(
         &self,
         deliveries: Duration,
@@ -170,19 +207,19 @@ impl Network {
         self.closed()
     }
 
-    /// Resolves when the node has ended, for any reason. Cancel safe.
+    /// Resolves when the node has stopped, for any reason. Does not start a shutdown. Cancel safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         stopped(Arc::clone(&self.shared))
     }
 }
 
-/// The life of a node, which all clones of a [`Network`] own together.
-struct Owned {
+/// A guard that all clones of a [`Network`] share. Dropping it shuts the node down.
+struct ShutdownGuard {
     shared: Arc<Shared>,
     _reports: Option<Served>,
 }
 
-impl Drop for Owned {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         self.shared.shut_down(limits::DELIVERY);
     }
@@ -197,66 +234,71 @@ impl fmt::Debug for Network {
     }
 }
 
-/// The node itself: its identity and its addresses.
+/// The identity and addresses of the local node.
 #[derive(Clone)]
 pub struct LocalNode {
     shared: Arc<Shared>,
 }
 
 impl LocalNode {
-    /// The id of this node.
+    /// Returns this node's peer id.
     #[must_use]
     pub fn id(&self) -> PeerId {
         self.shared.me
     }
 
-    /// The network that the node is in.
+    /// Returns the id of the network that this node belongs to.
     #[must_use]
     pub fn network_id(&self) -> &NetworkId {
         &self.shared.network
     }
 
-    /// The addresses at which the node can be reached.
+    /// Returns this node's id and the addresses at which peers can reach it.
     #[must_use]
     pub fn addr(&self) -> EndpointAddr {
         self.shared.me().address().clone()
     }
 
-    /// Resolves as [`Network::online`] does.
+    /// Resolves when peers can connect to this node; see [`Network::online`].
     pub async fn online(&self) {
-        self.shared.begun().await;
+        self.shared.started().await;
     }
 
-    /// Runs work that may block, such as a question to a slow device, where the node's runtime wants it, and
-    /// resolves to its result. The work goes on if nobody waits for it. A panic of it reaches who waits.
+    /// Runs blocking work, such as a request to a slow device, on the runtime's blocking pool, and
+    /// resolves to its result.
+    ///
+    /// Once started, the work continues even if the future is dropped. If the work panics, the
+    /// panic is resumed in the task that awaits the future.
     pub fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send + 'static {
         let background = self.shared.background.clone();
         async move {
-            let result = background.ask(|| panic::catch_unwind(AssertUnwindSafe(work))).await;
+            let result =
+                background.run_and_wait(|| panic::catch_unwind(AssertUnwindSafe(work))).await;
             result.unwrap_or_else(|panic| panic::resume_unwind(panic))
         }
     }
 
-    /// Resolves to true after this much time by the node's clock, or to false as soon as the node has ended.
+    /// Sleeps for `time` on the node's clock. Resolves to `true` when the time has passed, or to
+    /// `false` as soon as the node stops.
     pub fn sleep(&self, time: Duration) -> impl Future<Output = bool> + Send + 'static {
         let shared = Arc::clone(&self.shared);
         async move {
-            let rung = Arc::new(Watched::new(false));
-            let (bell, ended) = (Arc::clone(&rung), stopped(Arc::clone(&shared)));
+            let fired = Arc::new(Watched::new(false));
+            let (signal, ended) = (Arc::clone(&fired), stopped(Arc::clone(&shared)));
             let at = shared.background.now() + time;
-            shared.background.call_at(at, ended, move || bell.change(|rung| *rung = true));
-            let ring = pin!(rung.until(|rung| rung.then_some(())));
-            matches!(select(ring, pin!(stopped(shared))).await, Either::Left(_))
+            shared.background.call_at(at, ended, move || signal.change(|fired| *fired = true));
+            let expired = pin!(fired.until(|fired| fired.then_some(())));
+            matches!(select(expired, pin!(stopped(shared))).await, Either::Left(_))
         }
     }
 }
 
-/// Resolves when a node has ended.
+/// Resolves when the node has stopped.
 async fn stopped(shared: Arc<Shared>) {
-    shared.life.until(|life| (*life == Life::Stopped).then_some(())).await;
+    shared.lifecycle.until(|lifecycle| (*lifecycle == Lifecycle::Stopped).then_some(())).await;
 }
 
 impl fmt::Display for LocalNode {

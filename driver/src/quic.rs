@@ -1,96 +1,105 @@
-//! The transport that we ship: links over QUIC, for every async runtime.
+//! The QUIC transport, which works with any async runtime.
 //!
-//! # Theory of operation
+//! A *link* is a QUIC connection to a peer, and a *channel* is a bidirectional stream on it. There
+//! are two implementations, which are wire-compatible.
 //!
-//! Nodes on tokio and smol have their event loop drive QUIC (`polled.rs`, ADR 0012), under the same rules as below.
+//! # The default transport
 //!
-//! A [`QuicTransport`] owns one UDP socket, and on it one quinn endpoint, per address that it was
-//! told to listen at. Clocks, timers, tasks and socket readiness come from the `quinn::Runtime`
-//! that it is given, so this module names no runtime.
+//! By default, a node's event loop polls `quinn-proto` and the UDP sockets directly (`direct.rs`,
+//! ADR 0012). A packet is received, handled and answered in one iteration of the loop, without a
+//! task switch.
 //!
 //! ```text
-//!             dial ──► Race: addresses 100 ms apart, first success wins ──┐
-//!                                                                         ▼
-//!  UDP socket ── Endpoint                                              QuicLink ──► QuicRead
-//!                                                                         ▲         QuicWrite
-//!             others ──► Lobby: bounded permits, 5 s each ─ accept ───────┘
+//!  UDP sockets ◄──► QUIC engine ──► received data ─────────────────► node
+//!                        ▲                                            │
+//!                        └── send window ◄── scheduler ◄── channels ◄─┘
 //! ```
 //!
-//! **Identity.** TLS 1.3 with raw ed25519 keys on both sides; the key *is* the
-//! [`PeerId`](mosaik_proto::PeerId) (`tls.rs`). A dial succeeds with the dialled key or not at
-//! all. In TLS 1.3 the dialler finishes first: a link that was dialled is no proof that the
-//! listener accepted it. The hello of the core is. There is no resumption and no early data.
+//! **Scheduling.** When a link's send window is full, channels with a backlog take equal turns
+//! (deficit round robin). A channel that sends little skips the queue, so heartbeats and small
+//! calls do not wait behind bulk data.
 //!
-//! **Strangers.** A handshake takes a permit until its link is admitted
-//! ([`Link::admitted`](crate::transport::Link::admitted)) or ends. The permits are
-//! [`LinkLimits`](mosaik_proto::links::LinkLimits), in all and per source; when half of them are
-//! taken senders prove their address first, and who gets none is refused, which the dialler sees
-//! as [`BUSY`](mosaik_proto::wire::CloseCode::BUSY). Until a link is admitted its windows are
-//! small. Admission is not decided here.
+//! **Windows.** A link's send window follows its congestion window, and its receive window follows
+//! the rate of incoming data. Growth above the minimum comes out of a quarter of the node's memory
+//! budget, and is returned when the link no longer needs it. `CongestionControl` selects the
+//! congestion controller.
 //!
-//! **Silence.** Links send something every [`KEEP_ALIVE`] and are down after [`IDLE_MAX`] without
-//! a packet; quinn counts anew from its own next sign of life, so it takes up to 1.5 s more. Errors of
-//! sockets are lost packets: interfaces may vanish and return. A socket that gives nothing but errors is
-//! dead, and its port is bound anew (`port.rs`).
+//! # The task-based transport
 //!
-//! **Closing.** A close carries a [`CloseCode`](mosaik_proto::wire::CloseCode) and its name. What
-//! is dropped instead of closed says so: a transport or a channel with `CANCELLED`; a link whose
-//! last handle was dropped arrives as `UNEXPECTED`.
+//! [`QuicTransport`] runs one quinn endpoint per socket on the tasks of a `quinn::Runtime`. It
+//! exposes each connection as a `QuicLink`, and queues incoming ones until they are accepted. Its
+//! windows are fixed, and it has no scheduler.
 //!
-//! # Bounds per link
+//! # Behaviour of both transports
 //!
-//! | what | bound |
-//! |---|---|
-//! | channels that the other end may have open | from [`LINK_CHANNELS`] on twice what it uses, up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) |
-//! | bytes received and not read, per channel | [`CHANNEL_WINDOW`] |
-//! | bytes received and not read, all channels | [`LINK_WINDOW`] |
-//! | the same before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] |
-//! | bytes sent and not acknowledged | [`SEND_WINDOW`] |
+//! **Authentication.** Both sides use TLS 1.3 with raw ed25519 keys, and the public key is the
+//! [`PeerId`](mosaik_proto::PeerId). A dial tries the peer's addresses `DIAL_STAGGER` apart, and
+//! the first handshake with the expected key wins. The dialler finishes its handshake first, so
+//! only the peer's hello message confirms that the link was accepted. Session resumption and early
+//! data are disabled.
+//!
+//! **Handshake limits.** An incoming connection holds a permit until the node admits it
+//! ([`Link::admitted`](crate::transport::Link::admitted)) or it closes.
+//! [`LinkLimits`](mosaik_proto::links::LinkLimits) limits the permits in total and per source. Once
+//! half are taken, senders must first validate their address with a QUIC Retry. A dialler that gets
+//! no permit is refused with [`BUSY`](mosaik_proto::wire::CloseCode::BUSY).
+//!
+//! **Timeouts.** An idle link sends a packet every [`KEEP_ALIVE`], and a link times out after
+//! [`IDLE_MAX`] without receiving one. Detection can take 1.5 s longer, because the first
+//! keep-alive restarts quinn's idle timer. Links through a relay use longer times. Socket errors
+//! count as packet loss, so interfaces may disappear and return. A socket that fails persistently
+//! is rebound.
+//!
+//! **Closing.** A close carries a [`CloseCode`](mosaik_proto::wire::CloseCode) and its name.
+//! Dropping a transport or a channel half closes it with `CANCELLED`. If the last handle of a
+//! `QuicLink` is dropped, the peer sees `UNEXPECTED`.
+//!
+//! # Limits per link
+//!
+//! | Limit | Default transport | `QuicTransport` |
+//! |---|---|---|
+//! | Channels that the peer may open | [`LINK_CHANNELS`], doubling with use up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) | the same |
+//! | Receive window of a channel | limited by the link's window | [`CHANNEL_WINDOW`] |
+//! | Receive window of the link | at least [`LINK_WINDOW`] | `LINK_WINDOW` |
+//! | Before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] | the same |
+//! | Unacknowledged bytes | up to three congestion windows, at least 64 KiB; 128 KiB more for channels that send little | [`SEND_WINDOW`] |
 
 mod addrs;
-mod allowance;
-mod channel;
-mod close;
-mod config;
-mod dial;
-mod engine;
-mod given_back;
-mod handshakes;
-mod ids;
-mod incoming;
+mod bind_retry;
+mod close_reason;
+pub(crate) mod config;
+mod congestion;
+mod connection_ids;
+mod crypto;
+mod direct;
+mod handshake_limit;
 mod interfaces;
-mod link;
 mod loopback;
-mod packets;
-mod polled;
-mod port;
-mod routes;
+mod mtu;
+mod relay_socket;
+mod route_check;
 mod socket;
-mod start;
-mod timer;
+mod stream_limit;
+mod tasks;
 mod tls;
-mod transport;
-mod tunnel;
 #[doc(hidden)]
 pub mod udp;
 
 #[cfg(feature = "conformance")]
-pub(crate) use self::polled::Hand;
+pub(crate) use self::direct::LinkHook;
+#[doc(hidden)]
+pub use self::direct::{PolledTransport, Sockets};
+pub(crate) use self::{bind_retry::wait_until_free, direct::PolledDriver};
 pub use self::{
-    channel::{QuicRead, QuicWrite},
     config::{
         CHANNEL_WINDOW, DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT,
         KEEP_ALIVE, LINK_CHANNELS, LINK_WINDOW, LOOPBACK_MTU, MTU_DISCOVERY, SEND_WINDOW,
         SOCKET_BUFFER, STRANGER_CHANNELS, STRANGER_WINDOW,
     },
-    link::QuicLink,
-    packets::MTU_MAX,
+    congestion::CongestionControl,
+    mtu::MTU_MAX,
+    tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
     tls::ALPN,
-    transport::QuicTransport,
 };
-pub(crate) use self::{given_back::given_back, polled::Polled};
 #[doc(hidden)]
-pub use self::{
-    polled::{PolledTransport, Sockets},
-    start::start,
-};
+pub use crate::event_loop::start_quic::start;

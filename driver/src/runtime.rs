@@ -1,4 +1,7 @@
-//! The parts of an async runtime that the driver needs: a clock, a timer, tasks, entropy.
+//! The interface to an async runtime: clocks, timers, task spawning and entropy.
+
+pub(crate) mod blocking;
+pub(crate) mod clock;
 
 use std::{
     future::Future,
@@ -10,73 +13,77 @@ use mosaik_proto::{
     time::{Instant, Now},
 };
 
-use crate::background::pool;
+use self::blocking::pool;
 
-/// An async runtime, as far as the loop needs one. About 80 lines per runtime.
+/// The services that the event loop needs from an async runtime. An implementation takes about 80
+/// lines.
 pub trait Runtime: Send + Sync + 'static {
     /// The runtime's timer.
     type Timer: Timer;
 
-    /// Both clocks. Monotonic time counts from the creation of this value.
+    /// Reads the monotonic clock and the wall clock. Monotonic time starts when this value is
+    /// created.
     fn now(&self) -> Now;
 
-    /// Monotonic time alone, as in [`now`](Self::now). Asked for more often than both: worth a line where reading the
-    /// wall clock costs something.
+    /// Reads only the monotonic clock. This is called more often than [`now`](Self::now), so
+    /// override it if reading the wall clock has a cost.
     fn mono(&self) -> Instant {
         self.now().mono
     }
 
-    /// A timer that is not armed.
+    /// Creates a timer that is not armed.
     fn timer(&self) -> Self::Timer;
 
-    /// Runs a task in the background until it ends.
+    /// Spawns a detached task.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
-    /// Runs work that may block for long (disks, directories, state machines), where it stops no task.
+    /// Runs work that may block for a long time, such as disk I/O or a state machine, without
+    /// stalling any task.
     ///
-    /// The default is a pool of threads that all nodes of the process share. It outlives every runtime, and grows
-    /// while a disk hangs. An implementation must return before the work ends, and must keep two promises. It runs all
-    /// work that it takes, also while the runtime ends, because stores write their last entries there. And work that
-    /// hangs must not keep other work from running.
+    /// The default uses a thread pool that all nodes of the process share. It outlives every
+    /// runtime, and grows while a disk hangs.
+    ///
+    /// An implementation must not wait for the work. It must run all work that it accepts, even
+    /// during runtime shutdown, because stores write their last entries then. Work that hangs must
+    /// not keep other work from running.
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
         pool::run(Box::new(work));
     }
 
-    /// The place where state machines work.
+    /// Returns whether state machines run on blocking threads or in tasks.
     fn machines(&self) -> Machines {
         Machines::default()
     }
 
-    /// Bytes that nobody can guess, asked for once per node. A simulator gives its own: together
-    /// with the clock and the order of tasks they determine a run.
+    /// Returns unpredictable bytes; called once per node. A simulator returns seeded bytes, which
+    /// together with the clock and task order determine a run.
     fn entropy(&self) -> [u8; 32] {
         *Digest::random().as_bytes()
     }
 }
 
-/// The place where the state machines of groups work. A command may take long, and a task that does
-/// not return stops others.
+/// Where the state machines of groups run. A slow command in an async task would stall other tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Machines {
-    /// Each machine has a thread until its commands were quick for long enough; then it works in a
+    /// A state machine runs on a blocking thread until enough of its commands were fast, then in a
     /// task.
     #[default]
     WhereQuick,
-    /// Each machine has a thread. For runtimes with one thread, where one slow command after many
-    /// quick ones would stop everything.
+    /// State machines always run on blocking threads. For runtimes with one worker thread, which
+    /// one unexpectedly slow command would stall.
     OnThreads,
-    /// Machines always work in tasks, however long they take. For simulators, which have one thread
-    /// and no hurry.
+    /// State machines always run in tasks, however long they take. For single-threaded simulators.
     InTasks,
 }
 
-/// A timer that can be moved. It only wakes the loop: the clock decides whether a deadline has
-/// passed.
+/// A resettable timer. It only wakes the event loop, which then checks its deadlines against the
+/// clock.
 pub trait Timer: Send + Unpin + 'static {
-    /// Moves the timer, or switches it off. The runtime may round up to a millisecond.
+    /// Sets the deadline, or disarms the timer with `None`. The runtime may round up to a
+    /// millisecond.
     fn arm(&mut self, at: Option<Instant>);
 
-    /// Ready once after the armed moment has passed; then it is off.
+    /// Returns `Ready` once after the deadline has passed, which disarms the timer.
     fn poll_fired(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }

@@ -1,7 +1,17 @@
-//! The state that the handles of one node share with its loop.
+//! The state that the handles of one node share with its event loop.
+
+pub(crate) mod catalog;
+pub(crate) mod catalog_event;
+pub(crate) mod catch_panics;
+pub(crate) mod data_dir;
+pub(crate) mod env_flags;
+#[cfg(feature = "conformance")]
+pub(crate) mod event_tap;
+pub(crate) mod one_or_many;
+pub(crate) mod zones;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
     panic::{RefUnwindSafe, UnwindSafe},
     pin::pin,
@@ -27,47 +37,47 @@ use mosaik_proto::{
     time::{Instant, Now},
 };
 
+use self::{
+    catalog::{Catalog, CatalogMirror},
+    data_dir::DataDirectory,
+    zones::{ZoneResource, Zones},
+};
 use crate::{
-    background::Background,
-    clock::Clock,
-    discovery::catalog::{Catalog, CatalogMirror},
-    home::Home,
-    metrics::NodeMetrics,
-    runtime::Machines,
+    runtime::{Machines, blocking::Background, clock::Clock},
     sync::{
-        cell::{Watched, lock},
+        event_source::{Inbox, Source},
         inbox::Queued,
         reply::{Replies, Reply},
-        source::{Inbox, Source},
+        watch::{Watched, lock},
     },
-    zones::{Part, Zones},
+    telemetry::metrics::NodeMetrics,
 };
 
-/// Peers from address books that may wait for the loop.
-const FOUND: usize = 1_024;
+/// The maximum number of peers found in address books that can be queued for the event loop.
+const MAX_FOUND_PEERS: usize = 1_024;
 
-/// Stages in the life of a node.
+/// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Life {
+pub(crate) enum Lifecycle {
     Running,
     Stopping,
     Stopped,
 }
 
-/// A question about the state of the cores, which delivers its own answer.
-pub(crate) struct Asked(Box<Question>);
+/// A query that runs in the event loop against the node's state, and delivers its own result.
+pub(crate) struct NodeQuery(Box<QueryFn>);
 
-type Question = dyn FnOnce(&Node, Now) + Send;
+type QueryFn = dyn FnOnce(&Node, Now) + Send;
 
-impl Asked {
+impl NodeQuery {
     pub(crate) fn answer(self, node: &Node, now: Now) {
         (self.0)(node, now);
     }
 }
 
-impl fmt::Debug for Asked {
+impl fmt::Debug for NodeQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Asked")
+        f.write_str("NodeQuery")
     }
 }
 
@@ -89,35 +99,35 @@ impl SearchTrigger {
 impl UnwindSafe for SearchTrigger {}
 impl RefUnwindSafe for SearchTrigger {}
 
-/// Requests for the loop besides those of links, channels, streams and groups.
+/// Pending node-wide requests for the event loop.
 #[derive(Debug, Default)]
-struct Host {
-    /// Bounded by [`limits::REQUESTS`] through the replies that they wait for.
+struct PendingInput {
+    /// Bounded by `limits::REQUESTS` through the replies that they wait for.
     requests: VecDeque<(RequestId, Command)>,
-    /// Commands whose answer is not needed; bounded by the caller's thread, see `post`.
+    /// The ids of requests whose futures were dropped.
     cancelled: Vec<RequestId>,
     entry_changed: bool,
-    /// The latest policy, if it is new.
+    /// The admission policy, if it changed since the event loop last read it.
     policy: Option<Policy>,
-    /// The latest limits, if they are new.
+    /// The connection limits, if they changed since the event loop last read them.
     limits: Option<LinkLimits>,
     found: Vec<EndpointAddr>,
-    /// The latest state of each named seed that changed.
+    /// The latest DNS and connection state of each seed host whose state changed.
     seeds: BTreeMap<String, NamedSeed>,
-    /// Other events of the search, each of which happens once.
+    /// The other events of the initial peer search, each of which happens only once.
     search: Vec<SearchEvent>,
-    /// Questions of the application that wait for an answer.
-    questions: Vec<Asked>,
-    /// True if the node's part in zones changed.
+    /// Pending queries from the application.
+    queries: Vec<NodeQuery>,
+    /// True if the node's zone memberships changed.
     zones_changed: bool,
-    /// The requested end of the node: its farewell, unless the loop has it, and the latest moment
-    /// for it.
+    /// A shutdown request: the leave message, unless the loop has already taken it, and the
+    /// deadline.
     end: Option<(Option<Tombstone>, Instant)>,
-    /// Failed and finished dials, bounded by [`limits::DIALS`].
+    /// Failed and finished dials, bounded by `limits::DIALS`.
     dials: VecDeque<node::Event>,
 }
 
-/// Everything that handles and the loop share.
+/// The node-wide state that all handles share with the event loop.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) network: NetworkId,
@@ -127,20 +137,20 @@ pub(crate) struct Shared {
     pub(crate) background: Background,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) catalog: CatalogMirror,
-    pub(crate) life: Watched<Life>,
+    pub(crate) lifecycle: Watched<Lifecycle>,
     pub(crate) metrics: NodeMetrics,
     /// The data directory, if the node has one.
-    pub(crate) home: Option<Arc<Home>>,
-    /// The founders of groups that name none.
+    pub(crate) data_dir: Option<Arc<DataDirectory>>,
+    /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
-    said: Said,
-    desk: Desk,
+    local: LocalState,
+    queue: InputQueue,
 }
 
-/// Requests that wait for the loop, and the places for their replies.
+/// The pending requests for the event loop, and the slots for their replies.
 #[derive(Debug)]
-struct Desk {
-    host: Mutex<Host>,
+struct InputQueue {
+    input: Mutex<PendingInput>,
     queued: Queued,
     replies: Arc<Replies>,
     search_started: Once,
@@ -148,9 +158,9 @@ struct Desk {
     unread_sources: AtomicUsize,
 }
 
-/// The latest entry of the node, its latest rules for others, and what it says to some only.
+/// The node's current discovery entry, admission policy, connection limits and zones.
 #[derive(Debug)]
-struct Said {
+struct LocalState {
     entry: Mutex<LocalEntry>,
     policy: Mutex<Policy>,
     limits: Mutex<LinkLimits>,
@@ -164,7 +174,7 @@ impl Shared {
         network: NetworkId,
         (clock, machines, background): (Clock, Machines, Background),
         catalog: CatalogMirror,
-        home: Option<Arc<Home>>,
+        data_dir: Option<Arc<DataDirectory>>,
         founders: Founders,
     ) -> Self {
         Self {
@@ -175,22 +185,22 @@ impl Shared {
             background,
             inbox: Arc::default(),
             catalog,
-            life: Watched::new(Life::Running),
+            lifecycle: Watched::new(Lifecycle::Running),
             metrics: NodeMetrics::new(&network),
-            home,
+            data_dir,
             founders,
-            desk: Desk {
-                host: Mutex::new(Host {
+            queue: InputQueue {
+                input: Mutex::new(PendingInput {
                     entry_changed: true,
                     policy: Some(policy.clone()),
-                    ..Host::default()
+                    ..PendingInput::default()
                 }),
                 queued: Queued::default(),
                 replies: Arc::default(),
                 search_started: Once::new(),
                 unread_sources: AtomicUsize::new(0),
             },
-            said: Said {
+            local: LocalState {
                 entry: Mutex::new(entry),
                 policy: Mutex::new(policy),
                 limits: Mutex::default(),
@@ -201,75 +211,75 @@ impl Shared {
 
     // --- our own entry ---------------------------------------------------------------------
 
-    /// Our signed entry with all changes so far.
+    /// Returns this node's signed discovery entry, including all changes made so far.
     pub(crate) fn me(&self) -> SignedPeerEntry {
-        let mut entry = lock(&self.said.entry);
+        let mut entry = lock(&self.local.entry);
         if !self.has_departed() && entry.sign_streams(self.clock.now().wall) {
             self.catalog.set_local(entry.signed().clone());
         }
         entry.signed().clone()
     }
 
-    /// Lists a stream in our entry, which is signed when a handle or the loop reads it.
+    /// Advertises a stream in this node's discovery entry, which is signed when it is next read.
     pub(crate) fn list_stream(
         &self,
         stream: StreamId,
-        mark: Option<TypeMark>,
+        fingerprint: Option<TypeMark>,
     ) -> Result<(), EntryError> {
         {
-            let mut entry = lock(&self.said.entry);
+            let mut entry = lock(&self.local.entry);
             if self.has_departed() {
                 return Ok(());
             }
-            entry.list_stream(stream, mark)?;
+            entry.list_stream(stream, fingerprint)?;
         }
-        self.post(|host| host.entry_changed = true);
+        self.post(|input| input.entry_changed = true);
         Ok(())
     }
 
-    /// Removes a stream from our entry.
+    /// Removes a stream from this node's discovery entry.
     pub(crate) fn unlist_stream(&self, stream: &StreamId) {
         {
-            let mut entry = lock(&self.said.entry);
+            let mut entry = lock(&self.local.entry);
             if self.has_departed() {
                 return;
             }
             entry.unlist_stream(stream);
         }
-        self.post(|host| host.entry_changed = true);
+        self.post(|input| input.entry_changed = true);
     }
 
-    /// Reads the node's part in zones.
+    /// Calls `read` with the node's zone memberships.
     pub(crate) fn zones<R>(&self, read: impl FnOnce(&Zones) -> R) -> R {
-        read(&lock(&self.said.zones))
+        read(&lock(&self.local.zones))
     }
 
-    /// Puts something into a zone: only members are told of it.
-    pub(crate) fn enter_zone(&self, zone: &Zone, part: Part) {
-        lock(&self.said.zones).enter(zone, part);
-        self.post(|host| host.zones_changed = true);
+    /// Adds a stream, function or group to a zone, so that it is advertised only to zone members.
+    pub(crate) fn enter_zone(&self, zone: &Zone, part: ZoneResource) {
+        lock(&self.local.zones).enter(zone, part);
+        self.post(|input| input.zones_changed = true);
     }
 
-    /// Takes something out of the zone that it is in, if it is in one.
-    pub(crate) fn leave_zone(&self, part: &Part) -> bool {
-        let left = lock(&self.said.zones).leave(part);
+    /// Removes a stream, function or group from its zone. Returns `false` if it was not in one.
+    pub(crate) fn leave_zone(&self, part: &ZoneResource) -> bool {
+        let left = lock(&self.local.zones).leave(part);
         if left {
-            self.post(|host| host.zones_changed = true);
+            self.post(|input| input.zones_changed = true);
         }
         left
     }
 
-    /// The catalog of this moment, our own entry included.
+    /// Returns a snapshot of the catalog, including the local entry.
     pub(crate) fn catalog(&self) -> Catalog {
         self.me();
         self.catalog.snapshot()
     }
 
-    /// Edits and signs our entry in the caller's thread, and tells the loop. Nothing is signed
-    /// after the farewell, because a later version would outlive it.
+    /// Edits and signs the local entry on the caller's thread, and notifies the event loop. Nothing
+    /// is signed after the leave message, which a newer entry would override.
     pub(crate) fn edit(&self, edit: impl FnOnce(&mut Draft<'_>)) -> Result<(), EntryError> {
         let changed = {
-            let mut entry = lock(&self.said.entry);
+            let mut entry = lock(&self.local.entry);
             if self.has_departed() {
                 return Ok(());
             }
@@ -281,22 +291,22 @@ impl Shared {
             changed
         };
         if changed {
-            self.post(|host| host.entry_changed = true);
+            self.post(|input| input.entry_changed = true);
         }
         Ok(())
     }
 
-    /// True once the farewell is signed. Must be called with the entry locked, so that nothing is
-    /// signed after it.
+    /// Returns `true` once shutdown has started. Call it with the entry locked, so that nothing is
+    /// signed after the leave message.
     fn has_departed(&self) -> bool {
-        self.life.read(|life| *life != Life::Running)
+        self.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running)
     }
 
-    /// Signs our entry anew above a version. Its dates are corrected by this many milliseconds from
-    /// now on.
-    pub(crate) fn raise(&self, above: PeerEntryVersion, correction: i64) {
+    /// Re-signs the local entry with a version higher than `above`, and from now on adjusts its
+    /// timestamps by `correction` milliseconds.
+    pub(crate) fn raise_version(&self, above: PeerEntryVersion, correction: i64) {
         {
-            let mut entry = lock(&self.said.entry);
+            let mut entry = lock(&self.local.entry);
             if self.has_departed() {
                 return;
             }
@@ -305,142 +315,156 @@ impl Shared {
             entry.raise(self.clock.now().wall, above);
             self.catalog.set_local(entry.signed().clone());
         }
-        self.post(|host| host.entry_changed = true);
+        self.post(|input| input.entry_changed = true);
     }
 
-    /// Changes the rules of admission.
+    /// Changes the admission policy and passes the new one to the event loop.
     pub(crate) fn change_policy(&self, change: impl FnOnce(&mut Policy)) {
-        let mut policy = lock(&self.said.policy);
+        let mut policy = lock(&self.local.policy);
         change(&mut policy);
         let latest = policy.clone();
-        self.post(|host| host.policy = Some(latest));
+        self.post(|input| input.policy = Some(latest));
     }
 
-    /// Changes the limits on what others may make us hold. They must have been checked.
+    /// Calls `read` with the current admission policy.
+    pub(crate) fn policy<R>(&self, read: impl FnOnce(&Policy) -> R) -> R {
+        read(&lock(&self.local.policy))
+    }
+
+    /// Returns the ids under which the node is announced in mDNS and the DHT (LINK-24).
+    pub(crate) fn discovery_ids(&self) -> BTreeSet<NetworkId> {
+        self.policy(|policy| policy.discovery_ids(&self.network))
+    }
+
+    /// Replaces the connection limits, which must already be validated.
     pub(crate) fn change_limits(&self, limits: LinkLimits) {
-        let mut latest = lock(&self.said.limits);
+        let mut latest = lock(&self.local.limits);
         *latest = limits;
-        self.post(|host| host.limits = Some(limits));
+        self.post(|input| input.limits = Some(limits));
     }
 
-    /// The limits on what others may make us hold.
+    /// Returns the current connection limits.
     pub(crate) fn limits(&self) -> LinkLimits {
-        *lock(&self.said.limits)
+        *lock(&self.local.limits)
     }
 
     // --- requests --------------------------------------------------------------------------
 
-    /// Sends a request to discovery; it is under way when this returns.
+    /// Queues a request for discovery immediately, and returns the future of its reply.
     pub(crate) fn request(self: &Arc<Self>, command: Command) -> Reply {
-        let id = self.desk.replies.open();
+        let id = self.queue.replies.open();
         if let Ok(id) = id {
-            self.post(|host| host.requests.push_back((id, command)));
+            self.post(|input| input.requests.push_back((id, command)));
         }
         let weak: Weak<Self> = Arc::downgrade(self);
-        Reply::new(Arc::clone(&self.desk.replies), id, move |id| {
+        Reply::new(Arc::clone(&self.queue.replies), id, move |id| {
             if let Some(shared) = weak.upgrade() {
-                shared.post(|host| host.cancelled.push(id));
+                shared.post(|input| input.cancelled.push(id));
             }
         })
     }
 
-    /// Sends a request whose answer is not needed. Fails if too many wait already.
-    pub(crate) fn tell(self: &Arc<Self>, command: Command) -> Result<(), CommandError> {
-        let id = self.desk.replies.open()?;
-        self.post(|host| host.requests.push_back((id, command)));
-        self.desk.replies.ignore(id);
+    /// Queues a discovery request without waiting for its reply. Fails if too many are pending.
+    pub(crate) fn send(self: &Arc<Self>, command: Command) -> Result<(), CommandError> {
+        let id = self.queue.replies.open()?;
+        self.post(|input| input.requests.push_back((id, command)));
+        self.queue.replies.ignore(id);
         Ok(())
     }
 
-    /// The places for the replies to requests.
+    /// Returns the reply slots of pending requests.
     pub(crate) fn replies(&self) -> &Replies {
-        &self.desk.replies
+        &self.queue.replies
     }
 
-    /// Asks the loop about the state of the cores. `None` once the node has ended.
-    pub(crate) async fn ask<T: Send + 'static>(
+    /// Runs a query on the node's protocol state in the event loop. Returns `None` once the node
+    /// has stopped.
+    pub(crate) async fn query<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Node, Now) -> T + Send + 'static,
+        run: impl FnOnce(&Node, Now) -> T + Send + 'static,
     ) -> Option<T> {
         let answer = Arc::new(Watched::new(None));
-        let place = Arc::clone(&answer);
-        let asked = Asked(Box::new(move |node, now| {
-            let answer = question(node, now);
-            place.change(|place| *place = Some(answer));
+        let slot = Arc::clone(&answer);
+        let query = NodeQuery(Box::new(move |node, now| {
+            let answer = run(node, now);
+            slot.change(|slot| *slot = Some(answer));
         }));
-        self.post(|host| host.questions.push(asked));
-        let told = pin!(answer.until(Option::take));
-        let over = pin!(self.life.until(|life| (*life == Life::Stopped).then_some(())));
-        match select(told, over).await {
+        self.post(|input| input.queries.push(query));
+        let answered = pin!(answer.until(Option::take));
+        let stopped = pin!(
+            self.lifecycle.until(|lifecycle| (*lifecycle == Lifecycle::Stopped).then_some(()))
+        );
+        match select(answered, stopped).await {
             Either::Left((answer, _)) => Some(answer),
             Either::Right(_) => None,
         }
     }
 
-    /// Takes the questions that wait.
-    pub(crate) fn questions(&self) -> Vec<Asked> {
-        std::mem::take(&mut lock(&self.desk.host).questions)
+    /// Takes the pending queries.
+    pub(crate) fn queries(&self) -> Vec<NodeQuery> {
+        std::mem::take(&mut lock(&self.queue.input).queries)
     }
 
     pub(crate) fn found(&self, peers: Vec<EndpointAddr>) {
-        self.post(|host| {
-            let room = FOUND - host.found.len().min(FOUND);
-            host.found.extend(peers.into_iter().take(room));
+        self.post(|input| {
+            let room = MAX_FOUND_PEERS - input.found.len().min(MAX_FOUND_PEERS);
+            input.found.extend(peers.into_iter().take(room));
         });
     }
 
     /// Searches the address books now, because the application waits for peers (DISC-51).
     pub(crate) fn start_search(&self) {
-        self.desk.search_started.call_once(|| self.tell_search(SearchEvent::Start));
+        self.queue.search_started.call_once(|| self.report_search(SearchEvent::Start));
     }
 
-    /// Keeps groups from bootstrapping until [`source_read`](Self::source_read) was called this often.
+    /// Keeps groups from bootstrapping until [`on_source_scanned`](Self::on_source_scanned) has
+    /// been called `count` times.
     pub(crate) fn expect_sources(&self, count: usize) {
-        self.desk.unread_sources.store(count, Ordering::SeqCst);
-        self.tell_search(SearchEvent::Reading(count > 0));
+        self.queue.unread_sources.store(count, Ordering::SeqCst);
+        self.report_search(SearchEvent::Reading(count > 0));
     }
 
     /// Notes that an address source has reported all peers of its first lookup.
-    pub(crate) fn source_read(&self) {
-        if self.desk.unread_sources.fetch_sub(1, Ordering::SeqCst) == 1 {
-            self.tell_search(SearchEvent::Reading(false));
+    pub(crate) fn on_source_scanned(&self) {
+        if self.queue.unread_sources.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.report_search(SearchEvent::Reading(false));
         }
     }
 
-    pub(crate) fn tell_search(&self, event: SearchEvent) {
-        self.post(|host| match event {
-            SearchEvent::Seed(seed) => drop(host.seeds.insert(seed.name.clone(), seed)),
-            event => host.search.push(event),
+    pub(crate) fn report_search(&self, event: SearchEvent) {
+        self.post(|input| match event {
+            SearchEvent::Seed(seed) => drop(input.seeds.insert(seed.name.clone(), seed)),
+            event => input.search.push(event),
         });
     }
 
     pub(crate) fn dial_failed(&self, event: node::Event) {
-        self.post(|host| host.dials.push_back(event));
+        self.post(|input| input.dials.push_back(event));
     }
 
-    /// Starts the end of the node, with this much time for accepted items. A later call can only
-    /// make it shorter.
+    /// Starts the shutdown, allowing `within` for deliveries. A later call can only shorten that
+    /// time.
     pub(crate) fn shut_down(&self, within: Duration) {
         let mut first = false;
         // Sign the entry once more: streams opened a moment ago must be found while the last items
         // are delivered.
         self.me();
-        self.life.change_if(|life| {
-            first = *life == Life::Running;
+        self.lifecycle.change_if(|lifecycle| {
+            first = *lifecycle == Lifecycle::Running;
             if first {
-                *life = Life::Stopping;
+                *lifecycle = Lifecycle::Stopping;
             }
             first
         });
         let now = self.clock.now();
         let by = now.mono + within;
         if first {
-            self.home.iter().for_each(|home| home.end());
-            let farewell = lock(&self.said.entry).depart(now.wall);
-            self.post(|host| host.end = Some((Some(farewell), by)));
+            self.data_dir.iter().for_each(|data_dir| data_dir.begin_shutdown());
+            let tombstone = lock(&self.local.entry).depart(now.wall);
+            self.post(|input| input.end = Some((Some(tombstone), by)));
         } else {
-            self.post(|host| {
-                let end = host.end.get_or_insert((None, by));
+            self.post(|input| {
+                let end = input.end.get_or_insert((None, by));
                 end.1 = end.1.min(by);
             });
         }
@@ -448,78 +472,82 @@ impl Shared {
 
     /// Resolves all waiting requests, because the loop has ended.
     pub(crate) fn end(&self) {
-        self.desk.replies.close();
+        self.queue.replies.close();
         self.catalog.events.close();
     }
 
-    /// Gives up the data directory, because nothing of the node runs any more, and then says that the node stopped.
+    /// Releases the data directory after all tasks have finished, and then marks the node as
+    /// stopped.
     pub(crate) fn stopped(self: &Arc<Self>) {
         let this = Arc::clone(self);
         let leave = move || {
-            this.home.iter().for_each(|home| home.leave());
-            this.life.change(|life| *life = Life::Stopped);
+            this.data_dir.iter().for_each(|data_dir| data_dir.release());
+            this.lifecycle.change(|lifecycle| *lifecycle = Lifecycle::Stopped);
         };
-        if self.home.is_some() { self.background.run(leave) } else { leave() }
+        if self.data_dir.is_some() { self.background.run(leave) } else { leave() }
     }
 
-    /// The process for which the node waits before it begins, and what the user can do.
-    pub(crate) fn waits(&self) -> Option<String> {
-        self.home.as_ref().and_then(|home| home.waits())
+    /// Returns a message naming the process that still locks the data directory, if the node is
+    /// waiting for one.
+    pub(crate) fn lock_conflict(&self) -> Option<String> {
+        self.data_dir.as_ref().and_then(|data_dir| data_dir.lock_conflict())
     }
 
-    /// Resolves when the node has begun, or never will.
-    pub(crate) async fn begun(&self) {
-        if let Some(home) = &self.home {
-            home.settled().await;
+    /// Resolves when the node has started, or has shut down without starting.
+    pub(crate) async fn started(&self) {
+        if let Some(data_dir) = &self.data_dir {
+            data_dir.lock_resolved().await;
         }
     }
 
-    /// Puts the node's requests into the loop's inbox again, behind present news.
-    pub(crate) fn look_again(&self) {
+    /// Schedules another turn for node-wide requests, after the inputs that are already in the
+    /// inbox.
+    pub(crate) fn reschedule(&self) {
         self.post(|_| {});
     }
 
-    fn post(&self, change: impl FnOnce(&mut Host)) {
-        change(&mut lock(&self.desk.host));
-        if self.desk.queued.raise() {
-            self.inbox.push(Source::Host);
+    fn post(&self, change: impl FnOnce(&mut PendingInput)) {
+        change(&mut lock(&self.queue.input));
+        if self.queue.queued.set() {
+            self.inbox.push(Source::Node);
         }
     }
 
-    /// Takes events for the core, and the end of the node, which comes after them.
+    /// Moves pending requests into `events`. Returns a shutdown request, if any, to start after
+    /// them.
     pub(crate) fn take(
         &self,
         events: &mut VecDeque<node::Event>,
     ) -> Option<(Option<Tombstone>, Instant)> {
-        self.desk.queued.lower();
-        let host = {
-            let mut host = lock(&self.desk.host);
-            let questions = std::mem::take(&mut host.questions);
-            std::mem::replace(&mut *host, Host { questions, ..Host::default() })
+        self.queue.queued.clear();
+        let input = {
+            let mut input = lock(&self.queue.input);
+            let queries = std::mem::take(&mut input.queries);
+            std::mem::replace(&mut *input, PendingInput { queries, ..PendingInput::default() })
         };
-        if host.entry_changed {
+        if input.entry_changed {
             events.push_back(node::Event::LocalEntry(self.me()));
         }
-        if host.zones_changed {
+        if input.zones_changed {
             events.push_back(node::Event::Zones(self.zones(Zones::presences)));
         }
-        events.extend(host.policy.map(node::Event::Admission));
-        events.extend(host.limits.map(node::Event::Limits));
-        events.extend(host.dials);
-        events.extend(host.seeds.into_values().map(SearchEvent::Seed).map(node::Event::Search));
-        if !host.found.is_empty() {
-            events.push_back(node::Event::Found(host.found));
+        events.extend(input.policy.map(node::Event::Admission));
+        events.extend(input.limits.map(node::Event::Limits));
+        events.extend(input.dials);
+        events.extend(input.seeds.into_values().map(SearchEvent::Seed).map(node::Event::Search));
+        if !input.found.is_empty() {
+            events.push_back(node::Event::Found(input.found));
         }
-        events.extend(host.search.into_iter().map(node::Event::Search));
-        let requests = host.requests.into_iter();
+        events.extend(input.search.into_iter().map(node::Event::Search));
+        let requests = input.requests.into_iter();
         events
             .extend(requests.map(|(request, command)| node::Event::Discovery { request, command }));
-        events.extend(host.cancelled.into_iter().map(node::Event::Cancel));
-        host.end
+        events.extend(input.cancelled.into_iter().map(node::Event::Cancel));
+        input.end
     }
 
-    /// Wakes the loop for the node's requests once, at its start.
-    pub(crate) fn kick(&self) {
+    /// Wakes the event loop at startup, to handle the requests that were queued before it ran.
+    pub(crate) fn wake_loop(&self) {
         self.post(|_| {});
     }
 }

@@ -1,56 +1,57 @@
-//! Storage of what a Raft member keeps across crashes: its log, hard state, snapshot and seat.
+//! Durable storage for a Raft member: its log, hard state (term and vote), snapshot and replica id.
 //!
 //! # Theory of operation
 //!
-//! A [`LogStore`] is blocking and single-threaded; a [`StoreThread`] owns one, so that no fsync ever
-//! stops an event loop. Writes come in the order of their tickets. What waits when the disk is free
-//! again is written together and made durable by one sync (group commit), so a slow disk costs
-//! latency and not throughput.
+//! A [`LogStore`] is blocking and single-threaded. A [`StoreThread`] owns it, so that an fsync
+//! never stalls an event loop. Writes arrive in the order of their tickets (sequence numbers). All
+//! writes that are queued when the disk becomes free share one sync (group commit), so a slow disk
+//! costs latency but not throughput.
 //!
 //! ```text
 //!  event loop                 StoreThread                                  directory
 //!  ──────────                 ───────────                                  ─────────
 //!  Persist{7} ─┐                                                           0…01.wal  sealed
-//!  Persist{8} ─┼─► queue ───► write 7, 8, 9 ──► one append, one fdatasync ─► 0…02.wal  grows
-//!  Persist{9} ─┘   (bounded)  Done 7, 8, 9  ◄── mark "synced up to here"     0…01.snap
+//!  Persist{8} ─┼─► queue ───► write 7, 8, 9 ──► one append, one fdatasync ─► 0…02.wal  active
+//!  Persist{9} ─┘   (bounded)  Done 7, 8, 9  ◄── sync mark                    0…01.snap
 //! ```
 //!
-//! [`InMemoryLogStore`] forgets everything with the process. [`Wal`] is a log of checksummed
-//! records, each of which covers all before it; its format and the reasons are in
-//! `docs/spec/store.md` (rules STORE-nn). The order of things, in short:
+//! [`InMemoryLogStore`] loses its data when the process exits. [`Wal`] is a write-ahead log in
+//! which each record's checksum covers all earlier records. `docs/spec/store.md` specifies its
+//! format (rules STORE-nn). In short:
 //!
-//! - An entry is durable when a sync after its write succeeded. Then the *mark*, in a second place,
-//!   says how far syncs reached. What is broken before the mark is **damage** ([`StoreError::Damaged`]):
-//!   the caller sets the store aside and joins as an empty member, under a new seat. What is broken behind
-//!   it is the **torn tail** of a crash: nobody was told of it, and it is cut.
-//! - After any failed write or sync the store is **poisoned**: an operating system may drop what it could
-//!   not write and then report success. What earlier syncs covered is there all the same. The thread
-//!   opens the store again, as the next start would, until there is room and the disk answers, and
-//!   writes again what no sync covered.
-//! - Everything derived from records (`state.rs`) is derived by one function, whether
-//!   they are being written or read back; each segment begins with it, and the reader compares.
+//! - An entry is durable once a sync after its write has succeeded. A *sync mark* at the start of
+//!   the segment then records the synced offset. An invalid record before the mark is
+//!   **corruption** ([`StoreError::Damaged`]): the caller sets the files aside and rejoins as an
+//!   empty member with a new replica id. An invalid record after the mark is the **torn tail** of a
+//!   crash. It was never acknowledged and is truncated.
+//! - After a failed write or sync the store is **poisoned**, because the operating system may drop
+//!   the unwritten pages and report success next time. The store thread reopens the store, as a
+//!   restart would, until the disk works again, and then rewrites everything that was not synced.
+//! - One function derives the state (`state.rs`) from records, both when writing and when reading.
+//!   Each segment starts with a checkpoint of that state, which recovery verifies.
 //!
 //! # Reading order
 //!
-//! 1. this file: the trait; `memory.rs`, its simplest implementation over `contents.rs`, the model.
-//! 2. `record.rs` and `state.rs`: what is written and what follows from it.
-//! 3. `chain.rs`, `segment.rs`, `snapshot_file.rs`: how bytes prove that they are the ones written.
-//! 4. `wal.rs` and `active.rs` (writing), `recovery.rs` (reading back); [`disk`], the files underneath.
-//! 5. `thread.rs`, `queue.rs` and `worker.rs`: group commit, and what becomes of a store that fails.
-//! 6. `hint.rs` and `copy.rs`: the commit point and copy detection; `scan.rs`: reading for a backup.
+//! 1. This file has the trait; `memory.rs` and `contents.rs` are its simplest implementation.
+//! 2. `record.rs` and `state.rs`: the records and the state derived from them.
+//! 3. `hash_chain.rs`, `segment.rs`, `snapshot_file.rs`: checksums and file formats.
+//! 4. `wal.rs` and `active_segment.rs` write, `recovery.rs` reads, and [`disk`] abstracts the
+//!    files.
+//! 5. `thread.rs`, `queue.rs` and `worker.rs`: group commit and retries after failures.
+//! 6. `commit_file.rs`, `copy_detection.rs` and `scan.rs`: the commit point, copies and backups.
 
-mod active;
-mod aside;
-mod chain;
+mod active_segment;
 mod commit_file;
 mod contents;
-mod copy;
+mod copy_detection;
 pub(crate) mod directory;
 pub mod disk;
 mod error;
-mod hint;
-mod holder;
+mod hash_chain;
+mod hint_file;
+mod lock_holder;
 mod memory;
+mod quarantine;
 mod queue;
 mod record;
 mod recovery;
@@ -58,6 +59,8 @@ pub(crate) mod scan;
 mod segment;
 mod snapshot_file;
 mod state;
+#[cfg(feature = "conformance")]
+pub(crate) mod store_factory;
 mod thread;
 mod wal;
 mod worker;
@@ -70,7 +73,7 @@ use mosaik_proto::{
 
 pub(crate) use self::queue::Hints;
 pub use self::{
-    copy::Copied,
+    copy_detection::Copied,
     error::{Damage, StoreError},
     memory::InMemoryLogStore,
     queue::{Busy, Report, Task},
@@ -78,22 +81,23 @@ pub use self::{
     wal::Wal,
 };
 
-/// Contents of a store when it was opened.
+/// The contents of a store at the time it was opened.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The name of the store, drawn when it was created.
+    /// The replica id, chosen at random when the store was created.
     pub seat: SeatId,
-    /// The boot number of the last start; 0 if there was none. Raise it before the first vote.
+    /// The number of times the store has been started; 0 if never. Increment it before the first
+    /// vote.
     pub boot: u64,
-    /// The highest boot number seen of other seats, the one raised last at the end.
+    /// The highest boot number seen from each other replica, most recently updated last.
     pub boots: Vec<(Seat, u64)>,
-    /// State that the Raft core starts with.
+    /// The state that the Raft core starts with.
     pub stored: Stored,
-    /// Bytes of the snapshot; `None` if the base of the log has none.
+    /// The size of the snapshot in bytes; `None` if the log does not start at a snapshot.
     pub snapshot: Option<u64>,
-    /// True if no start has used this store yet.
+    /// True if the store has never been started.
     pub fresh: bool,
-    /// Bytes that a crash left half-written and that were cut off; nobody was told of them.
+    /// The number of bytes of a torn write that recovery truncated. They were never acknowledged.
     pub cut: u64,
 }
 
@@ -105,79 +109,87 @@ impl Loaded {
     }
 }
 
-/// Keeps what one member of one lineage must not forget. All calls block.
+/// Storage for one Raft member's log, hard state and snapshot. All methods block.
 ///
-/// [`load`](Self::load) comes first. An error of any call but those for snapshots means that the
-/// store failed: from then on every call gives [`StoreError::Poisoned`], until [`load`](Self::load) opens it
-/// again, or [`wipe`](Self::wipe) empties it.
+/// Call [`load`](Self::load) first. An error from any method except those for snapshots poisons the
+/// store: every later call returns [`StoreError::Poisoned`] until [`load`](Self::load) reopens it
+/// or [`wipe`](Self::wipe) empties it.
 pub trait LogStore: Send + 'static {
-    /// False if the store forgets everything with the process: then it need not be asked at all.
+    /// Returns false if the store loses its data when the process exits. Groups then do not use it
+    /// at all.
     fn is_durable(&self) -> bool {
         true
     }
 
-    /// Opens the store, or creates it. Called again after an error, it closes what is open and reads
-    /// what is there, as another start would: everything that a sync covered, and of what was written since
-    /// a beginning. A snapshot that is staged stays so.
+    /// Opens or creates the store.
+    ///
+    /// If called again after an error, it reopens the store as a restart would, and finds
+    /// everything that was synced and a prefix of later writes. A staged snapshot stays staged.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if what was durable is not there any more: the store must not be
-    /// used. After any other error the caller tries again.
+    /// [`StoreError::Damaged`] if durable data is corrupt or missing; the store must then not be
+    /// used. After any other error the caller retries.
     fn load(&mut self) -> Result<Loaded, StoreError>;
 
-    /// Adds one to the boot number. It is durable when this returns.
+    /// Increments the boot number (the count of starts) durably, and returns the new value.
     ///
     /// # Errors
-    /// The store failed.
+    /// Any error poisons the store.
     fn raise_boot(&mut self) -> Result<u64, StoreError>;
 
-    /// Keeps the highest boot number seen of a seat; durable with the next [`sync`](Self::sync).
+    /// Records the highest boot number seen from another replica. Durable after the next
+    /// [`sync`](Self::sync).
     ///
     /// # Errors
-    /// The store failed.
+    /// Any error poisons the store.
     fn remember_boot(&mut self, seat: Seat, boot: u64) -> Result<(), StoreError>;
 
-    /// Takes a write; durable with the next [`sync`](Self::sync), all or nothing, and not without
-    /// those before it. A reset needs its snapshot, staged before, unless it ends at index 0.
+    /// Appends a write, which is durable after the next [`sync`](Self::sync). After a crash, a
+    /// write is either complete or absent, and is present only if all earlier writes are.
+    ///
+    /// A write that resets the log needs its snapshot to be staged, unless that ends at index 0.
     ///
     /// # Errors
-    /// The store failed.
+    /// Any error poisons the store.
     fn write(&mut self, write: &Write) -> Result<(), StoreError>;
 
-    /// Makes everything taken so far durable.
+    /// Makes all earlier writes durable.
     ///
     /// # Errors
-    /// The store failed. Nothing since the last successful call may be acknowledged, ever.
+    /// Any error poisons the store. Writes since the last successful sync must not be acknowledged.
     fn sync(&mut self) -> Result<(), StoreError>;
 
-    /// Begins a snapshot beside the present one; one that was begun or staged before is dropped.
+    /// Starts writing a new snapshot beside the current one. Discards any unfinished or staged
+    /// snapshot.
     ///
     /// # Errors
-    /// Nothing was begun; the log is not affected.
+    /// The snapshot is not started; the log is not affected.
     fn begin_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), StoreError>;
 
-    /// Appends to the snapshot that was begun.
+    /// Appends bytes to the snapshot that is being written.
     ///
     /// # Errors
-    /// The snapshot is dropped; the log is not affected.
+    /// The snapshot is discarded; the log is not affected.
     fn snapshot_chunk(&mut self, chunk: &[u8]) -> Result<(), StoreError>;
 
-    /// Ends the snapshot that was begun. It is durable and *staged* when this returns: a reset or
-    /// [`compact`](Self::compact) makes it the base of the log, a crash before that forgets it.
+    /// Finishes the snapshot that is being written, which is then durable and *staged*. A reset or
+    /// [`compact`](Self::compact) makes it the base of the log; a crash before that discards it.
     ///
     /// # Errors
-    /// The snapshot is dropped; the log is not affected.
+    /// The snapshot is discarded; the log is not affected.
     fn finish_snapshot(&mut self) -> Result<(), StoreError>;
 
-    /// Makes the staged snapshot, whose last entry is `last`, the base of the log, and drops the
-    /// entries that it covers. What follows stays if the log has that entry. Durable when this
-    /// returns, together with everything taken before.
+    /// Makes the staged snapshot, whose last entry is `last`, the base of the log, and removes the
+    /// entries that it covers. Later entries are kept if the log contains `last`. This and all
+    /// earlier writes are durable when it returns.
     ///
     /// # Errors
-    /// [`StoreError::NoSnapshot`] if none is staged for `last`: nothing changed. Else the store failed.
+    /// [`StoreError::NoSnapshot`] if no snapshot is staged for `last`; nothing is changed. Any
+    /// other error poisons the store.
     fn compact(&mut self, last: Position) -> Result<(), StoreError>;
 
-    /// The snapshot that the log begins with; it stays readable while others replace it.
+    /// Opens the snapshot at the base of the log. The reader stays valid after a newer snapshot
+    /// replaces it.
     ///
     /// # Errors
     /// The snapshot cannot be opened.
@@ -195,56 +207,56 @@ pub trait LogStore: Send + 'static {
         None
     }
 
-    /// Whether [`load`](Self::load) found the store to be a copy of another.
+    /// Returns details if [`load`](Self::load) detected that the store is a copy of another
+    /// directory.
     fn copied(&self) -> Option<Copied> {
         None
     }
 
-    /// Does work that can wait. Called when nothing else is to do for a while.
+    /// Performs deferred work, such as lazy syncs. Called when the store has been idle for a while.
     ///
     /// # Errors
-    /// The store failed.
+    /// Any error poisons the store.
     fn settle(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Forgets everything, whatever state the store is in. [`load`](Self::load) gives a new seat
-    /// after it; a crash in between leaves the old store or the new one, never a part of the old.
+    /// Discards all data, even if the store is poisoned or corrupt. The next [`load`](Self::load)
+    /// returns a new replica id. A crash leaves either the complete old store or the new one.
     ///
     /// # Errors
-    /// The old store is still there.
+    /// The old store still exists.
     fn wipe(&mut self) -> Result<(), StoreError>;
 
-    /// Begins anew as [`wipe`](Self::wipe) does, after a store was damaged or rolled back, but
-    /// keeps what is left of it for people to look at. The new store remembers that there was one
+    /// Like [`wipe`](Self::wipe), but keeps the files of a corrupt or rolled-back store for
+    /// inspection. The new store records that it replaces a lost one
     /// ([`LOST_STORE`](mosaik_proto::groups::LOST_STORE)).
     ///
     /// # Errors
-    /// The old store is still there.
+    /// The old store still exists.
     fn set_aside(&mut self) -> Result<(), StoreError> {
         self.wipe()
     }
 
-    /// The process that has the store, in words, when [`load`](Self::load) gave
+    /// Describes the process that holds the lock, after [`load`](Self::load) returned
     /// [`StoreError::Locked`].
     fn holder(&self) -> Option<String> {
         None
     }
 }
 
-/// The content of a snapshot, in chunks of
-/// [`limits::SNAPSHOT_CHUNK`](mosaik_proto::limits::SNAPSHOT_CHUNK) bytes; the last may be shorter.
-/// Each chunk is checked when it is read.
+/// Reads a snapshot in chunks of [`limits::SNAPSHOT_CHUNK`](mosaik_proto::limits::SNAPSHOT_CHUNK)
+/// bytes; the last may be shorter. Each chunk is verified when it is read.
 pub trait SnapshotReader: Send + Sync {
-    /// The commands and the configuration that the snapshot covers.
+    /// Returns the snapshot's metadata: the log position and membership that it covers.
     fn snapshot(&self) -> &Snapshot;
 
     /// The length of the content in bytes.
     fn bytes(&self) -> u64;
 
-    /// Chunk number `number`, from 0; `None` behind the last.
+    /// Reads the chunk with this zero-based number. Returns `None` past the last chunk.
     ///
     /// # Errors
-    /// The chunk cannot be read, or is not what was written.
+    /// The chunk cannot be read or is corrupt.
     fn chunk(&self, number: u64) -> Result<Option<Bytes>, StoreError>;
 }

@@ -1,7 +1,7 @@
-//! Streams as applications see them.
+//! Streams (pub/sub): typed items from producers to consumers, with flow control.
 //!
-//! Every wait is level-triggered: it looks at the present state, and no change between two looks is
-//! lost, except a condition that was met for a moment only.
+//! Every wait is level-triggered: it checks the current state, so it can miss only a condition that
+//! was met briefly between two polls.
 //!
 //! # Compared with mosaik 0.4.2
 //!
@@ -11,7 +11,7 @@
 //! | there | here | because |
 //! |---|---|---|
 //! | `send` and the `Sink` may fail with `Full` | only `try_send` does | back-pressure is waiting |
-//! | a full queue drops the newest datum | the producer waits ([`StreamKind::Lossless`]), or the consumer skips, numbered ([`StreamKind::Lossy`]) | nobody could tell what was lost |
+//! | a full queue drops the newest datum | the producer waits ([`StreamKind::Lossless`]), or the consumer skips, numbered ([`StreamKind::Lossy`]) | losses could not be detected |
 //! | `with_undelivered_sink(UnboundedSender)` | a function; `move \|datum\| drop(sender.send(datum))` is the old one | no queue without a bound, no runtime's channel |
 //! | `ChannelInfo::state_watcher()` | [`ChannelInfo::state`] is live, [`ChannelInfo::disconnected`] and the handles' `events()` wait | a watch channel is a runtime's |
 //! | `streams::Config`, the crate `backoff` | [`Backoff`] on each consumer's builder | a policy object that is cloned keeps its old start |
@@ -21,24 +21,24 @@
 //! | conditions see the peer as it was when it subscribed | as it is now | tags come and go |
 //! | the uptime goes on while reconnecting | `None` until it is connected | as documented there |
 //!
-//! New are kinds, [`Replay`], sizes of tails and windows, [`EndReason`], [`Lag`], and gaps and
+//! This version adds stream kinds, [`Replay`], buffer and window sizes, [`EndReason`], [`Lag`], and gaps and
 //! restarts as [`StreamEvent`]s.
 
 pub mod consumer;
-mod corridor;
 mod dead_letter;
 mod error;
 mod event;
 mod handle;
+mod job_queue;
+pub(crate) mod loop_handler;
 pub mod producer;
 pub(crate) mod registry;
-pub(crate) mod side;
+mod stall_log;
 pub(crate) mod subscriptions;
-mod tray;
 pub(crate) mod undelivered;
-mod waiting;
-pub(crate) mod when;
+pub(crate) mod wait_conditions;
 pub mod worker;
+mod zone_confinement;
 
 pub use mosaik_proto::{
     ids::StreamId,
@@ -49,19 +49,17 @@ pub use mosaik_proto::{
 };
 
 pub use self::{
-    corridor::CorridorError,
     dead_letter::DeadLetter,
     handle::{StreamDef, Streams},
     subscriptions::{ChannelInfo, Lag, Stats, StreamEvent},
-    when::{ChannelConditions, When},
+    wait_conditions::{ChannelConditions, When},
+    zone_confinement::CorridorError,
 };
 
 /// States of subscriptions, and futures that wait for them.
 pub mod status {
     pub use mosaik_proto::streams::{EndReason, State};
 
-    pub use crate::streams::{
-        subscriptions::{ChannelInfo, Lag, Stats},
-        when::{ChannelConditions, When},
-    };
+    pub use super::wait_conditions::{ChannelConditions, When};
+    pub use crate::streams::subscriptions::{ChannelInfo, Lag, Stats};
 }

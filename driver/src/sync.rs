@@ -1,15 +1,17 @@
-//! The few primitives through which handles reach the loop. None blocks a thread.
+//! Runtime-neutral queues and notifications between handles and the event loop. None blocks a
+//! thread.
 
-pub(crate) mod answer;
-pub(crate) mod arrivals;
+pub(crate) mod blocked_senders;
 pub(crate) mod broadcast;
-pub(crate) mod cell;
+pub(crate) mod buffer_pool;
+pub(crate) mod event_source;
 pub(crate) mod framing;
 pub(crate) mod inbox;
-pub(crate) mod lane;
-pub(crate) mod met;
-pub(crate) mod prim;
+pub(crate) mod multipart_result;
+pub(crate) mod peer_condition;
+pub(crate) mod primitives;
 pub(crate) mod receipts;
+pub(crate) mod receive_queue;
 pub(crate) mod reply;
-pub(crate) mod source;
-pub(crate) mod waits;
+pub(crate) mod send_queue;
+pub(crate) mod watch;

@@ -1,5 +1,9 @@
-//! The interface between the event loop and a transport: authenticated links that carry ordered
-//! channels.
+//! The interface between the event loop and a transport: authenticated connections (links) that
+//! carry ordered byte streams (channels).
+
+pub(crate) mod links;
+pub(crate) mod nat_traversal;
+pub(crate) mod portmap;
 
 use std::{collections::BTreeSet, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -12,129 +16,131 @@ use mosaik_proto::{
 
 use crate::quic::Sockets;
 
-/// Called with the code of each refusal that comes before there is a link.
+/// A callback that receives the close code of each connection refused before its handshake
+/// completes.
 pub type Refused = Arc<dyn Fn(CloseCode) + Send + Sync>;
 
-/// A transport, which makes and accepts links. One per node.
+/// A transport, which dials and accepts connections. Each node has one.
 pub trait Transport: Send + Sync + 'static {
     /// A connection to a peer.
     type Link: Link;
 
-    /// Connects to a peer at one of these addresses. Only the holder of the peer's key can answer.
-    /// Dropping the future abandons the attempt.
+    /// Connects to a peer at one of these addresses, and verifies that it holds the key of `peer`.
+    /// Dropping the future cancels the attempt.
     fn dial(
         &self,
         peer: PeerId,
         addrs: Vec<SocketAddr>,
     ) -> impl Future<Output = Result<Self::Link, DialError>> + Send;
 
-    /// Asks who answers at this address, which has to prove its key. No link comes of it. A transport that cannot do that
-    /// refuses; then peers are not found by name.
+    /// Returns the authenticated id of the peer at this address, without keeping a connection. The
+    /// default fails, in which case peers cannot be found by host name.
     fn identify(&self, addr: SocketAddr) -> impl Future<Output = Result<PeerId, DialError>> + Send {
         let _ = addr;
         std::future::ready(Err(DialError::Transport))
     }
 
-    /// The next link that the other end made; `None` after [`close`](Self::close). The peer's key
-    /// is proved.
+    /// Accepts the next incoming connection, whose peer has been authenticated. Returns `None`
+    /// after [`close`](Self::close).
     fn accept(&self) -> impl Future<Output = Option<Self::Link>> + Send;
 
-    /// The sockets, for an event loop that drives them itself: it asks once, before all else, and then for no link. With
-    /// `None` it takes the links of [`dial`](Self::dial) and [`accept`](Self::accept).
+    /// Returns the sockets if the event loop should drive them directly. It is called once, first.
+    /// With `None`, the event loop uses [`dial`](Self::dial) and [`accept`](Self::accept) instead.
     #[doc(hidden)]
     fn polled(&self) -> Option<Sockets> {
         None
     }
 
-    /// The addresses under which others can reach us.
+    /// Returns the addresses at which other nodes can reach this one.
     fn local_addrs(&self) -> BTreeSet<SocketAddr>;
 
-    /// Sets the limits on what others may make us hold: newcomers are judged by them, present links
-    /// stay. A transport has [`LinkLimits::default`] before the first call.
+    /// Sets the resource limits for incoming connections; existing connections are kept. Until the
+    /// first call, [`LinkLimits::default`] applies.
     fn set_limits(&self, limits: LinkLimits);
 
-    /// Sets the function to call for every refusal that comes before there is a link. Called once.
-    fn on_refused(&self, told: Refused);
+    /// Sets the callback for connections that are refused before their handshake completes. Called
+    /// once.
+    fn on_refused(&self, callback: Refused);
 
-    /// Closes all links and accepts no more.
+    /// Closes all connections and stops accepting new ones.
     fn close(&self, code: CloseCode);
 
-    /// Resolves when the other ends of everything closed have been told.
+    /// Resolves when the peers of all closed connections have been notified.
     fn drained(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// A connection to a peer whose key is proved. Clones are handles of the same connection.
+/// A connection to an authenticated peer. Clones are handles of the same connection.
 pub trait Link: Clone + Send + Sync + 'static {
     /// The receiving half of a channel.
     type Read: ChunkRead;
     /// The sending half of a channel.
     type Write: ChunkWrite;
 
-    /// The peer at the other end.
+    /// The remote peer.
     fn peer(&self) -> PeerId;
 
-    /// A secret that only the two ends of this connection share: keying material exported from its
-    /// handshake (RFC 9266). Two connections never have the same.
+    /// Returns keying material exported from the handshake (RFC 9266): a secret that only the two
+    /// ends know, and that is unique to this connection.
     fn binding(&self) -> [u8; 32];
 
-    /// The present estimate of the round-trip time.
+    /// Returns the current estimate of the round-trip time.
     fn rtt(&self) -> Duration;
 
-    /// Notes that the node admitted the peer: from now on it may use everything that a link has,
-    /// and does not count as a handshake any more. Called once.
+    /// Called once when the node has admitted the peer. The connection then gets its full resource
+    /// limits and no longer counts as a pending handshake.
     fn admitted(&self);
 
-    /// Opens a channel. The other end sees it once bytes were written to it.
+    /// Opens a bidirectional channel. The peer sees it once bytes have been written to it.
     fn open(&self) -> impl Future<Output = Result<(Self::Read, Self::Write), DownReason>> + Send;
 
-    /// The next channel that the other end opened.
+    /// Accepts the next channel that the peer opens.
     fn accept(&self) -> impl Future<Output = Result<(Self::Read, Self::Write), DownReason>> + Send;
 
     /// Closes the link and all its channels.
     fn close(&self, code: CloseCode);
 
-    /// Resolves when the link is down.
+    /// Resolves to the reason when the connection is closed or lost.
     fn closed(&self) -> impl Future<Output = DownReason> + Send;
 }
 
 /// The receiving half of a channel.
 pub trait ChunkRead: Send + 'static {
-    /// Appends at least one chunk, or all that are there at the moment. `Ok(false)`: the other end
-    /// finished in good order. Cancel safe.
+    /// Waits for data and appends at least one chunk to `into`. Returns `Ok(false)` when the peer
+    /// has finished the channel gracefully. Cancel safe.
     fn read(
         &mut self,
         into: &mut Vec<Bytes>,
     ) -> impl Future<Output = Result<bool, DownReason>> + Send;
 
-    /// Tells the other end that nothing more is read, with the reason.
+    /// Tells the peer to stop sending on this channel, with the reason.
     fn stop(&mut self, code: CloseCode);
 }
 
 /// The sending half of a channel.
 pub trait ChunkWrite: Send + 'static {
-    /// Writes head and body; resolves when the transport has taken both.
+    /// Writes a frame's header and body. Resolves when the transport has accepted both.
     fn write(
         &mut self,
         head: Head,
         body: Bytes,
     ) -> impl Future<Output = Result<(), DownReason>> + Send;
 
-    /// Writes as much as the transport takes at once, without waiting, and returns the rest. A
-    /// transport may take nothing: then [`write`](Self::write) is called next. The event loop calls
-    /// this, so it must not do more than store a few bytes.
+    /// Writes as much as the transport accepts without waiting, and returns the rest, which is then
+    /// passed to [`write`](Self::write). The event loop calls this, so it must do no more than
+    /// buffer a few bytes.
     fn try_write(&mut self, head: Head, body: Bytes) -> (Head, Bytes) {
         (head, body)
     }
 
-    /// Ends the channel in good order: written bytes are still delivered.
+    /// Closes the channel gracefully: written bytes are still delivered.
     fn finish(&mut self);
 
-    /// Resolves, after [`finish`](Self::finish), when the other end has all written bytes, or never
-    /// will. A transport that cannot know resolves at once.
+    /// After [`finish`](Self::finish), resolves when the peer has received all bytes or never will.
+    /// The default resolves at once.
     fn settled(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 
-    /// Ends the channel at once; written bytes may be lost.
+    /// Aborts the channel; written bytes may be lost.
     fn reset(&mut self, code: CloseCode);
 }

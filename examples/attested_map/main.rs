@@ -1,18 +1,19 @@
-//! A map that only attested nodes share, and that everybody may read from them.
+//! A map that only attested nodes can replicate. They publish snapshots of it to all other nodes.
 //!
-//! In two terminals, or more:
+//! Run it in two or more terminals:
 //!
 //! ```text
 //! cargo run --example attested-map --features tdx -- inside --collateral collateral.json
 //! cargo run --example attested-map --features tdx -- outside --collateral collateral.json --mrtd <what inside prints>
 //! ```
 //!
-//! `inside` needs an Intel TDX machine, `outside` none. Without such a machine, `--recorded DIRECTORY` plays one with a
-//! quote that somebody else's made, judged at the time of its collateral; the directory has to hold both.
+//! `inside` needs an Intel TDX machine, and `outside` runs anywhere. Without such a machine,
+//! `--recorded DIRECTORY` simulates one. The directory must hold a recorded quote and its
+//! collateral. The quote is verified as of the time at which that collateral was valid.
 
-mod recorded;
+mod recorded_quote;
 
-use std::{collections::BTreeMap, error::Error, fs, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, io, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::{Args, Parser};
 use mosaik::{
@@ -20,20 +21,18 @@ use mosaik::{
     collections::Map,
     discovery::Config,
     streams::{Replay, StreamKind},
-    tdx::{
-        Collateral, Collaterals, Measurement, Measurements, MeasurementsCriteria, NetworkTdxExt,
-    },
-    tickets::{Tdx, TicketValidator},
+    tdx::{Collaterals, Measurement, Measurements, MeasurementsCriteria, NetworkTdxExt},
+    tickets::{Tdx, TicketValidator, WatchedFile},
     *,
 };
-use recorded::Recorded;
+use recorded_quote::Recorded;
 use tokio::time::interval;
 
 #[derive(Parser)]
 enum Role {
     /// Writes to the map, inside a TDX machine
     Inside(Options),
-    /// Shows the map, anywhere
+    /// Prints the map; runs on any machine
     Outside(Options),
 }
 
@@ -42,15 +41,15 @@ struct Options {
     /// Intel's collateral for the platform of the TDX machines
     #[arg(long, value_name = "FILE", required_unless_present = "recorded")]
     collateral: Option<PathBuf>,
-    /// The firmware that the machines must run; inside, that of this machine
+    /// The firmware measurement that peers must have; `inside` always uses this machine's
     #[arg(long, value_name = "HEX")]
     mrtd: Option<Measurement>,
-    /// Play a TDX machine with a recorded quote, which proves nothing
+    /// Simulate a TDX machine with a recorded quote, which is not secure
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["collateral", "mrtd"])]
     recorded: Option<PathBuf>,
 }
 
-/// Copies of the map for those who are not inside. Who comes late gets the last one.
+/// A snapshot of the map, published to unattested nodes. A new consumer receives the latest one.
 type Copy = BTreeMap<String, u64>;
 
 #[tokio::main]
@@ -74,7 +73,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Counts in the map, and gives copies of it to everybody.
+/// Updates a counter in the map and publishes snapshots of the map.
 async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Error>> {
     let attested: Arc<dyn TicketValidator> = if let Some(folder) = &options.recorded {
         let recorded = Recorded::find(folder)?;
@@ -82,10 +81,11 @@ async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Erro
         Arc::new(recorded)
     } else {
         let machine = network.local().blocking(Measurements::local).await;
-        let machine = machine.map_err(|error| format!("{error}; --recorded plays one"))?;
+        let machine = machine
+            .map_err(|error| format!("{error}; pass --recorded to simulate a TDX machine"))?;
         println!("this machine has --mrtd {}", machine.mrtd());
         tokio::spawn(network.tdx().keep_ticket());
-        Arc::new(image(options, machine.mrtd())?)
+        Arc::new(image(network, options, machine.mrtd())?)
     };
     let config = CollectionConfig::default().require_ticket(Arc::clone(&attested));
     let map = Map::<String, u64>::new_with_config(network, "attested", config);
@@ -102,12 +102,14 @@ async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Erro
     }
 }
 
-/// Shows the copies of nodes that have proven what they run.
+/// Prints the snapshots that attested nodes publish.
 async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Error>> {
     let attested: Arc<dyn TicketValidator> = match (&options.recorded, options.mrtd) {
         (Some(folder), _) => Arc::new(Recorded::find(folder)?),
-        (None, Some(mrtd)) => Arc::new(image(options, mrtd)?),
-        (None, None) => return Err("--mrtd says which machines are believed".into()),
+        (None, Some(mrtd)) => Arc::new(image(network, options, mrtd)?),
+        (None, None) => {
+            return Err("--mrtd is required: it names the firmware of trusted machines".into());
+        }
     };
     let copies = network.streams().consumer::<Copy>().require_ticket(attested);
     let mut copies = copies.with_replay(Replay::Last(1)).build();
@@ -118,10 +120,12 @@ async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-/// Accepts machines with this firmware.
-fn image(options: &Options, mrtd: Measurement) -> Result<Tdx, Box<dyn Error>> {
-    let file = options.collateral.as_ref().ok_or("--collateral is needed")?;
-    let collateral = Collateral::parse(&fs::read_to_string(file)?)?;
+/// Returns a validator that accepts TDX machines with the given firmware. The collateral file is
+/// reloaded when it changes.
+fn image(network: &Network, options: &Options, mrtd: Measurement) -> Result<Tdx, Box<dyn Error>> {
+    let file = options.collateral.as_ref().ok_or("--collateral is required")?;
+    let collaterals = Collaterals::new();
+    tokio::spawn(WatchedFile::collateral(file, &collaterals)?.watch(network));
     let image = MeasurementsCriteria::default().require_mrtd(mrtd);
-    Ok(Tdx::baseline(image).with_collaterals(Collaterals::from(collateral)))
+    Ok(Tdx::baseline(image).with_collaterals(collaterals))
 }

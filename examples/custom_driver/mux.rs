@@ -1,4 +1,4 @@
-//! Channels over one TCP connection: frames, and the bytes that wait. Knows no node and no socket.
+//! Multiplexes channels over one TCP connection, with framing and send and receive buffers.
 //!
 //! ```text
 //! kind u8 | channel u64 | length u32 | payload      integers big-endian
@@ -18,26 +18,25 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mosaik_proto::{Digest, PeerId, ids::ChannelId, limits, wire::CloseCode};
 
 const HEADER: usize = 13;
-/// The largest payload of a frame. Larger writes are cut, so that `Drained` comes as often as the
-/// cores expect it, and a peer that announces more cannot make us wait for it or keep it.
-pub(crate) const PIECE: usize = limits::DRAIN_REPORT as usize;
-/// Most frames that may wait to be sent. Writes of the cores are bounded by the debt of each
-/// channel; only a peer that opens channels for ever, and never reads that we refuse them, gets
-/// here.
-const WAITING: usize = 1 << 18;
+/// The maximum payload of a frame. Splitting larger writes reports `Drained` as often as the node
+/// expects, and rejecting larger frames bounds the receive buffer.
+pub(crate) const MAX_PAYLOAD: usize = limits::DRAIN_REPORT as usize;
+/// The maximum number of queued frames. The node limits unsent bytes per channel, so only a peer
+/// that keeps opening channels without reading can reach this limit.
+const MAX_QUEUED_FRAMES: usize = 1 << 18;
 
-/// A frame from one end to the other.
+/// A frame of the multiplexing protocol.
 pub(crate) enum Frame {
-    /// The first frame of both ends: the sender's id, and a number. Stated, not proved!
+    /// The first frame from each end: its peer id, which is not authenticated, and a nonce.
     Hello(PeerId, Digest),
     Open(u64),
     Data(u64, Bytes),
     Close(u64, CloseCode),
-    /// Ends the link.
+    /// Closes the connection with this code.
     Goodbye(CloseCode),
 }
 
-/// The bytes of one connection in both directions.
+/// The send and receive buffers of one connection.
 #[derive(Default)]
 pub(crate) struct Mux {
     input: BytesMut,
@@ -47,8 +46,8 @@ pub(crate) struct Mux {
 }
 
 impl Mux {
-    /// Appends a frame, on behalf of `channel` if its bytes count as a debt of that channel.
-    pub(crate) fn say(&mut self, frame: &Frame, channel: Option<ChannelId>) {
+    /// Queues a frame. If `channel` is set, its bytes are reported as drained once they are sent.
+    pub(crate) fn queue(&mut self, frame: &Frame, channel: Option<ChannelId>) {
         let (kind, wire, payload) = match frame {
             Frame::Hello(peer, number) => {
                 (0, 0, [*peer.as_bytes(), *number.as_bytes()].concat().into())
@@ -77,7 +76,9 @@ impl Mux {
         while let Some((frame, drains)) = self.output.front_mut() {
             match socket.write(frame) {
                 Ok(count) => frame.advance(count),
-                Err(error) if would_block(&error) && self.output.len() <= WAITING => return Ok(()),
+                Err(error) if would_block(&error) && self.output.len() <= MAX_QUEUED_FRAMES => {
+                    return Ok(());
+                }
                 Err(error) => return Err(error),
             }
             if frame.is_empty() {
@@ -90,9 +91,9 @@ impl Mux {
         Ok(())
     }
 
-    /// Reads once. False if the socket would block.
+    /// Reads from the socket once. Returns false if it would block.
     pub(crate) fn receive(&mut self, socket: &mut impl Read) -> io::Result<bool> {
-        let mut bytes = [0; 2 * PIECE];
+        let mut bytes = [0; 2 * MAX_PAYLOAD];
         match socket.read(&mut bytes) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(count) => {
@@ -104,13 +105,13 @@ impl Mux {
         }
     }
 
-    /// The next whole frame that has arrived, with the channel as this end numbers it. A frame that
-    /// the peer may not send is an error: it ends the link, never the process.
-    pub(crate) fn hear(&mut self) -> io::Result<Option<Frame>> {
+    /// Parses the next complete frame, with the channel id translated to this end's numbering. An
+    /// invalid frame is an error, which closes the link.
+    pub(crate) fn next_frame(&mut self) -> io::Result<Option<Frame>> {
         let Some(mut header) = self.input.get(..HEADER) else { return Ok(None) };
         let (kind, wire) = (header.get_u8(), header.get_u64() ^ 1);
         let length = header.get_u32() as usize;
-        if length > PIECE {
+        if length > MAX_PAYLOAD {
             return Err(ErrorKind::InvalidData.into());
         }
         if self.input.len() < HEADER + length {

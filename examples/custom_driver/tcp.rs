@@ -1,9 +1,9 @@
-//! Links over non-blocking TCP: sockets to events, actions to bytes. No decision is made here.
+//! A transport over non-blocking TCP. It turns socket activity into events, and actions into bytes.
 //!
-//! **Not secure; do not copy that part.** A node trusts its driver that the peer of a link proved
-//! its key. Here both ends merely *state* their ids, in clear: anybody can pose as anybody, listen
-//! and change. TLS with raw keys, or Noise, belongs between `socket` and `mux`, and `LinkUp` takes
-//! the peer from its handshake. Nor does TCP notice soon that a host is gone: a real transport
+//! **Not secure; do not copy that part.** A node relies on its driver to authenticate peers. Here
+//! both ends send their ids in plain text, so an attacker can impersonate a peer, or read and modify
+//! traffic. TLS with raw keys, or Noise, belongs between `socket` and `mux`, and `LinkUp` takes
+//! the peer id from its handshake. TCP is also slow to detect a dead host: a real transport
 //! pings a silent link and reports `DownReason::Timeout` after some seconds.
 
 use std::{
@@ -28,24 +28,24 @@ use mosaik_proto::{
     wire::CloseCode,
 };
 
-use super::mux::{Frame, Mux, PIECE};
+use super::mux::{Frame, MAX_PAYLOAD, Mux};
 
 const LISTENER: Token = Token(0);
-/// Time for a dial with its greeting, and for the last bytes of a closed link. The node does not
-/// watch over these: it has not heard of the link yet, or has forgotten it already.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout for a dial with its handshake, and for flushing a closed connection. The node does
+/// not track connections in these states, so the driver must.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A TCP connection, which is a link once the other end has named itself.
+/// A TCP connection. It is reported to the node as a link once the peer's hello arrives.
 struct Conn {
     socket: TcpStream,
     mux: Mux,
-    /// The number in our own hello.
+    /// The nonce in the local hello.
     number: Digest,
     /// The peer that we dialled; `None` if the other end dialled.
     dialled: Option<PeerId>,
     up: bool,
     since: Instant,
-    /// When the link must be up, or must be gone.
+    /// The deadline for the handshake or the close to complete.
     until: Option<Instant>,
     /// True until the socket would block, because mio reports changes only.
     readable: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Tcp {
     listener: TcpListener,
     conns: BTreeMap<LinkId, Conn>,
     channels: BTreeMap<ChannelId, (LinkId, u64)>,
-    /// The last id of a link, or of a channel that another end opened: no id is ever used again.
+    /// The last id assigned to a link or to a channel that a peer opened. Ids are never reused.
     last_id: u64,
 }
 
@@ -84,7 +84,7 @@ impl Tcp {
         self.conns.is_empty()
     }
 
-    // --- what the node asks for -----------------------------------------------------------------
+    // --- actions from the node ------------------------------------------------------------------
 
     /// Connects to the first address; a real transport tries all of them.
     pub(crate) fn dial(
@@ -103,7 +103,7 @@ impl Tcp {
             let wire = channel.0;
             conn.channels.insert(wire, channel);
             self.channels.insert(channel, (link, wire));
-            conn.mux.say(&Frame::Open(wire), None);
+            conn.mux.queue(&Frame::Open(wire), None);
         }
     }
 
@@ -111,32 +111,31 @@ impl Tcp {
         let Some((link, wire)) = self.channels.get(&channel) else { return };
         let Some(conn) = self.conns.get_mut(link) else { return };
         while !data.is_empty() {
-            let piece = data.split_to(data.len().min(PIECE));
-            conn.mux.say(&Frame::Data(*wire, piece), Some(channel));
+            let piece = data.split_to(data.len().min(MAX_PAYLOAD));
+            conn.mux.queue(&Frame::Data(*wire, piece), Some(channel));
         }
     }
 
-    /// The frame goes behind all that was written, as `SUCCESS` and `GRACEFUL_SHUTDOWN` demand.
+    /// Queues a close after all written data, as `SUCCESS` and `GRACEFUL_SHUTDOWN` require.
     pub(crate) fn close_channel(&mut self, channel: ChannelId, code: CloseCode) {
         let Some((link, wire)) = self.channels.remove(&channel) else { return };
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.channels.remove(&wire);
-        conn.mux.say(&Frame::Close(wire, code), None);
+        conn.mux.queue(&Frame::Close(wire, code), None);
     }
 
-    /// Says goodbye. The other end hangs up when it reads that; if it does not, we do after a
-    /// while.
+    /// Sends a close frame. If the peer does not then disconnect, the connection times out.
     pub(crate) fn close_link(&mut self, now: Instant, link: LinkId, code: CloseCode) {
         if let Some(conn) = self.conns.get_mut(&link) {
-            conn.mux.say(&Frame::Goodbye(code), None);
-            conn.until = Some(now + PATIENCE);
+            conn.mux.queue(&Frame::Goodbye(code), None);
+            conn.until = Some(now + TIMEOUT);
         }
     }
 
-    // --- what happens ---------------------------------------------------------------------------
+    // --- socket events --------------------------------------------------------------------------
 
-    /// Waits for a socket, until `deadline` or one of our own at most, and not at all while there
-    /// is something to read. Then accepts new connections.
+    /// Waits until a socket is ready, `deadline` passes or a connection times out. Does not wait if
+    /// there is unread data. Then accepts new connections.
     pub(crate) fn wait(&mut self, now: Instant, deadline: Option<Instant>) -> io::Result<()> {
         let ends = self.conns.values().filter_map(|conn| conn.until).chain(deadline);
         let busy = self.conns.values().any(|conn| conn.readable);
@@ -151,7 +150,7 @@ impl Tcp {
             }
         }
         while let Ok((socket, _)) = self.listener.accept() {
-            // These peers have proved nothing yet, so they get a bounded number of places.
+            // These peers are not authenticated yet, so limit their number.
             if self.conns.len() < limits::LINKS + limits::HANDSHAKES {
                 self.add(now, socket, None)?;
             }
@@ -159,7 +158,7 @@ impl Tcp {
         Ok(())
     }
 
-    /// Reads each connection once, so that a loud one does not hold up the others.
+    /// Reads each connection once, so that a busy one cannot starve the others.
     pub(crate) fn receive(&mut self, now: Instant, events: &mut VecDeque<Event>) {
         for link in self.conns.keys().copied().collect::<Vec<_>>() {
             if let Err(reason) = self.receive_from(link, now, events) {
@@ -192,7 +191,7 @@ impl Tcp {
             return Ok(());
         };
         conn.readable = conn.mux.receive(&mut conn.socket).map_err(|_| DownReason::Lost)?;
-        while let Some(frame) = conn.mux.hear().map_err(|_| DownReason::Lost)? {
+        while let Some(frame) = conn.mux.next_frame().map_err(|_| DownReason::Lost)? {
             events.push_back(match frame {
                 Frame::Hello(peer, theirs) if !conn.up => {
                     if conn.dialled.is_some_and(|dialled| dialled != peer) {
@@ -230,9 +229,8 @@ impl Tcp {
         Ok(())
     }
 
-    /// Forgets a connection and its channels. The node hears of the link only: with it, its
-    /// channels are down. If the node closed the link itself it has forgotten it, and ignores the
-    /// event.
+    /// Removes a connection and its channels, and reports `LinkDown`, which implies that the
+    /// channels are down. The node ignores the event if it closed the link itself.
     fn lost(&mut self, link: LinkId, reason: DownReason, events: &mut VecDeque<Event>) {
         let Some(conn) = self.conns.remove(&link) else { return };
         self.channels.retain(|_, (of, _)| *of != link);
@@ -245,7 +243,7 @@ impl Tcp {
         }
     }
 
-    /// Adds a socket of either side, and sends our hello.
+    /// Registers a dialled or accepted socket, and sends the local hello.
     fn add(
         &mut self,
         now: Instant,
@@ -258,8 +256,8 @@ impl Tcp {
         self.poll.registry().register(&mut socket, token, both)?;
         let mut mux = Mux::default();
         let number = Digest::random();
-        mux.say(&Frame::Hello(self.me, number), None);
-        let (until, channels) = (Some(now + PATIENCE), BTreeMap::new());
+        mux.queue(&Frame::Hello(self.me, number), None);
+        let (until, channels) = (Some(now + TIMEOUT), BTreeMap::new());
         let (up, since, readable) = (false, now, false);
         let conn = Conn { socket, mux, number, dialled, up, since, until, readable, channels };
         self.conns.insert(link, conn);

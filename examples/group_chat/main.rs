@@ -1,4 +1,5 @@
-//! A chat without a server: everybody in a room has its history, and nobody has to stay.
+//! A serverless chat on eventual collections. It needs no leader and no majority, so it works alone,
+//! with two members, and on both sides of a partition, whose messages merge when it heals.
 //!
 //! Start it in several terminals; programs on one host find each other:
 //!
@@ -7,38 +8,46 @@
 //! cargo run --example group-chat -- --nickname bob --color green
 //! ```
 //!
-//! On another host, add `--bootstrap` as the first one has printed it. With `--data-dir data/alice` alice is the same
-//! person after each start, and keeps the history when all have left.
+//! On another host, pass the `--bootstrap` option that the first program prints. With
+//! `--data-dir data/alice`, alice keeps her identity and the history across restarts.
 
-mod repair;
 mod screen;
 
-use std::{error::Error, io, path::PathBuf};
+use std::{
+    collections::{BTreeMap, HashSet},
+    error::Error,
+    io,
+    path::PathBuf,
+    time::Duration,
+};
 
 use clap::Parser;
-use futures::{StreamExt, stream::FuturesOrdered};
+use futures::StreamExt;
 use mosaik::{
-    collections::{self, Change, Map, Version},
-    discovery::{Config, EndpointAddr},
+    collections::eventual::{self, Change, Map},
+    discovery::{Catalog, Config, EndpointAddr},
     *,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::screen::{Color, Screen};
 
-/// Talks to everybody in the same room.
+/// How long a member that leaves waits for another to receive its last message.
+const LINGER: Duration = Duration::from_secs(3);
+
+/// A serverless chat room.
 #[derive(Parser)]
 struct Args {
     /// Your name in the room
     #[arg(long, default_value = "guest")]
     nickname: String,
-    /// The room
+    /// The name of the room to join
     #[arg(long, default_value = "lobby")]
     room: String,
     /// The color of your name
     #[arg(long, value_enum, default_value_t = Color::Cyan)]
     color: Color,
-    /// A peer to begin with; may be repeated. None is needed on the same host
+    /// A seed peer; may be repeated. Not needed on the same host
     #[arg(long, value_name = "PEER[@ADDR]")]
     bootstrap: Vec<EndpointAddr>,
     /// Directory that keeps your key and the history
@@ -46,7 +55,7 @@ struct Args {
     data_dir: Option<PathBuf>,
 }
 
-/// Somebody who is in the room, or was when a message was written.
+/// A member of the room or the author of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Person {
     name: String,
@@ -56,6 +65,7 @@ struct Person {
 /// A line of the chat.
 #[derive(Clone, Serialize, Deserialize)]
 struct Message {
+    id: UniqueId,
     from: Person,
     text: String,
 }
@@ -79,7 +89,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         result = interrupted() => result,
         result = talk(&network, &args) => result,
     };
-    // A graceful shutdown hands this member's vote over to those who stay.
+    // A graceful shutdown tells the others at once that this member has left.
     network.shutdown().await;
     Ok(result?)
 }
@@ -102,68 +112,83 @@ async fn interrupted() -> io::Result<()> {
     tokio::signal::ctrl_c().await
 }
 
-/// Shows the room and sends what is typed, until the input ends.
+/// Prints the room's messages and sends each line of standard input, until that is closed.
 async fn talk(network: &Network, args: &Args) -> io::Result<()> {
-    // Two collections: who is here, and what was said.
+    // One collection names everybody who has ever joined, and one holds the messages.
     let people = Map::<PeerId, Person>::new(network, format!("{}/people", args.room));
-    let messages = collections::Vec::<Message>::new(network, format!("{}/messages", args.room));
-    tokio::spawn(repair::run(people.admin()));
-    tokio::spawn(repair::run(messages.admin()));
+    let messages = eventual::Vec::<Message>::new(network, format!("{}/messages", args.room));
     let me = Person { name: args.nickname.clone(), color: args.color };
-    let screen = Screen::new();
-    screen.note(&format!("looking for others in {:?} …", args.room))?;
-    people.when().online().await;
-    messages.when().online().await;
+    people.insert(network.local().id(), me.clone()).await.map_err(io::Error::other)?;
+    // Discovery knows who is here now: the peers whose entry has the room's tag.
+    let tag = Tag::from(format!("group-chat/{}", args.room));
+    network.discovery().add_tags(tag).map_err(io::Error::other)?;
 
-    // From the very first version on, so this begins with the history.
-    let mut said = messages.changes_since(Version::default());
-    let mut came_and_went = people.changes_since(Version::default());
-    // Goes when this program does, whatever ends it.
-    let my_id = network.local().id();
-    let enter = async || people.insert_ephemeral(my_id, me.clone()).await.map_err(io::Error::other);
-    enter().await?;
-
-    let (mut typed, mut sent) = (screen::lines(), FuturesOrdered::new());
+    let mut room = Room { screen: Screen::new(), shown: HashSet::new(), here: BTreeMap::new() };
+    let (mut said, mut named) = (messages.changes(), people.changes());
+    messages.iter().try_for_each(|message| room.show(&message))?;
+    let (mut typed, mut last) = (screen::lines(), None);
     loop {
+        let came_or_went = network.discovery().catalog_changed();
+        room.update(present(&network.discovery().catalog(), &tag, &people))?;
         tokio::select! {
+            _ = came_or_went => {}
+            _ = named.next() => {}
             Some(change) = said.next() => match change {
-                Change::Inserted { value, .. } => screen.message(&value)?,
-                Change::Reset { entries, .. } => {
-                    entries.iter().try_for_each(|(_, message)| screen.message(message))?;
-                }
-                _ => {}
-            },
-            Some(change) = came_and_went.next() => match change {
-                Change::Inserted { value, .. } => screen.note(&format!("{} is here", value.name))?,
-                // We were cut off for a while, and are back.
-                Change::Expired { key, .. } if key == my_id => drop(enter().await?),
-                Change::Removed { value, .. } | Change::Expired { value, .. } => {
-                    screen.note(&format!("{} left", value.name))?;
-                }
-                Change::Reset { entries, .. } => {
-                    let names: Vec<_> =
-                        entries.iter().map(|(_, person)| person.name.as_str()).collect();
-                    screen.note(&format!("here: {}", names.join(", ")))?;
-                    if !entries.iter().any(|(id, _)| *id == my_id) {
-                        enter().await?;
-                    }
-                }
-                Change::Updated { .. } => {}
+                // A message from the other side of a partition is printed when it arrives.
+                Change::Inserted { value, .. } => room.show(&value)?,
+                Change::Reset { entries } => entries.iter().try_for_each(|it| room.show(&it.1))?,
+                Change::Updated { .. } | Change::Removed { .. } => {}
             },
             line = typed.recv() => {
                 let Some(text) = line else { break };
-                if !text.trim().is_empty() {
-                    // The write is sent at once, and is committed when the future resolves.
-                    sent.push_back(messages.push_back(Message { from: me.clone(), text }));
+                if text.trim().is_empty() {
+                    continue;
+                }
+                let message = Message { id: UniqueId::random(), from: me.clone(), text };
+                match messages.push_back(message).await {
+                    Ok(dot) => last = Some(dot),
+                    Err(error) => room.screen.note(&format!("not confirmed: {error}"))?,
                 }
             }
-            Some(Err(error)) = sent.next() => screen.note(&format!("not confirmed: {error}"))?,
         }
     }
-    while let Some(sent) = sent.next().await {
-        if let Err(error) = sent {
-            screen.note(&format!("not confirmed: {error}"))?;
-        }
+    messages.iter().try_for_each(|message| room.show(&message))?;
+    if let Some(dot) = last
+        && tokio::time::timeout(LINGER, messages.when().replicated(dot, 1)).await.is_err()
+    {
+        room.screen.note("no other member has confirmed your last message")?;
     }
     Ok(())
+}
+
+/// Returns the names of the known peers that have the room's tag, including this node.
+fn present(catalog: &Catalog, tag: &Tag, people: &Map<PeerId, Person>) -> BTreeMap<PeerId, String> {
+    let tagged = catalog.iter().filter(|peer| peer.tags().contains(tag));
+    tagged.filter_map(|peer| Some((peer.id(), people.get(&peer.id())?.name))).collect()
+}
+
+/// What this member has printed.
+struct Room {
+    screen: Screen,
+    /// The ids of the printed messages.
+    shown: HashSet<UniqueId>,
+    here: BTreeMap<PeerId, String>,
+}
+
+impl Room {
+    /// Prints a message, unless it was printed before.
+    fn show(&mut self, message: &Message) -> io::Result<()> {
+        if self.shown.insert(message.id) { self.screen.message(message) } else { Ok(()) }
+    }
+
+    /// Prints who has left and who has come.
+    fn update(&mut self, here: BTreeMap<PeerId, String>) -> io::Result<()> {
+        let before = std::mem::replace(&mut self.here, here);
+        for (from, to, verb) in [(&before, &self.here, "left"), (&self.here, &before, "is here")] {
+            for (_, name) in from.iter().filter(|(id, name)| to.get(id) != Some(name)) {
+                self.screen.note(&format!("{name} {verb}"))?;
+            }
+        }
+        Ok(())
+    }
 }

@@ -1,4 +1,4 @@
-//! The terminal: lines that come and go.
+//! Terminal input and output.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -22,7 +22,7 @@ pub(crate) enum Color {
     Cyan,
 }
 
-/// What is shown, in colors if a person is looking.
+/// Prints the chat, in color if stdout is a terminal.
 pub(crate) struct Screen {
     colors: bool,
 }
@@ -33,7 +33,7 @@ impl Screen {
     }
 
     pub(crate) fn message(&self, message: &Message) -> io::Result<()> {
-        let Message { from: Person { name, color }, text } = message;
+        let Message { from: Person { name, color }, text, .. } = message;
         let (name, text) = (plain(name), plain(text));
         if self.colors {
             self.line(&format!("\x1b[{}m{name}:\x1b[0m {text}", *color as u8))
@@ -53,12 +53,12 @@ impl Screen {
     }
 }
 
-/// Text of others, without what would command the terminal.
+/// Removes control characters from untrusted text.
 fn plain(text: &str) -> String {
     text.chars().filter(|it| !it.is_control()).collect()
 }
 
-/// The lines that are typed, until the input ends. A thread reads them, because a terminal cannot be awaited.
+/// Returns the lines of standard input. A thread reads them, because reading a terminal blocks.
 pub(crate) fn lines() -> Receiver<String> {
     let (send, lines) = mpsc::channel(16);
     thread::spawn(move || {

@@ -1,22 +1,22 @@
-//! Watches hosts: load, memory and traffic of every host on which this program runs.
+//! Monitors the load, memory and network traffic of every host that runs this program.
 //!
 //! Processes on one host find each other. A process on another host needs the address of one of
 //! them:
 //!
 //! ```text
 //! cargo run --example hostwatch -- --name alpha
-//! cargo run --example hostwatch -- --name beta --bootstrap <as alpha has printed it>
+//! cargo run --example hostwatch -- --name beta --bootstrap <the address that alpha prints>
 //! ```
 //!
-//! With `--data-dir data/alpha` or `--secret TEXT` it is the same peer again after each start.
+//! With `--data-dir data/alpha` or `--secret TEXT` it keeps its peer id across restarts.
 //!
-//! With `--runtime smol` it runs on smol instead of tokio; the others do not notice.
+//! With `--runtime smol` it runs on smol instead of tokio; the two can be mixed.
 //!
-//! `mosaik top` shows all of them from outside.
+//! `mosaik top` shows all the processes.
 
-mod board;
-mod host;
-mod on;
+mod reading;
+mod runtimes;
+mod table;
 
 use std::{error::Error, io, path::PathBuf, pin::pin, time::Instant};
 
@@ -29,10 +29,10 @@ use mosaik::{
     *,
 };
 
-use crate::{board::Board, host::Reading, on::Runtime};
+use crate::{reading::Reading, runtimes::Runtime, table::HostTable};
 
 stream!(
-    /// One reading a second from every host.
+    /// The stream on which every host publishes one reading per second.
     Readings = Reading, "hostwatch"
 );
 
@@ -40,15 +40,15 @@ stream!(
 #[derive(Parser)]
 struct Args {
     /// Name of this host in the table
-    #[arg(long, default_value_t = host::name())]
+    #[arg(long, default_value_t = reading::name())]
     name: String,
-    /// Only hosts in the same network see each other
+    /// The name of the network; only hosts in the same network see each other
     #[arg(long, default_value = "hostwatch")]
     network: String,
-    /// A peer to begin with; may be repeated. None is needed on the same host
+    /// A seed peer; may be repeated. Not needed on the same host
     #[arg(long, value_name = "PEER[@ADDR]")]
     bootstrap: Vec<EndpointAddr>,
-    /// Directory of this peer: with the same one it is the same peer again
+    /// The data directory, which keeps the peer id stable across restarts
     #[arg(long, value_name = "PATH")]
     data_dir: Option<PathBuf>,
     /// Derive the peer's key from this text: the same text gives the same peer
@@ -70,8 +70,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_env_filter(logs).with_writer(io::stderr).init();
     let args = Args::parse();
     match args.runtime {
-        Runtime::Tokio => on::tokio(args),
-        Runtime::Smol => on::smol(args),
+        Runtime::Tokio => runtimes::tokio(args),
+        Runtime::Smol => runtimes::smol(args),
     }
 }
 
@@ -117,11 +117,11 @@ async fn watch(
     let mut readings = Readings::consumer(network);
     let producer = Readings::producer(network);
 
-    let mut board = Board::new(args.json);
+    let mut board = HostTable::new(args.json);
     let started = Instant::now();
     let (mut seconds, mut stop) = (pin!(seconds), pin!(stop));
     loop {
-        // The macro needs no runtime of tokio.
+        // `select!` works without a tokio runtime.
         tokio::select! {
             biased;
             result = &mut stop => return result,
@@ -129,7 +129,7 @@ async fn watch(
                 let gone = match event {
                     Ok(Event::PeerDeparted(peer)) => Some(peer),
                     Err(RecvError::Closed) => return Ok(()),
-                    // The catalog shows the effect of events that we were too slow for.
+                    // The catalog below also reflects any events that were missed.
                     _ => None,
                 };
                 let there = discovery.catalog();
@@ -139,7 +139,7 @@ async fn watch(
                 let reading = Reading::take(me, args.name.clone(), started.elapsed());
                 board.reading(reading.clone())?;
                 board.draw()?;
-                // Without any consumer this fails, which is no reason to wait.
+                // This fails while there is no consumer, and the reading is then dropped.
                 let _ = producer.try_send(reading);
             }
             Some(reading) = readings.next() => {

@@ -1,4 +1,4 @@
-//! The market: a book with price-time priority, as a state machine.
+//! An order book with price-time priority, as a replicated state machine.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,83 +9,83 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Direction of an order.
+/// Whether an order buys or sells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Side {
     Buy,
     Sell,
 }
 
-/// An order of a trader.
+/// A limit order from a trader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
     /// The trader's name.
     pub(crate) trader: String,
-    /// The order's number, which rises with every order of a trader: the book takes each once.
+    /// A number that increases with each order of a trader. The book uses it to drop duplicates.
     pub(crate) number: u64,
     pub(crate) side: Side,
     pub(crate) quantity: u64,
-    /// The limit, in cents.
+    /// The limit price, in cents.
     pub(crate) price: u64,
 }
 
-/// A trade.
+/// A trade between a buy order and a sell order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fill {
-    /// The first trade of the market is 1.
+    /// The sequence number of the trade, starting at 1.
     pub(crate) number: u64,
     pub(crate) buyer: String,
     pub(crate) seller: String,
     pub(crate) quantity: u64,
-    /// The price of the order which was there first.
+    /// The price of the resting order, in cents.
     pub(crate) price: u64,
 }
 
-/// Questions to the book.
+/// The queries that the order book supports.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
-    /// The trades from this number on.
+pub(crate) enum BookQuery {
+    /// Returns the trades starting at this sequence number.
     FillsFrom(u64),
-    /// Whether this order of this trader was taken.
+    /// Returns whether the book has accepted the order with this trader and number.
     Taken(String, u64),
-    /// All orders at rest, and the numbers of orders and trades.
+    /// All resting orders, and the total numbers of orders and trades.
     Depth,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum BookResponse {
     Fills(Vec<Fill>),
     Taken(bool),
     Depth {
-        /// Price and quantity of all that buy, best first.
+        /// The price and quantity of each buy order, best first.
         bids: Vec<(u64, u64)>,
-        /// Price and quantity of all that sell, best first.
+        /// The price and quantity of each sell order, best first.
         asks: Vec<(u64, u64)>,
-        /// Orders taken.
+        /// The number of orders accepted so far.
         orders: u64,
-        /// Trades made.
+        /// The number of trades so far.
         fills: u64,
     },
 }
 
-/// An order at rest, or the rest of one.
+/// A resting order, with its unfilled quantity.
 #[derive(Debug)]
-struct Rest {
+struct RestingOrder {
     trader: String,
     quantity: u64,
 }
 
-/// Orders at rest by price, each price in the order of arrival.
+/// The order book. Resting orders are sorted by price, and then by time of arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Book {
-    bids: BTreeMap<u64, VecDeque<Rest>>,
-    asks: BTreeMap<u64, VecDeque<Rest>>,
+    bids: BTreeMap<u64, VecDeque<RestingOrder>>,
+    asks: BTreeMap<u64, VecDeque<RestingOrder>>,
     fills: Vec<Fill>,
     taken: BTreeSet<(String, u64)>,
 }
 
 impl Book {
-    /// Matches an order with those at rest, and puts the unmatched part to rest.
+    /// Matches an order against resting orders, and adds any remainder to the book.
     fn place(&mut self, order: Order) {
         if order.quantity == 0 || !self.taken.insert((order.trader.clone(), order.number)) {
             return;
@@ -106,13 +106,13 @@ impl Book {
         }
         if left > 0 {
             let own = if order.side == Side::Buy { &mut self.bids } else { &mut self.asks };
-            let rest = Rest { trader: order.trader, quantity: left };
+            let rest = RestingOrder { trader: order.trader, quantity: left };
             own.entry(order.price).or_default().push_back(rest);
         }
     }
 
-    /// The best offer of the other side, if the order's limit allows it.
-    fn best_against(&mut self, order: &Order) -> Option<(u64, &mut Rest)> {
+    /// Finds the best resting order on the opposite side that is within the order's limit price.
+    fn best_against(&mut self, order: &Order) -> Option<(u64, &mut RestingOrder)> {
         let level = match order.side {
             Side::Buy => self.asks.first_entry().filter(|level| *level.key() <= order.price),
             Side::Sell => self.bids.last_entry().filter(|level| *level.key() >= order.price),
@@ -139,11 +139,11 @@ impl Book {
         self.fills.push(Fill { number, buyer, seller, quantity, price });
     }
 
-    fn depth(&self) -> Answer {
-        let sum = |(price, level): (&u64, &VecDeque<Rest>)| {
+    fn depth(&self) -> BookResponse {
+        let sum = |(price, level): (&u64, &VecDeque<RestingOrder>)| {
             (*price, level.iter().map(|rest| rest.quantity).sum())
         };
-        Answer::Depth {
+        BookResponse::Depth {
             bids: self.bids.iter().rev().map(sum).collect(),
             asks: self.asks.iter().map(sum).collect(),
             orders: self.taken.len() as u64,
@@ -154,8 +154,8 @@ impl Book {
 
 impl StateMachine for Book {
     type Command = Order;
-    type Query = Question;
-    type QueryResult = Answer;
+    type Query = BookQuery;
+    type QueryResult = BookResponse;
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
@@ -166,16 +166,16 @@ impl StateMachine for Book {
         self.place(order);
     }
 
-    fn query(&self, question: Question) -> Answer {
+    fn query(&self, question: BookQuery) -> BookResponse {
         match question {
-            Question::FillsFrom(number) => {
+            BookQuery::FillsFrom(number) => {
                 let from = (number.max(1) - 1) as usize;
-                Answer::Fills(self.fills.get(from..).unwrap_or_default().to_vec())
+                BookResponse::Fills(self.fills.get(from..).unwrap_or_default().to_vec())
             }
-            Question::Taken(trader, number) => {
-                Answer::Taken(self.taken.contains(&(trader, number)))
+            BookQuery::Taken(trader, number) => {
+                BookResponse::Taken(self.taken.contains(&(trader, number)))
             }
-            Question::Depth => self.depth(),
+            BookQuery::Depth => self.depth(),
         }
     }
 
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
     use crate::orders;
 
-    /// The book after these orders, and its trades: quantity, price, seller.
+    /// Places the orders, and returns the book and each trade's quantity, price and seller.
     fn trades(lines: &[&str]) -> (Book, Vec<(u64, u64, String)>) {
         let mut book = Book::default();
         for (line, number) in lines.iter().zip(1..) {
@@ -201,35 +201,35 @@ mod tests {
     }
 
     #[test]
-    fn the_better_price_goes_first_then_who_came_first() {
+    fn orders_match_by_price_and_then_by_time() {
         let lines = ["a sell 5 @ 10.1", "b sell 5 @ 10.1", "c sell 5 @ 10.0", "d buy 12 @ 11"];
         let (book, trades) = trades(&lines);
         let expected = [(5, 1000, "c"), (5, 1010, "a"), (2, 1010, "b")];
         assert_eq!(trades, expected.map(|(quantity, price, who)| (quantity, price, who.into())));
         let (bids, asks) = (vec![], vec![(1010, 3)]);
-        assert_eq!(book.depth(), Answer::Depth { bids, asks, orders: 4, fills: 3 });
+        assert_eq!(book.depth(), BookResponse::Depth { bids, asks, orders: 4, fills: 3 });
     }
 
     #[test]
-    fn a_limit_is_a_limit_and_what_is_left_rests() {
+    fn limit_prices_hold_and_the_remainder_rests() {
         let (book, trades) = trades(&["a buy 5 @ 9.99", "b sell 7 @ 10", "c buy 9 @ 10.00"]);
         assert_eq!(trades, [(7, 1000, "b".into())]);
         let bids = vec![(1000, 2), (999, 5)];
-        assert_eq!(book.depth(), Answer::Depth { bids, asks: vec![], orders: 3, fills: 1 });
+        assert_eq!(book.depth(), BookResponse::Depth { bids, asks: vec![], orders: 3, fills: 1 });
     }
 
     #[test]
-    fn an_order_that_is_handed_in_twice_counts_once() {
+    fn a_duplicate_order_counts_once() {
         let mut book = Book::default();
         let order = orders::parse("a buy 5 @ 1", 1).unwrap().unwrap();
         book.place(order.clone());
         book.place(order);
         let bids = vec![(100, 5)];
-        assert_eq!(book.depth(), Answer::Depth { bids, asks: vec![], orders: 1, fills: 0 });
+        assert_eq!(book.depth(), BookResponse::Depth { bids, asks: vec![], orders: 1, fills: 0 });
     }
 
     #[test]
-    fn what_is_no_order_is_said_so() {
+    fn malformed_orders_are_rejected() {
         assert_eq!(orders::parse("  # nothing", 1), Ok(None));
         for line in ["a buy 5", "a take 5 @ 1", "a buy x @ 1", "a buy 5 @ 1.234"] {
             assert!(orders::parse(line, 1).is_err(), "{line}");

@@ -1,11 +1,11 @@
-//! A market in five nodes: three matchers keep one order book as a group, two traders send orders
-//! and get fills by typed streams. Any matcher may die at any moment.
+//! An exchange with five nodes. Three matchers replicate an order book with Raft, and two traders
+//! send orders and receive fills over typed streams. Any one matcher may fail at any time.
 //!
 //! ```text
-//! cargo run --example orderbook                          # the orders of orders.txt
-//! cargo run --example orderbook -- --kill                # the same, and the leading matcher dies halfway
-//! cargo run --example orderbook -- --live                # trading goes on until Ctrl-C, for `mosaik top`
-//! echo 'carol buy 5 @ 1.00' | cargo run --example orderbook -- -
+//! cargo run -p orderbook                          # the orders of orders.txt
+//! cargo run -p orderbook -- --kill                # the same, and the leader is killed halfway
+//! cargo run -p orderbook -- --live                # trades until Ctrl-C, for `mosaik top`
+//! echo 'carol buy 5 @ 1.00' | cargo run -p orderbook -- -
 //! ```
 //!
 //! ```text
@@ -20,21 +20,24 @@ mod orders;
 use std::{
     collections::BTreeMap,
     error::Error,
-    fs,
     io::{self, BufRead},
     time::Duration,
 };
 
-use mosaik::{discovery::Config, *};
+use mosaik::{
+    discovery::Config,
+    groups::{CommandError, QueryError},
+    *,
+};
 use tokio::task::JoinHandle;
 
-use self::book::{Answer, Book, Fill, Order, Question, Side};
+use self::book::{Book, BookQuery, BookResponse, Fill, Order, Side};
 
 const MATCHERS: usize = 3;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// A matcher: takes orders, keeps the book, publishes trades.
+/// A node that receives orders, replicates the order book and publishes trades.
 struct Matcher {
     network: Network,
     group: std::sync::Arc<Group<Book>>,
@@ -51,11 +54,14 @@ impl Matcher {
             let group = group.clone();
             async move {
                 while let Some(order) = orders.next().await {
-                    // Each matcher executes every order, so that no order depends on one matcher:
-                    // the book takes each once. An executed order is in force for ever, whoever
-                    // dies.
-                    if let Err(error) = group.execute(order).await {
-                        eprintln!("an order was not taken: {error}");
+                    // Every matcher submits every order, so no order depends on one matcher, and
+                    // the book drops duplicates. A committed order survives the loss of any
+                    // matcher.
+                    while let Err(error) = group.execute(order.clone()).await {
+                        eprintln!("failed to submit an order: {error}");
+                        if !matches!(error, CommandError::Offline(_) | CommandError::Unknown(_)) {
+                            break;
+                        }
                     }
                 }
             }
@@ -68,8 +74,8 @@ impl Matcher {
                 fills.when().subscribed().minimum_of(1).await;
                 loop {
                     let advanced = group.when().committed().advanced();
-                    if let Ok(answer) = group.query(Question::FillsFrom(next), Weak).await
-                        && let Answer::Fills(new) = answer.result()
+                    if let Ok(answer) = group.query(BookQuery::FillsFrom(next), Weak).await
+                        && let BookResponse::Fills(new) = answer.result()
                     {
                         next += new.len() as u64;
                         for fill in new {
@@ -85,19 +91,25 @@ impl Matcher {
         Ok(Self { network, group, tasks: vec![taking, publishing] })
     }
 
-    /// The content of this matcher's book, as of the latest command of the whole group.
-    async fn depth(&self) -> Result<Answer, Failure> {
-        Ok(self.group.query(Question::Depth, Strong).await?.result().clone())
+    /// Reads the order book at this matcher with a linearizable query.
+    async fn read(&self, query: BookQuery) -> Result<BookResponse, Failure> {
+        loop {
+            match self.group.query(query.clone(), Strong).await {
+                // No leader answered in time, for example during an election.
+                Err(QueryError::Offline(_)) => self.group.when().online().await,
+                answer => return Ok(answer?.result().clone()),
+            }
+        }
     }
 
     /// Shuts this matcher's node down without leaving the group first.
-    async fn die(self) {
+    async fn kill(self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         self.network.shutdown().await;
     }
 }
 
-/// A node of this market that looks for the others at once.
+/// Starts a node with local discovery enabled, so that it finds the others immediately.
 async fn node(name: &str) -> Result<Network, Failure> {
     let at_once = Config::builder().with_local_discovery(true);
     let inspection = Inspection::anybody().named(name).with_labels(["orderbook"]);
@@ -128,7 +140,7 @@ fn read_orders(from_stdin: bool) -> Result<Vec<Order>, Failure> {
     let text = if from_stdin {
         io::stdin().lock().lines().collect::<Result<Vec<_>, _>>()?.join("\n")
     } else {
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/orderbook/orders.txt"))?
+        include_str!("orders.txt").to_owned()
     };
     let orders = text.lines().zip(1..).map(|(line, number)| orders::parse(line, number));
     Ok(orders.filter_map(Result::transpose).collect::<Result<_, _>>()?)
@@ -156,8 +168,8 @@ async fn main() -> Result<(), Failure> {
     for (at, order) in orders.into_iter().enumerate() {
         if at == dies_at {
             let leads = matchers.iter().position(|matcher| matcher.group.is_leader()).unwrap_or(0);
-            println!("the leading matcher dies");
-            matchers.remove(leads).die().await;
+            println!("killing the leading matcher");
+            matchers.remove(leads).kill().await;
         }
         // Traders take turns, and the next order waits until the market has this one.
         let taken = order.clone();
@@ -169,9 +181,11 @@ async fn main() -> Result<(), Failure> {
 
     let mut seen = Vec::new();
     for matcher in &matchers {
-        seen.push(matcher.depth().await?);
+        seen.push(matcher.read(BookQuery::Depth).await?);
     }
-    let Answer::Depth { bids, asks, orders, fills: trades } = &seen[0] else { unreachable!() };
+    let BookResponse::Depth { bids, asks, orders, fills: trades } = &seen[0] else {
+        unreachable!()
+    };
     print_fills(&mut fills, 1, *trades).await;
     let level = |(price, quantity): &(u64, u64)| format!("{quantity} @ {}", orders::price(*price));
     println!("bids: {}", bids.iter().map(level).collect::<Vec<_>>().join(", "));
@@ -186,14 +200,14 @@ async fn main() -> Result<(), Failure> {
             result = tokio::signal::ctrl_c() => result?,
         }
     } else {
-        eprintln!("With --live trading goes on, and `mosaik top` shows it.");
+        eprintln!("Pass --live to keep trading, and watch it with `mosaik top`.");
     }
     let nodes = traders.iter().chain(matchers.iter().map(|matcher| &matcher.network));
     futures::future::join_all(nodes.map(|node| node.shutdown_within(Duration::ZERO))).await;
     Ok(())
 }
 
-/// Sends ten orders a second, of which each second one takes the one before.
+/// Sends ten orders per second, in pairs that match each other.
 async fn keep_trading(books: &[streams::Producer<Order>; 2]) -> Result<(), Failure> {
     let mut pace = tokio::time::interval(Duration::from_millis(100));
     for number in 1.. {
@@ -208,8 +222,8 @@ async fn keep_trading(books: &[streams::Producer<Order>; 2]) -> Result<(), Failu
     Ok(())
 }
 
-/// True if the market has taken an order.
+/// Returns true if the order book has accepted the order.
 async fn has(matcher: &Matcher, order: &Order) -> Result<bool, Failure> {
-    let question = Question::Taken(order.trader.clone(), order.number);
-    Ok(*matcher.group.query(question, Strong).await?.result() == Answer::Taken(true))
+    let question = BookQuery::Taken(order.trader.clone(), order.number);
+    Ok(matcher.read(question).await? == BookResponse::Taken(true))
 }

@@ -1,4 +1,4 @@
-//! Orders as people write them, one per line: `alice buy 100 @ 10.25`.
+//! Parses orders from text, one per line: `alice buy 100 @ 10.25`.
 
 use crate::book::{Order, Side};
 
@@ -17,8 +17,8 @@ pub(crate) fn parse(line: &str, number: u64) -> Result<Option<Order>, String> {
         "sell" => Side::Sell,
         other => return Err(format!("{other:?} is neither buy nor sell")),
     };
-    let quantity = quantity.parse().map_err(|_| format!("{quantity:?} is no quantity"))?;
-    let price = cents(price).ok_or_else(|| format!("{price:?} is no price"))?;
+    let quantity = quantity.parse().map_err(|_| format!("{quantity:?} is not a valid quantity"))?;
+    let price = cents(price).ok_or_else(|| format!("{price:?} is not a valid price"))?;
     Ok(Some(Order { trader: trader.to_owned(), number, side, quantity, price }))
 }
 
@@ -32,7 +32,7 @@ fn cents(price: &str) -> Option<u64> {
     whole.parse::<u64>().ok()?.checked_mul(100)?.checked_add(cents)
 }
 
-/// A price in cents, as people write it.
+/// Formats a price in cents as a decimal number, such as `10.25`.
 pub(crate) fn price(cents: u64) -> String {
     format!("{}.{:02}", cents / 100, cents % 100)
 }

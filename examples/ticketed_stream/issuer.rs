@@ -1,4 +1,4 @@
-//! The issuer: its key, the peers that it gave tickets, and what is typed.
+//! The ticket issuer, which grants, renews and revokes tickets on commands from stdin.
 
 use std::{
     collections::BTreeMap,
@@ -17,16 +17,16 @@ use tokio::{sync::mpsc, time::interval};
 
 use crate::{Notice, READER};
 
-/// Gives tickets to the peers that are named, and renews them until they are revoked or forgotten.
+/// Issues tickets to the peers named on stdin, and renews them until they are revoked or forgotten.
 pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), Box<dyn Error>> {
     let key = EdDsaSigningKey::random();
     println!("the key of this issuer is {}", key.verifying_key());
     let tickets = JwtTicketBuilder::new(key).expires_in(lifetime);
-    // It waits for nobody; who comes later gets what was said before.
+    // A lossy producer never blocks, and its replay buffer serves consumers that join later.
     let notices =
         network.streams().producer::<Notice>().lossy().with_tail(1_000, 1 << 20).build()?;
 
-    // The name of each peer's ticket stays when it is renewed, so one word revokes them all.
+    // Renewals keep the token id, so one revocation covers all of a peer's tickets.
     let mut granted = BTreeMap::<PeerId, String>::new();
     let mut asking = BTreeMap::<String, PeerId>::new();
     let renewed = |peer: &PeerId, name: &str| {
@@ -54,7 +54,7 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
                 let Some(line) = line else { return Ok(()) };
                 let (word, begin) = line.trim().split_once(' ').unwrap_or_default();
                 let Some((_, peer)) = asking.iter().find(|(id, _)| id.starts_with(begin)) else {
-                    println!("nobody with such an id asks for a ticket");
+                    println!("no peer with that id has requested a ticket");
                     continue;
                 };
                 match word {
@@ -68,14 +68,14 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
                         notices.send(Notice::Revoked(Revocation::TokenId(name))).await?;
                     },
                     "forget" => _ = granted.remove(peer),
-                    _ => println!("grant, revoke or forget, and how the id of a peer begins"),
+                    _ => println!("usage: grant|revoke|forget <peer id prefix>"),
                 }
             }
         }
     }
 }
 
-/// The lines that are typed, until the input ends. A thread reads them, because a terminal cannot be awaited.
+/// Returns the lines of standard input. A thread reads them, because reading a terminal blocks.
 fn lines() -> mpsc::Receiver<String> {
     let (send, lines) = mpsc::channel(16);
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! A stream for those with a ticket. Tickets are renewed while it flows, and can be taken back.
+//! A stream that requires a JWT ticket. Tickets are renewed and revoked while it runs.
 //!
 //! In three terminals:
 //!
@@ -8,9 +8,9 @@
 //! cargo run --example ticketed-stream -- consumer
 //! ```
 //!
-//! The consumer asks for a ticket. In the terminal of the issuer, `grant 3f` gives one to the peer whose id begins with
-//! `3f`; the readings flow, and go on when the ticket is renewed. `revoke 3f` takes it back, and `forget 3f` only renews it no
-//! more: the stream is cut when it ends.
+//! The consumer asks for a ticket. In the issuer's terminal, `grant 3f` issues one to the peer
+//! whose id begins with `3f`, and keeps renewing it. `revoke 3f` revokes the ticket. `forget 3f`
+//! stops renewing it, so the consumer is disconnected when it expires.
 
 mod issuer;
 
@@ -28,35 +28,35 @@ use tokio::time::{MissedTickBehavior, interval};
 
 #[derive(Parser)]
 enum Args {
-    /// Gives tickets to those whom you name
+    /// Issue tickets to the peers that you name on stdin
     Issuer {
-        /// Seconds for which a ticket is good; it is renewed after a third of them
+        /// The lifetime of a ticket in seconds; it is renewed after a third of this time
         #[arg(long, default_value_t = 30)]
         lifetime: u64,
     },
-    /// Sends readings to those with a ticket
+    /// Send readings to consumers that have a valid ticket
     Producer {
-        /// The key of the issuer, as it prints it
+        /// The public key that the issuer prints
         #[arg(long, value_name = "KEY")]
         issuer: EdDsa,
     },
-    /// Asks for a ticket, and shows the readings
+    /// Request a ticket, and print the readings
     Consumer,
 }
 
-/// What the issuer tells everybody. Tickets are no secret: each is good for one peer.
+/// A broadcast from the issuer. Tickets need not be secret, since each is bound to one peer.
 #[derive(Clone, Serialize, Deserialize)]
 enum Notice {
     Granted(PeerId, Ticket),
     Revoked(Revocation),
 }
 
-/// What the stream is about.
+/// An item of the protected stream.
 #[derive(Clone, Serialize, Deserialize)]
 struct Reading(u64);
 
 const READINGS: &str = "readings";
-/// The tag of those who ask for a ticket.
+/// The tag with which a peer requests a ticket.
 const READER: Tag = id!("ticketed-stream.reader");
 
 #[tokio::main]
@@ -83,11 +83,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Sends a number ten times a second, to readers with a ticket of this issuer.
+/// Sends ten numbers per second to the consumers that have a ticket from this issuer.
 async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>> {
     let revocations = Revocations::new();
     let issued = Jwt::with_key(issuer).revocations(&revocations);
-    // Nobody but the issuer may revoke: it shows a ticket of its own.
+    // Accept revocations only from a peer that presents an issuer ticket.
     let mut notices = network
         .streams()
         .consumer::<Notice>()
@@ -109,8 +109,8 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
                 revocations.revoke(what)?;
             },
             Ok(event) = events.recv() => match event {
-                StreamEvent::Connected { peer, .. } => println!("{peer} reads"),
-                StreamEvent::Disconnected { peer, reason } => println!("{peer} was cut off: {reason}"),
+                StreamEvent::Connected { peer, .. } => println!("{peer} subscribed"),
+                StreamEvent::Disconnected { peer, reason } => println!("{peer} was disconnected:  {reason}"),
                 _ => {}
             },
             _ = clock.tick() => if readings.is_online() {
@@ -121,7 +121,7 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
     }
 }
 
-/// Shows the readings, once the issuer has given us a ticket.
+/// Waits for a ticket from the issuer, and then prints the readings.
 async fn consume(network: &Network) -> Result<(), Box<dyn Error>> {
     let me = network.local().id();
     network.discovery().add_tags(READER)?;

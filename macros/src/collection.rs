@@ -1,4 +1,4 @@
-//! `collection!`: its grammar, and the code that it makes.
+//! Parses `collection!` and generates its code.
 //!
 //! ```text
 //! collection!( attr* vis? mode? Name generics? where? = CollectionType , id [ , key: expression ]* [,] )
@@ -16,23 +16,23 @@ use syn::{
     parse::{Parse, ParseStream},
 };
 
-use crate::{declaration::Id, expand::structure, facade::Facade, unique_id::id_of};
+use crate::{crate_path::CratePath, declaration::Id, expand::structure, unique_id::id_of};
 
 /// A parsed `collection!`.
 pub(crate) struct Collection {
     attributes: Vec<Attribute>,
     visibility: Visibility,
-    /// The only side that others may use, if one was named.
+    /// The only side that is public, if the declaration says `reader` or `writer`.
     mode: Option<Side>,
     name: Ident,
     generics: Generics,
     collection: Type,
     id: Id,
-    /// One expression for each key, which takes [`config`] and returns the changed one.
+    /// One expression for each option, which takes [`config`] and returns the updated configuration.
     settings: Vec<TokenStream>,
 }
 
-/// One way to use a collection.
+/// The reader or the writer side of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
     Reader,
@@ -54,7 +54,8 @@ impl Parse for Collection {
         let visibility = input.parse()?;
         let mut name: Ident = input.parse()?;
         let mut mode = None;
-        // A mode stands before another word; alone it is the name.
+        // `reader` and `writer` are modes only if another identifier follows. Otherwise they are
+        // the name.
         if input.peek(Ident::peek_any) && !input.peek(Token![where]) {
             let named = [Side::Reader, Side::Writer].into_iter().find(|side| name == side.word());
             mode = Some(named.ok_or_else(|| {
@@ -115,8 +116,9 @@ fn setting(input: ParseStream<'_>) -> syn::Result<TokenStream> {
     }
 }
 
-/// A struct with both sides, as traits or, where another side was named, as functions for its crate.
-pub(crate) fn expand(facade: &Facade, declared: &Collection) -> TokenStream {
+/// Generates the marker struct and both sides. A public side implements its trait, and the other
+/// side gets crate-private functions.
+pub(crate) fn expand(facade: &CratePath, declared: &Collection) -> TokenStream {
     let Collection { attributes, visibility, name, generics, mode, .. } = declared;
     let structure = structure(attributes, visibility, name, generics);
     let sides = [Side::Reader, Side::Writer].map(|side| {
@@ -126,7 +128,12 @@ pub(crate) fn expand(facade: &Facade, declared: &Collection) -> TokenStream {
     quote!(#structure #(#sides)*)
 }
 
-fn implementation(facade: &Facade, declared: &Collection, side: Side, open: bool) -> TokenStream {
+fn implementation(
+    facade: &CratePath,
+    declared: &Collection,
+    side: Side,
+    open: bool,
+) -> TokenStream {
     let Collection { attributes, name, generics, collection, id, settings, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
@@ -190,7 +197,7 @@ mod tests {
     use std::str::FromStr;
 
     use super::*;
-    use crate::facade::Invocation;
+    use crate::crate_path::Invocation;
 
     fn run(input: &str) -> String {
         let tokens = TokenStream::from_str(&format!("@::mosaik; {input}")).expect(input);
@@ -210,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn tickets_are_required_one_after_the_other() {
+    fn require_ticket_can_be_repeated() {
         let text = run("A = Set<u8>, ID, require_ticket: a(), require_ticket: b()");
         assert!(
             text.contains(". require_ticket (a ()) ; let config = config . require_ticket (b ())"),
@@ -219,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_input_is_rejected() {
         for (input, why) in [
             ("A = Set<u8>", "the collection's id"),
             ("A = Set<u8>, ID, batch: 3", "unknown collection config key `batch`"),

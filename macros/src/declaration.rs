@@ -22,7 +22,7 @@ pub(crate) enum Side {
 }
 
 impl Side {
-    /// The word for this side, in the grammar and in errors.
+    /// Returns the keyword for this side, as used in the grammar and in errors.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Producer => "producer",
@@ -30,7 +30,7 @@ impl Side {
         }
     }
 
-    /// Takes the word `producer` or `consumer`, if it stands before another word.
+    /// Consumes the keyword `producer` or `consumer`, but only if another identifier follows it.
     fn parse_before_word(input: ParseStream<'_>) -> syn::Result<Option<Self>> {
         if !input.peek2(Ident::peek_any) {
             return Ok(None);
@@ -58,20 +58,20 @@ pub(crate) struct Declaration {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// The id of a stream that is not named by its datum type.
+/// An explicit id in a declaration, which replaces the id derived from the types.
 pub(crate) enum Id {
-    /// Text, made an id at compile time.
+    /// A string literal, which is hashed to an id.
     Text(String),
     /// An expression that is `Into<StreamId>`.
     Expr(Expr),
 }
 
-/// A setting: `producer require: expression`.
+/// One option of a `stream!`, such as `producer require: expression`.
 pub(crate) struct Entry {
     pub(crate) prefix: Option<Side>,
     pub(crate) key: Ident,
     pub(crate) value: Expr,
-    /// The prefix, if there is one, else the key.
+    /// The span of the option's first token, for error messages.
     pub(crate) start: Span,
 }
 
@@ -105,7 +105,9 @@ impl Parse for Declaration {
             } else if first {
                 declaration.id = Some(input.parse()?);
             } else {
-                return Err(input.error("expected `key: expression`; an id comes before all keys"));
+                return Err(
+                    input.error("expected `key: expression`; the id must come before all options")
+                );
             }
             first = false;
         }
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least() {
+    fn a_minimal_declaration() {
         let least = parse("Ticks = u64");
         assert_eq!(least.name, "Ticks");
         assert!(matches!(least.visibility, Visibility::Inherited));
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most() {
+    fn a_declaration_with_everything() {
         let most = parse(
             "/// Prices.\n #[must_use] pub(crate) producer Prices<'a, T: Datum, const N: usize> \
              where T: Copy = Quote<T>, names::ID, consumer require: |p| f::<u8>(p), \
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn modes_are_words_and_not_reserved() {
+    fn mode_keywords_are_not_reserved() {
         assert_eq!(parse("consumer X = u8").mode, Some(Side::Consumer));
         assert_eq!(parse("pub producer X = u8").mode, Some(Side::Producer));
         let odd = parse("producer = u8, consumer, producer: 1, consumer consumer: 2");
@@ -228,12 +230,15 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_input_is_rejected() {
         assert_eq!(error("producer pub X = u8"), "expected identifier, found keyword `pub`");
         assert_eq!(error("X u8"), "expected `=`");
         assert_eq!(error("X = u8 \"a\""), "expected `,`");
-        assert!(error("X = u8, require: |_| true, \"a\"").contains("an id comes before all keys"));
-        assert!(error("X = u8, \"a\", \"b\"").contains("an id comes before all keys"));
+        assert!(
+            error("X = u8, require: |_| true, \"a\"")
+                .contains("the id must come before all options")
+        );
+        assert!(error("X = u8, \"a\", \"b\"").contains("the id must come before all options"));
         assert!(error("X = u8, require:").contains("expected an expression"));
     }
 }

@@ -1,18 +1,18 @@
-//! The code of a `stream!`: a struct that is the stream's name, and an impl for each side.
+//! Generates the code for `stream!`: a marker struct and a trait impl for each side.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
 use syn::{Attribute, GenericParam, Generics, Ident, Visibility};
 
 use crate::{
+    crate_path::CratePath,
     declaration::{Declaration, Id, Side},
-    facade::Facade,
-    keys::Calls,
+    options::Calls,
 };
 
-/// The items of a declaration. They come out even if some entries are wrong, so that the errors
-/// of those are not followed by one for each use of the name.
-pub(crate) fn stream(facade: &Facade, declaration: &Declaration) -> TokenStream {
+/// Expands a `stream!`. The items are generated even if an option is invalid, so that its error is
+/// not followed by another one for each use of the name.
+pub(crate) fn stream(facade: &CratePath, declaration: &Declaration) -> TokenStream {
     let calls = Calls::of(declaration);
     let errors = calls.errors();
     let Declaration { attributes, visibility, name, generics, .. } = declaration;
@@ -24,7 +24,7 @@ pub(crate) fn stream(facade: &Facade, declaration: &Declaration) -> TokenStream 
     quote!(#errors #name #(#sides)*)
 }
 
-/// The struct: a unit, or with generics one private field that uses all of them.
+/// Generates the marker struct: a unit struct, or one with a `PhantomData` field if it is generic.
 pub(crate) fn structure(
     attributes: &[Attribute],
     visibility: &Visibility,
@@ -54,7 +54,7 @@ pub(crate) fn structure(
 }
 
 fn implementation(
-    facade: &Facade,
+    facade: &CratePath,
     declaration: &Declaration,
     side: Side,
     calls: &[TokenStream],
@@ -117,9 +117,9 @@ fn implementation(
     }
 }
 
-/// The impl with which a program shares the items with others, as one of several workers.
+/// Generates the `StreamWorker` impl, which joins a consumer group.
 fn worker(
-    facade: &Facade,
+    facade: &CratePath,
     declaration: &Declaration,
     network: &Ident,
     builder: &TokenStream,
@@ -140,7 +140,7 @@ fn worker(
     }
 }
 
-/// The builder call that names the stream, unless its datum type does.
+/// Generates the `with_stream_id` call, if the declaration has an explicit id.
 fn stream_id(declaration: &Declaration) -> Option<TokenStream> {
     let id = match declaration.id.as_ref()? {
         Id::Text(text) => quote!(#text),
@@ -156,7 +156,7 @@ mod tests {
     use syn::{Fields, File, Item};
 
     use super::*;
-    use crate::facade::Invocation;
+    use crate::crate_path::Invocation;
 
     fn run(input: &str) -> TokenStream {
         let tokens = TokenStream::from_str(&format!("@::mosaik; {input}")).expect(input);
@@ -167,7 +167,7 @@ mod tests {
         syn::parse2::<File>(run(input)).unwrap_or_else(|error| panic!("{input}: {error}")).items
     }
 
-    /// The traits of the impls, in order.
+    /// Returns the names of the implemented traits, in order.
     fn traits(items: &[Item]) -> Vec<String> {
         let of = |item: &Item| match item {
             Item::Impl(item) => {

@@ -1,4 +1,4 @@
-//! `function!`: its grammar, and the code that it makes.
+//! Parses `function!` and generates its code.
 //!
 //! ```text
 //! function!( attr* vis? mode? Name generics? where? = Req -> Ret [ , id ] [ , entry ]* [,] )
@@ -28,9 +28,9 @@ use syn::{
     parse_quote,
 };
 
-use crate::{declaration::Id, expand::structure, facade::Facade};
+use crate::{crate_path::CratePath, declaration::Id, expand::structure};
 
-/// One end of a function.
+/// The handler or the caller side of an RPC function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
     Handler,
@@ -47,7 +47,7 @@ impl Side {
         }
     }
 
-    /// Takes the word `handler` or `caller`, if it stands before another word.
+    /// Consumes the keyword `handler` or `caller`, but only if another identifier follows it.
     fn parse_before_word(input: ParseStream<'_>) -> syn::Result<Option<Self>> {
         if !input.peek2(Ident::peek_any) {
             return Ok(None);
@@ -61,7 +61,7 @@ impl Side {
     }
 }
 
-/// A key, the builder's method for it, and the side that has it; both check requirements.
+/// Each option's key, its builder method, and the side that it applies to (`None` for both).
 const KEYS: [(&str, &str, Option<Side>); 7] = [
     ("require", "require", None),
     ("require_ticket", "require_ticket", None),
@@ -111,7 +111,9 @@ impl Parse for Function {
             } else if first {
                 id = Some(input.parse()?);
             } else {
-                return Err(input.error("expected `key: expression`; an id comes before all keys"));
+                return Err(
+                    input.error("expected `key: expression`; the id must come before all options")
+                );
             }
             first = false;
         }
@@ -119,7 +121,8 @@ impl Parse for Function {
     }
 }
 
-/// The result and the error of a return type; without an error of its own the function has `()`.
+/// Splits a return type into its success and error types. The error is `()` unless it is a
+/// `Result`.
 fn returned(written: Type) -> (Type, Type) {
     if let Type::Path(path) = &written
         && path.qself.is_none()
@@ -142,7 +145,7 @@ fn begins_entry(input: ParseStream<'_>) -> syn::Result<bool> {
     Ok(ahead.peek(Ident::peek_any) && ahead.peek2(Token![:]) && !ahead.peek2(Token![::]))
 }
 
-/// The builder calls of an entry.
+/// Parses one `key: expression` option, and returns its builder call for each side that it affects.
 fn entry(input: ParseStream<'_>) -> syn::Result<Vec<(Side, TokenStream)>> {
     let start = input.span();
     let prefix = Side::parse_before_word(input)?;
@@ -157,7 +160,7 @@ fn entry(input: ParseStream<'_>) -> syn::Result<Vec<(Side, TokenStream)>> {
     let sides: Vec<Side> = match (owner, prefix) {
         (Some(owner), Some(named)) if owner != named => {
             let (owner, named) = (owner.word(), named.word());
-            let why = format!("`{name}` is a key of the {owner}, the {named} has none");
+            let why = format!("`{name}` is a {owner} option and cannot be set on the {named}");
             return Err(syn::Error::new(start, why));
         }
         (Some(owner), _) => vec![owner],
@@ -171,8 +174,8 @@ fn entry(input: ParseStream<'_>) -> syn::Result<Vec<(Side, TokenStream)>> {
     Ok(sides.into_iter().map(|side| (side, call.clone())).collect())
 }
 
-/// A struct that is the function's name, and an impl for each side.
-pub(crate) fn expand(facade: &Facade, declared: &Function) -> TokenStream {
+/// Generates the marker struct of a `function!` and a trait impl for each side.
+pub(crate) fn expand(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { attributes, visibility, name, generics, mode, .. } = declared;
     let structure = structure(attributes, visibility, name, generics);
     let sides = Side::BOTH.into_iter().filter(|side| mode.is_none_or(|only| only == *side));
@@ -183,8 +186,8 @@ pub(crate) fn expand(facade: &Facade, declared: &Function) -> TokenStream {
     quote!(#structure #(#sides)*)
 }
 
-/// The definition of the function, with its id.
-fn definition(facade: &Facade, declared: &Function) -> TokenStream {
+/// Generates the `FunctionDef` expression, including the function's id.
+fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { request, result, error, id, .. } = declared;
     let id = match id {
         Some(Id::Text(text)) => quote!(#facade::inspect::declare(#text)),
@@ -200,7 +203,7 @@ fn definition(facade: &Facade, declared: &Function) -> TokenStream {
     quote!(#facade::functions::FunctionDef::<#request, #result, #error>::with_function_id(#id))
 }
 
-fn handler(facade: &Facade, declared: &Function) -> TokenStream {
+fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { attributes, name, generics, request, result, error, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
@@ -225,7 +228,7 @@ fn handler(facade: &Facade, declared: &Function) -> TokenStream {
     }
 }
 
-fn caller(facade: &Facade, declared: &Function) -> TokenStream {
+fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
     let Function { attributes, name, generics, request, result, error, .. } = declared;
     let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
     let (parameters, arguments, where_clause) = generics.split_for_impl();
@@ -266,7 +269,7 @@ mod tests {
     use std::str::FromStr;
 
     use super::*;
-    use crate::facade::Invocation;
+    use crate::crate_path::Invocation;
 
     fn run(input: &str) -> String {
         let tokens = TokenStream::from_str(&format!("@::mosaik; {input}")).expect(input);
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_lands_on_its_builder() {
+    fn every_key_configures_the_right_builder() {
         for (key, method, [plain, handler, caller]) in [
             ("require", "require", ["hc", "c", "h"]),
             ("require_ticket", "require_ticket", ["hc", "c", "h"]),

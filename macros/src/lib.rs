@@ -1,58 +1,58 @@
-//! The procedural half of `unique_id!`, `id!`, `stream!`, `function!` and `collection!`.
+//! The procedural macros behind `unique_id!`, `id!`, `stream!`, `function!` and `collection!`.
 //!
-//! Programs do not call the macros of this crate directly. The facade `mosaik` wraps each of them
-//! in a `macro_rules!` that puts `@$crate;` in front of the input, so that generated code finds the
-//! facade under whatever name the caller depends on it:
+//! Applications do not call these macros directly. The `mosaik` crate wraps each one in a
+//! `macro_rules!` that prefixes the input with `@$crate;`, so that generated code finds `mosaik`
+//! even if the dependency is renamed:
 //!
 //! ```text
 //! stream!(pub Ticks = u64, "ticks")  →  __stream_impl! { @$crate; pub Ticks = u64, "ticks" }
 //! ```
 //!
-//! The path of a `stream!` through the crate: `declaration` parses the grammar and knows no
-//! key, `keys` is the table of keys and decides which side a call lands on, `expand` writes
-//! the struct and its impls. `collection` and `function` do all of that for their macros. `unique_id` is the rule that makes
-//! ids of text.
+//! For `stream!`, `declaration` parses the input, `options` assigns each option to the producer or
+//! the consumer, and `expand` generates the struct and its impls. `collection` and `function` do
+//! all three steps for their macros. `unique_id` hashes a string to an id.
 //!
-//! Generated code uses these names of the facade: `UniqueId::from_bytes`; in `streams` the
-//! traits `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and `Worker`, and
-//! `producer::BuilderError`; in `collections` the traits `CollectionReader`, `CollectionWriter` and
-//! `CollectionFromDef`, and `CollectionConfig`; `__private::NetworkHandle` is the argument of the traits' functions.
-//! It relies on neither the caller's prelude nor its edition.
+//! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
+//! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
+//! `Worker`, and `producer::BuilderError`; in `collections`, the traits `CollectionReader`,
+//! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and
+//! `__private::NetworkHandle` as the argument of the trait functions. It does not depend on the
+//! caller's prelude or edition.
 
 mod collection;
+mod crate_path;
 mod declaration;
 mod expand;
-mod facade;
 mod function;
-mod keys;
+mod options;
 mod unique_id;
 
 use proc_macro::TokenStream;
 
-use self::facade::Invocation;
+use self::crate_path::Invocation;
 
-/// `@<path of the facade>; "text"` → a constant expression of type `UniqueId`.
+/// Implements `unique_id!`: expands a string literal to a constant `UniqueId`.
 #[doc(hidden)]
 #[proc_macro]
 pub fn __unique_id_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), unique_id::expand).into()
 }
 
-/// `@<path of the facade>; <declaration>` → a struct and its collection traits.
+/// Implements `collection!`: expands a declaration to a struct and its trait impls.
 #[doc(hidden)]
 #[proc_macro]
 pub fn __collection_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), collection::expand).into()
 }
 
-/// `@<path of the facade>; <declaration>` → a struct and its function traits.
+/// Implements `function!`: expands a declaration to a struct and its trait impls.
 #[doc(hidden)]
 #[proc_macro]
 pub fn __function_impl(input: TokenStream) -> TokenStream {
     Invocation::run(input.into(), function::expand).into()
 }
 
-/// `@<path of the facade>; <declaration>` → a struct and its stream traits.
+/// Implements `stream!`: expands a declaration to a struct and its trait impls.
 #[doc(hidden)]
 #[proc_macro]
 pub fn __stream_impl(input: TokenStream) -> TokenStream {

@@ -1,4 +1,4 @@
-//! `unique_id!`: the id of a text, computed at compile time.
+//! `unique_id!`: computes the id of a string at compile time.
 
 use proc_macro2::TokenStream;
 use syn::{
@@ -6,7 +6,7 @@ use syn::{
     parse::{Parse, ParseStream},
 };
 
-use crate::facade::Facade;
+use crate::crate_path::CratePath;
 
 /// The input of `unique_id!`: one string literal.
 pub(crate) struct Text(LitStr);
@@ -21,12 +21,12 @@ impl Parse for Text {
 }
 
 /// A constant expression of type `UniqueId`.
-pub(crate) fn expand(facade: &Facade, text: &Text) -> TokenStream {
+pub(crate) fn expand(facade: &CratePath, text: &Text) -> TokenStream {
     facade.unique_id(id_of(&text.0.value()))
 }
 
-/// The bytes of `Digest::from(text)`: the id itself if `text` is exactly 64 hexadecimal digits
-/// of either case, with blanks around them or `0x` in front or without, else its BLAKE3 hash.
+/// Computes the same bytes as `Digest::from(text)`. A string of 64 hex digits, with optional `0x`
+/// and surrounding whitespace, is decoded. Any other string is hashed with BLAKE3.
 pub(crate) fn id_of(text: &str) -> [u8; 32] {
     decode32(bare(text.as_bytes())).unwrap_or_else(|| *blake3::hash(text.as_bytes()).as_bytes())
 }
@@ -54,7 +54,7 @@ mod tests {
     use std::str::FromStr;
 
     use super::*;
-    use crate::facade::Invocation;
+    use crate::crate_path::Invocation;
 
     fn run(input: &str) -> String {
         let tokens = TokenStream::from_str(&format!("@mosaik; {input}")).unwrap();
@@ -72,12 +72,12 @@ mod tests {
     }
 
     #[test]
-    fn digits_of_an_id_are_the_id() {
+    fn a_hex_id_is_parsed_and_not_hashed() {
         assert_eq!(id_of(&"0aF9".repeat(16)), [0x0a, 0xf9].repeat(16)[..]);
     }
 
     #[test]
-    fn expands_to_a_constant_of_the_facade() {
+    fn expands_to_a_unique_id_constant() {
         let output = run(&format!("\"{}\"", "07".repeat(32)));
         assert!(output.starts_with("mosaik :: UniqueId :: from_bytes ([7u8 , 7u8"), "{output}");
         syn::parse_str::<syn::Expr>(&output).unwrap();

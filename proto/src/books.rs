@@ -1,14 +1,19 @@
-//! Address books beyond one host: who is listed in them, and when they are read (`docs/spec/books.md`).
+//! Policies for the discovery sources that span hosts: DNS seeds, mDNS and the DHT
+//! (`docs/spec/books.md`).
 //!
-//! Whoever is found leads to all others, so a few nodes stand for a network of any size.
+//! Gossip with any one node reveals all others, so only a few nodes of a network need to be
+//! announced.
 
 pub mod dht;
+pub mod dns;
+pub mod mdns;
 
 use alloc::collections::BTreeSet;
 
 use crate::{ids::PeerId, limits};
 
-/// DISC-54: true if a node is announced on a local network on which `all` of its network are known.
+/// Returns true if `peer` should be announced by mDNS, given `all` known nodes of its network on
+/// the LAN (DISC-54).
 #[must_use]
 pub fn is_listed_on_lan(peer: &PeerId, all: &BTreeSet<PeerId>) -> bool {
     all.range(..peer).take(limits::LAN_LISTED).count() < limits::LAN_LISTED
@@ -18,7 +23,8 @@ pub fn is_listed_on_lan(peer: &PeerId, all: &BTreeSet<PeerId>) -> bool {
 mod tests {
     use super::*;
 
-    /// DISC-54: a few stand for all, whoever looks; the next one takes the place of one that left.
+    /// DISC-54: only the nodes with the smallest ids are announced, and the next one replaces a
+    /// node that leaves.
     #[test]
     fn disc_54_a_large_network_is_announced_by_a_few() {
         let peer = |number| PeerId::from_bytes([number; 32]);

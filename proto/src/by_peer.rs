@@ -1,11 +1,11 @@
-//! An index by peer: the parts of a core that each peer concerns.
+//! An index from peers to the consumers, groups or other objects that depend on them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::PeerId;
 
-/// The parts of a core (consumers, groups, …) by the peers that concern them. Events of a peer
-/// reach those parts only: the others cost nothing.
+/// Maps each peer to the objects of a core (consumers, groups, …) that depend on it, so that a
+/// peer's events visit only those.
 #[derive(Debug)]
 pub(crate) struct ByPeer<P>(BTreeMap<PeerId, BTreeSet<P>>);
 
@@ -14,13 +14,13 @@ impl<P: Copy + Ord> ByPeer<P> {
         Self(BTreeMap::new())
     }
 
-    /// Adds a part. True if it is the first that this peer concerns.
+    /// Associates `part` with `peer`. Returns true if it is the peer's first.
     pub(crate) fn add(&mut self, peer: PeerId, part: P) -> bool {
         let parts = self.0.entry(peer).or_default();
         parts.insert(part) && parts.len() == 1
     }
 
-    /// Removes a part. True if it was the last that this peer concerned.
+    /// Removes the association of `part` with `peer`. Returns true if the peer has none left.
     pub(crate) fn remove(&mut self, peer: &PeerId, part: &P) -> bool {
         let Some(parts) = self.0.get_mut(peer) else { return false };
         parts.remove(part);
@@ -31,12 +31,12 @@ impl<P: Copy + Ord> ByPeer<P> {
         last
     }
 
-    /// The parts that a peer concerns, in their order.
+    /// Returns the objects associated with `peer`, in order.
     pub(crate) fn of(&self, peer: &PeerId) -> impl Iterator<Item = P> + '_ {
         self.0.get(peer).into_iter().flatten().copied()
     }
 
-    /// True if no peer concerns anything.
+    /// Returns true if the index is empty.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_and_the_last_part_of_a_peer_are_told() {
+    fn add_and_remove_report_the_first_and_last_object() {
         let (one, other) = (PeerId::from_bytes([1; 32]), PeerId::from_bytes([2; 32]));
         let mut parts = ByPeer::new();
         assert!(parts.add(one, 7) && !parts.add(one, 3) && !parts.add(one, 7));

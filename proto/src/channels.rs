@@ -1,17 +1,17 @@
-//! The channel desk: the owners of a protocol's channels.
+//! The channel table, which maps each channel of a protocol to its owner.
 //!
-//! A core whose peers open channels (streams, groups) has a desk for them. A channel that a peer opened is
-//! a *newcomer*: its first frame has to say what it is for, within a time. The core then gives it an owner,
-//! or refuses it. Channels that the core opens itself have an owner from the start.
+//! Each core that accepts channels (streams, groups) has one table. An incoming channel is
+//! *pending* until its first frame, which must arrive before a timeout, says what it
+//! is for. The core then assigns an owner or refuses it. Outgoing channels have an owner from the
+//! start.
 //!
 //! ```text
-//! accept ─► newcomer ─► first_frame ─► Opened ─► assign ─► owner ─► end
+//! accept ─► pending ──► first_frame ─► Opened ─► assign ─► owner ─► end
 //!               │                         └────► Close      ▲
-//!               └─► overdue ─► Close                open ───┘
+//!               └─► pop_expired ─► Close            open ───┘
 //! ```
 //!
-//! The desk closes nothing itself: the core decides what a refusal means and with which code a
-//! channel ends.
+//! The table never closes a channel. The core decides that, and chooses the close code.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -25,28 +25,31 @@ use crate::{
     wire::{Frame, FrameError, FrameReader, Protocol},
 };
 
-/// The channels of one protocol. `O` is the core's type for an owner.
+/// The kind of the first frame of a stream channel that belongs to an eventual collection.
+pub(crate) const EVENTUAL_OPEN: u8 = 48;
+
+/// The table of one protocol's channels. `O` is the core's type for a channel's owner.
 #[derive(Debug)]
-pub(crate) struct Desk<O> {
+pub(crate) struct ChannelTable<O> {
     protocol: Protocol,
-    /// The time that a newcomer has for its first frame.
-    patience: Duration,
+    /// The timeout for the first frame of an incoming channel.
+    timeout: Duration,
     owners: BTreeMap<ChannelId, O>,
-    newcomers: BTreeMap<ChannelId, Newcomer>,
+    pending: BTreeMap<ChannelId, PendingChannel>,
     deadlines: TimerQueue<ChannelId>,
     /// The number of channels that this node opened.
     opened: u64,
 }
 
-/// A channel that a peer opened and whose first frame is missing.
+/// An incoming channel whose first frame has not arrived yet.
 #[derive(Debug)]
-struct Newcomer {
+struct PendingChannel {
     peer: PeerId,
     reader: FrameReader,
 }
 
-/// A channel whose first frame has arrived. It is off the desk until it is
-/// [assigned](Desk::assign).
+/// An incoming channel whose first frame has arrived. It is not in the table until it is
+/// [assigned](ChannelTable::assign).
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) peer: PeerId,
@@ -57,71 +60,71 @@ pub(crate) struct Opened {
     pub(crate) reader: FrameReader,
 }
 
-/// An event of a channel that came to the desk of one core and belongs to another.
+/// A channel event that one core received and forwards to another.
 #[derive(Debug)]
 pub(crate) enum Forwarded {
     /// The first frame arrived.
     Opened(Opened),
-    /// A later event.
-    Channel(ChannelId, News),
+    /// An event of a channel after its first frame.
+    Channel(ChannelId, ChannelEvent),
 }
 
-/// An event of a channel, for the core that has the channels of its protocol.
+/// A transport event of one channel, for the core that owns the channel's protocol.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum ChannelEvent {
     /// This peer opened the channel.
     Accepted(PeerId),
-    /// Bytes arrived.
+    /// Bytes arrived on the channel.
     Data(Bytes),
-    /// The transport took this many bytes of ours.
+    /// The transport accepted this many written bytes.
     Drained(u32),
     /// The channel ended.
     Down(DownReason),
 }
 
-impl<O: Copy> Desk<O> {
-    /// A desk without channels.
-    pub(crate) const fn new(protocol: Protocol, patience: Duration) -> Self {
+impl<O: Copy> ChannelTable<O> {
+    /// Creates an empty channel table.
+    pub(crate) const fn new(protocol: Protocol, timeout: Duration) -> Self {
         Self {
             protocol,
-            patience,
+            timeout,
             owners: BTreeMap::new(),
-            newcomers: BTreeMap::new(),
+            pending: BTreeMap::new(),
             deadlines: TimerQueue::new(),
             opened: 0,
         }
     }
 
-    /// Takes a channel that a peer opened.
+    /// Registers an incoming channel and starts the timeout for its first frame.
     pub(crate) fn accept(&mut self, peer: PeerId, channel: ChannelId, now: Instant) {
-        self.newcomers.insert(channel, Newcomer { peer, reader: FrameReader::new() });
-        self.deadlines.set(channel, Some(now + self.patience));
+        self.pending.insert(channel, PendingChannel { peer, reader: FrameReader::new() });
+        self.deadlines.set(channel, Some(now + self.timeout));
     }
 
-    /// Reads the first frame of a newcomer. `None` if the channel is no newcomer, or if the frame
-    /// is not complete: then the chunk is used up. After `Some`, the caller assigns the channel or
-    /// closes it.
+    /// Reads the first frame of a pending channel. Returns `None` if the channel is not pending, or
+    /// if the frame is incomplete, in which case the chunk is consumed. After `Some`, the caller
+    /// must assign or close the channel.
     pub(crate) fn first_frame(
         &mut self,
         channel: ChannelId,
         chunk: &mut Bytes,
         limit: impl Fn(u8) -> Option<u32>,
     ) -> Option<Result<Opened, FrameError>> {
-        let read = self.newcomers.get_mut(&channel)?.reader.read(chunk, limit).transpose()?;
+        let read = self.pending.get_mut(&channel)?.reader.read(chunk, limit).transpose()?;
         self.deadlines.cancel(&channel);
-        let Newcomer { peer, reader } = self.newcomers.remove(&channel)?;
+        let PendingChannel { peer, reader } = self.pending.remove(&channel)?;
         Some(read.map(|frame| Opened { peer, channel, frame, reader }))
     }
 
-    /// Takes a newcomer off the desk that is overdue at `now`, the earliest first; the core closes
-    /// it. `next` is the core's next timer, which goes before newcomers that are due later.
-    pub(crate) fn overdue(&mut self, now: Instant, next: Option<Instant>) -> Option<ChannelId> {
+    /// Removes the earliest pending channel that has timed out at `now`, for the core to close.
+    /// Timeouts later than `next`, the core's own next timer, are left for later.
+    pub(crate) fn pop_expired(&mut self, now: Instant, next: Option<Instant>) -> Option<ChannelId> {
         let channel = self.deadlines.pop_due(next.map_or(now, |next| next.min(now)))?;
-        self.newcomers.remove(&channel);
+        self.pending.remove(&channel);
         Some(channel)
     }
 
-    /// The moment at which the next newcomer is [overdue](Self::overdue).
+    /// Returns when the next pending channel [times out](Self::pop_expired).
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadlines.next()
     }
@@ -144,20 +147,20 @@ impl<O: Copy> Desk<O> {
         self.owners.get(&channel).copied()
     }
 
-    /// Notes that a channel ended, by either end. Returns its owner.
+    /// Removes a channel that either side closed, and returns its owner.
     pub(crate) fn end(&mut self, channel: ChannelId) -> Option<O> {
         let owner = self.owners.remove(&channel);
-        if owner.is_none() && self.newcomers.remove(&channel).is_some() {
+        if owner.is_none() && self.pending.remove(&channel).is_some() {
             self.deadlines.cancel(&channel);
         }
         owner
     }
 
-    /// Forgets the newcomers of a peer whose link ended. Channels with an owner end one by one.
+    /// Removes the pending channels of a disconnected peer. Owned channels are closed individually.
     pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         let deadlines = &mut self.deadlines;
-        self.newcomers.retain(|channel, newcomer| {
-            let gone = newcomer.peer == *peer;
+        self.pending.retain(|channel, pending| {
+            let gone = pending.peer == *peer;
             if gone {
                 deadlines.cancel(channel);
             }
@@ -174,23 +177,19 @@ impl<O: Copy> Desk<O> {
     /// True if no channel is known.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
-        self.owners.is_empty() && self.newcomers.is_empty() && self.deadlines.is_empty()
+        self.owners.is_empty() && self.pending.is_empty() && self.deadlines.is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::header;
+    use crate::{fixtures::peer, wire::header};
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
-    fn desk() -> Desk<&'static str> {
-        Desk::new(Protocol::Stream, PATIENCE)
-    }
-
-    fn peer(n: u8) -> PeerId {
-        PeerId::from_bytes([n; 32])
+    fn table() -> ChannelTable<&'static str> {
+        ChannelTable::new(Protocol::Stream, TIMEOUT)
     }
 
     fn limit(kind: u8) -> Option<u32> {
@@ -198,56 +197,59 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_is_assigned_by_its_first_frame() {
-        let (mut desk, channel) = (desk(), ChannelId::driver(1));
-        desk.accept(peer(1), channel, Instant::ZERO);
-        assert_eq!(desk.deadline(), Some(Instant::ZERO + PATIENCE));
+    fn a_pending_channel_is_assigned_by_its_first_frame() {
+        let (mut table, channel) = (table(), ChannelId::driver(1));
+        table.accept(peer(1), channel, Instant::ZERO);
+        assert_eq!(table.deadline(), Some(Instant::ZERO + TIMEOUT));
         let mut half = Bytes::copy_from_slice(&header(1, 2));
-        assert!(desk.first_frame(channel, &mut half, limit).is_none() && half.is_empty());
+        assert!(table.first_frame(channel, &mut half, limit).is_none() && half.is_empty());
         let mut rest = Bytes::from_static(b"hi and more");
-        let opened = desk.first_frame(channel, &mut rest, limit).unwrap().unwrap();
+        let opened = table.first_frame(channel, &mut rest, limit).unwrap().unwrap();
         assert_eq!(
             (opened.peer, &opened.frame.payload[..], &rest[..]),
             (peer(1), &b"hi"[..], &b" and more"[..])
         );
-        assert!(desk.is_empty(), "nobody's, and not awaited any more");
-        desk.assign(channel, "a consumer");
-        assert!(desk.first_frame(channel, &mut rest, limit).is_none() && !rest.is_empty());
-        assert_eq!(desk.owner(channel), Some("a consumer"));
-        assert_eq!((desk.end(channel), desk.end(channel)), (Some("a consumer"), None));
+        assert!(table.is_empty(), "the channel is neither pending nor owned");
+        table.assign(channel, "a consumer");
+        assert!(table.first_frame(channel, &mut rest, limit).is_none() && !rest.is_empty());
+        assert_eq!(table.owner(channel), Some("a consumer"));
+        assert_eq!((table.end(channel), table.end(channel)), (Some("a consumer"), None));
     }
 
     #[test]
-    fn newcomers_leave_the_desk_in_every_way() {
-        let mut desk = desk();
-        let all @ [nonsense, silent, ended, lost, other] = [1, 2, 3, 4, 5].map(ChannelId::driver);
+    fn pending_channels_are_removed_on_error_close_disconnect_and_timeout() {
+        let mut table = table();
+        let all @ [malformed, silent, ended, lost, other] = [1, 2, 3, 4, 5].map(ChannelId::driver);
         for (at, channel) in all.into_iter().enumerate() {
             let of = peer(if channel == lost { 2 } else { 1 });
-            desk.accept(of, channel, Instant::from_millis(at as u64));
+            table.accept(of, channel, Instant::from_millis(at as u64));
         }
         let mut chunk = Bytes::copy_from_slice(&header(9, 0));
-        assert!(matches!(desk.first_frame(nonsense, &mut chunk, limit), Some(Err(_))));
-        assert_eq!(desk.end(ended), None);
-        desk.on_disconnected(&peer(2));
-        let late = Instant::ZERO + PATIENCE;
+        assert!(matches!(table.first_frame(malformed, &mut chunk, limit), Some(Err(_))));
+        assert_eq!(table.end(ended), None);
+        table.on_disconnected(&peer(2));
+        let late = Instant::ZERO + TIMEOUT;
         assert_eq!(
-            desk.overdue(late, None),
+            table.pop_expired(late, None),
             None,
-            "the first that is left came a millisecond later"
+            "the oldest remaining channel is a millisecond younger"
         );
-        let (late, timer) = (late + PATIENCE, Some(late + Duration::from_millis(2)));
-        assert_eq!(desk.overdue(late, timer), Some(silent));
-        assert_eq!(desk.overdue(late, timer), None, "the core's own timer comes first");
-        assert_eq!([desk.overdue(late, None), desk.overdue(late, None)], [Some(other), None]);
-        assert!(desk.is_empty());
+        let (late, timer) = (late + TIMEOUT, Some(late + Duration::from_millis(2)));
+        assert_eq!(table.pop_expired(late, timer), Some(silent));
+        assert_eq!(table.pop_expired(late, timer), None, "the core's own timer comes first");
+        assert_eq!(
+            [table.pop_expired(late, None), table.pop_expired(late, None)],
+            [Some(other), None]
+        );
+        assert!(table.is_empty());
     }
 
     #[test]
-    fn channels_of_ours_have_an_owner_from_the_start() {
-        let mut desk = desk();
-        let (one, two) = (desk.open("one"), desk.open("two"));
+    fn outgoing_channels_have_an_owner_from_the_start() {
+        let mut table = table();
+        let (one, two) = (table.open("one"), table.open("two"));
         assert_ne!(one, two);
-        assert_eq!((desk.owner(one), desk.owner(two)), (Some("one"), Some("two")));
-        assert_eq!(desk.owned(), [one, two]);
+        assert_eq!((table.owner(one), table.owner(two)), (Some("one"), Some("two")));
+        assert_eq!(table.owned(), [one, two]);
     }
 }

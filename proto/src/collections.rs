@@ -1,13 +1,15 @@
-//! Collections that a group replicates: what a command does to them, and what comes of it.
+//! The state machines behind replicated collections: their commands and results.
 //!
-//! Each is a machine without I/O and a function of its commands alone, so all members hold the same at the
-//! same place of the log. Keys and values are bytes here; the crate `mosaik-collections` makes types of them.
+//! Each is deterministic and performs no I/O, so all members have the same content at the same log
+//! index. Keys and values are bytes here; the `mosaik-collections` crate adds types.
 //!
-//! A command that finds nothing to do is in force and changes nothing: no member can fail by it. Snapshots
-//! are the content in order, the same bytes on every member, and a copy for one is made at once, because it
-//! shares what did not change since.
+//! Commands never fail: one that has nothing to do is applied without effect. A snapshot is the
+//! content in order, with identical bytes on every member. Cloning a collection for a snapshot is
+//! cheap, because clones share their unchanged data.
 
 mod blob;
+pub(crate) mod btree;
+pub(crate) mod checksum;
 pub mod expiry;
 pub mod journal;
 pub mod lease;
@@ -15,8 +17,6 @@ pub mod ranking;
 pub mod register;
 pub mod sequence;
 pub mod table;
-mod tally;
-mod tree;
 
 pub use self::{
     blob::Blob,
@@ -31,35 +31,36 @@ pub use self::{
 
 use crate::wire::DecodeError;
 
-/// What came of a conditional command.
+/// The result of a conditional command, such as compare-and-swap.
+#[doc(alias = "compare-and-swap")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Exchanged {
-    /// The value was the expected one, and is the new one now.
+    /// The condition held, and the write was applied.
     Yes,
-    /// The value was another one, and stays.
+    /// The condition did not hold.
     No,
 }
 
-/// One place of a collection that holds something else than before.
+/// A change to one element of a collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change<P, H> {
-    /// The place: a key, or a number in a row.
+    /// The element's key or index.
     pub at: P,
-    /// What it held. `None`: there was no such place, or others moved up to make room.
+    /// The previous value, or `None` if the element was inserted.
     pub before: Option<H>,
-    /// What it holds. `None`: it is gone, and those behind it moved up.
+    /// The new value, or `None` if the element was removed.
     pub after: Option<H>,
-    /// True if it ended by itself.
+    /// True if the element was removed because its TTL or its owner's session expired.
     pub ended: bool,
 }
 
-/// Why bytes are not the snapshot of a collection.
+/// The error returned when bytes are not a valid snapshot of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// They do not decode.
-    #[error("the snapshot does not decode: {0}")]
+    /// The snapshot cannot be decoded.
+    #[error("the snapshot cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
-    /// Keys do not rise.
-    #[error("the snapshot is not in order")]
+    /// The snapshot's keys are not strictly ascending.
+    #[error("the snapshot is corrupt: its keys are not in ascending order")]
     Order,
 }

@@ -1,70 +1,71 @@
-//! The shape every core has: one verb in, actions out.
+//! The interface of every sans-I/O core: events in, actions out.
 
 use alloc::vec::Vec;
 
 use crate::time::Instant;
 
-/// A protocol state machine without I/O.
+/// A protocol state machine that performs no I/O.
 ///
-/// An *event* is anything that happens to a core; an *action* is anything it wants done. A step
-/// never blocks, never fails and never panics on remote input: what went wrong is an action too.
+/// An *event* is an input to a core, and an *action* is something that it asks its driver to do.
+/// Handling one event is called a *step*. A step never blocks, fails or panics on remote input;
+/// errors are reported as actions too.
 ///
-/// All outputs of a step are in `out` when [`handle`](Self::handle) returns; nothing is "queued
-/// until polled", so a driver that forgets to ask cannot stall a core.
+/// All outputs of a step are in `out` when [`handle`](Self::handle) returns. Nothing is queued for
+/// later polling, so a driver cannot stall a core by forgetting to poll it.
 pub trait Core {
-    /// The facts for a step besides its own state: the clocks, and read-only views of siblings.
+    /// The read-only environment of a step: the clocks, and views of other cores.
     type Env<'a>: Copy;
-    /// The events of this core.
+    /// The inputs that this core handles.
     type Event;
-    /// The actions of this core.
+    /// The outputs that this core emits.
     type Action;
 
     /// Advances the state machine by one event.
     fn handle(&mut self, env: Self::Env<'_>, event: Self::Event, out: &mut Outbox<Self::Action>);
 
-    /// The earliest moment at which a timeout event would change something.
+    /// Returns the earliest time at which this core needs a timeout event.
     ///
-    /// Early timeouts are no-ops, so a driver may round as it likes.
+    /// Early timeouts have no effect, so a driver may round the deadline.
     fn deadline(&self) -> Option<Instant>;
 }
 
-/// Where a step leaves its actions. Owned by the caller and reused, so that a steady-state step
-/// allocates nothing but what it keeps.
+/// The buffer that collects the actions of a step. The caller owns and reuses it, so that emitting
+/// actions does not allocate in the steady state.
 #[derive(Debug)]
 pub struct Outbox<A> {
     items: Vec<A>,
 }
 
 impl<A> Outbox<A> {
-    /// An empty outbox.
+    /// Creates an empty outbox.
     #[must_use]
     pub const fn new() -> Self {
         Self { items: Vec::new() }
     }
 
-    /// Adds an action behind those already there.
+    /// Appends an action.
     pub fn push(&mut self, action: A) {
         self.items.push(action);
     }
 
-    /// Takes all actions in the order in which they were pushed; the capacity stays.
+    /// Removes all actions in the order in which they were pushed, keeping the capacity.
     pub fn drain(&mut self) -> alloc::vec::Drain<'_, A> {
         self.items.drain(..)
     }
 
-    /// True if no action waits.
+    /// Returns true if there are no pending actions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
-    /// The number of actions that wait.
+    /// Returns the number of pending actions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// The actions, without taking them.
+    /// Iterates over the pending actions without removing them.
     pub fn iter(&self) -> core::slice::Iter<'_, A> {
         self.items.iter()
     }

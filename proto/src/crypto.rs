@@ -10,32 +10,32 @@ use serde::{Deserialize, Serialize};
 pub use self::text::ParseSecretKeyError;
 use crate::ids::{Digest, PeerId};
 
-/// The secret half of a peer's identity.
+/// The ed25519 private key of a peer.
 ///
-/// `Debug` names the peer and is what logs get. `Display` is the secret itself, as text to keep.
+/// `Debug` prints only the peer id and is safe to log. `Display` prints the private key itself.
 #[derive(Clone)]
 pub struct SecretKey(SigningKey);
 
 impl SecretKey {
-    /// The key with this 32-byte ed25519 seed.
+    /// Creates a key from a 32-byte ed25519 seed.
     #[must_use]
     pub fn from_bytes(seed: &[u8; 32]) -> Self {
         Self(SigningKey::from_bytes(seed))
     }
 
-    /// The seed. Whoever has it can act as this peer.
+    /// Returns the secret seed. Anyone who has it can impersonate this peer.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; 32] {
         self.0.to_bytes()
     }
 
-    /// The identity that this key proves.
+    /// Returns the public key, which is the peer's id.
     #[must_use]
     pub fn public(&self) -> PeerId {
         PeerId::from_bytes(self.0.verifying_key().to_bytes())
     }
 
-    /// Signs `message` for one purpose; a signature for one domain is none for another.
+    /// Signs `message` for one purpose. The signature is valid only for the same `domain`.
     #[must_use]
     pub fn sign(&self, domain: &str, message: &[u8]) -> Signature {
         Signature(self.0.sign(digest(domain, message).as_bytes()).to_bytes().into())
@@ -65,13 +65,13 @@ impl fmt::Debug for SecretKey {
 pub struct Signature(SignatureBytes);
 
 impl Signature {
-    /// A signature of these 64 bytes; [`verify`](Self::verify) shows whether it is a good one.
+    /// Wraps 64 bytes as a signature without checking them; see [`verify`](Self::verify).
     #[must_use]
     pub fn from_bytes(bytes: [u8; 64]) -> Self {
         Self(bytes.into())
     }
 
-    /// The 64 bytes.
+    /// Returns the 64 bytes of the signature.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 64] {
         let mut bytes = [0; 64];
@@ -80,8 +80,8 @@ impl Signature {
         bytes
     }
 
-    /// True if `signer` signed `message` for `domain`. Strict: small-order keys and malleable
-    /// signatures are refused, so all verifiers give the same answer.
+    /// Returns true if `signer` signed `message` for `domain`. Small-order keys and malleable
+    /// signatures are rejected, so all verifiers agree.
     #[must_use]
     pub fn verify(&self, signer: &PeerId, domain: &str, message: &[u8]) -> bool {
         let signature = ed25519_dalek::Signature::from_bytes(&self.to_bytes());
@@ -97,7 +97,7 @@ impl fmt::Debug for Signature {
     }
 }
 
-/// Two halves, because serde has arrays of up to 32 bytes only.
+/// The signature in two halves, because serde only supports arrays of up to 32 elements.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct SignatureBytes([u8; 32], [u8; 32]);
 
@@ -110,7 +110,8 @@ impl From<[u8; 64]> for SignatureBytes {
     }
 }
 
-/// BLAKE3 in its key-derivation mode: the domain is a context string, so domains cannot collide.
+/// Hashes `message` with BLAKE3 in key derivation mode, using `domain` as the context for domain
+/// separation.
 fn digest(domain: &str, message: &[u8]) -> Digest {
     let mut hasher = blake3::Hasher::new_derive_key(domain);
     hasher.update(message);

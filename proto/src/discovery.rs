@@ -1,63 +1,66 @@
-//! Discovery of peers: signed entries, the catalog, and how they spread.
+//! Peer discovery: signed peer records, the catalog that holds them, and the gossip that spreads
+//! them.
 //!
 //! # Theory of operation
 //!
-//! Every node signs an *entry* about itself. Discovery brings the latest entry of every node to
-//! every node, says who is there, and decides to whom a link is kept only for that purpose. Three
-//! concerns are kept apart:
+//! Every node signs a record about itself, its [`PeerEntry`]. Discovery delivers the latest record
+//! of every node to every other node, detects failed peers, and keeps the connections that gossip
+//! needs. It has three layers:
 //!
-//! - **State** is a CRDT, the [`Catalog`]: per peer the highest version wins, and a signed
-//!   departure ([`Tombstone`]) beats the entry of its version. Two catalogs become one by a *sync*
-//!   of two round trips ([`frames`]): list, what is missing and wanted, what was wanted, confirmed.
-//! - **News** is state that is new here: each accepted item goes once to every link but the one it
-//!   came by. Ids wait, not items, so slow links coalesce and nothing queues without bound.
-//! - **Liveness** is local. A link proves life. A peer without a link that cannot be reached for
-//!   [`SILENCE_MAX`] is given up at its version: hidden here, never deleted. Others are told that
-//!   we suspect it, and check for themselves; nobody believes hearsay, of death or of life.
+//! - **State** is a CRDT, the [`Catalog`]. For each peer the highest version wins, and a signed
+//!   leave message ([`Tombstone`]) beats the record of the same version. Two catalogs merge in an
+//!   anti-entropy *sync* of two round trips ([`frames`]): list the versions, request what is
+//!   missing, send it, confirm.
+//! - **Gossip** forwards each newly accepted item once on every connection except the one it came
+//!   from. Queues hold peer ids instead of items, so updates coalesce on slow connections and
+//!   memory stays bounded.
+//! - **Failure detection** is local. A connected peer is alive. A peer that is unreachable for
+//!   [`SILENCE_MAX`] is marked down at its current version, which hides its record but does not
+//!   delete it. Other nodes are told of the suspicion and check for themselves; no node trusts
+//!   another's verdict.
 //!
 //! # States of a peer
 //!
-//! | state | means | left by |
+//! | state | meaning | transitions |
 //! |---|---|---|
-//! | unknown | nothing held | entry → visible; tombstone → ended |
-//! | visible | entry held, believed alive | silence → given up; tombstone → ended; purge → floor |
-//! | silent | visible, no link, a deadline runs | link → visible; deadline → given up |
-//! | given up | entry held, hidden at this version | link or higher version → visible |
-//! | ended | tombstone held for [`TOMBSTONE_LIFE`] | higher version → visible |
-//! | floor | purged: only the version held | higher version → visible |
+//! | unknown | nothing is stored | record → visible; tombstone → left |
+//! | visible | believed alive | unreachable → suspect; tombstone → left; purge → floor |
+//! | suspect | visible, not connected, timer running | connection → visible; timeout → down |
+//! | down | record hidden at this version | connection or higher version → visible |
+//! | left | tombstone kept for [`TOMBSTONE_LIFE`] | higher version → visible |
+//! | floor | purged; only the version is kept | higher version → visible |
 //!
 //! # Events and actions
 //!
-//! Links tell who came, went or could not be reached, and carry frames both ways; discovery tells
-//! them whom it wants. The host signs (`Local`, asked for by `Raise`), looks into address books
-//! (`Seek`, answered by `Found`) and mirrors the catalog for the application (`Publish`). Siblings
-//! hear `Changed` and read the catalog. `sync_with` is answered when the other side has merged.
+//! The links core reports connections, disconnections and failed dials, and carries the frames.
+//! Discovery tells it which peers to connect to. The driver signs the local record (`Raise`,
+//! answered by `Local`), searches its address sources (`Seek`, answered by `Found`) and mirrors the
+//! catalog for the application (`Publish`). The other cores receive `Changed` and read the catalog.
+//! `sync_with` completes when the other side has merged.
 //!
 //! # Timers
 //!
-//! One queue: announce, raise, clocks, seek, choice of standing links and farewell for the node; silence,
-//! redial, courtesy, hint, purge and the end of tombstones per peer; rounds per link; deadlines per
-//! request. A step that comes late by more than half a second pushes verdicts of silence back by
-//! as much: then it is us who are ill.
+//! All timers share one queue. If a step runs more than half a second late, failure deadlines are
+//! extended by the same amount, because the fault is then probably local.
 //!
 //! # Invariants
 //!
 //! - INV-DISC-1: merging is commutative, associative and idempotent.
-//! - INV-DISC-2: what is in the catalog passed the gate (`admit.rs`), on every path.
-//! - INV-DISC-3: no signature is checked for a version that is known.
+//! - INV-DISC-2: every item in the catalog has passed the checks in `validate.rs`.
+//! - INV-DISC-3: no signature is checked for a version that is already known.
 //! - INV-DISC-4: a version at or below a tombstone or floor never becomes visible.
-//! - INV-DISC-5: a peer with a link is never given up.
-//! - INV-DISC-6: known and connected peers never make room for strangers.
-//! - INV-DISC-7: bytes under way per link stay below [`CHANNEL_DEBT`] plus one frame.
-//! - INV-DISC-8: `Synced` follows, in order, everything that both sides owed for the round.
+//! - INV-DISC-5: a connected peer is never marked down.
+//! - INV-DISC-6: known and connected peers are never evicted to make room for unknown ones.
+//! - INV-DISC-7: the bytes queued per connection stay below [`CHANNEL_DEBT`] plus one frame.
+//! - INV-DISC-8: `Synced` follows every item that either side had to send in that round.
 //! - INV-DISC-9: every `Want` is matched by one `Unwant` once its last reason is gone.
 //! - INV-DISC-10: each request is answered exactly once, unless cancelled.
-//! - INV-DISC-11: our own entry is replaced by [`Event::Local`] only.
+//! - INV-DISC-11: the local record is replaced only by [`Event::Local`].
 //!
 //! # References
 //!
 //! Rules DISC-01 … in `docs/spec/discovery.md`; SWIM (Das et al. 2002) for suspicion, Lifeguard
-//! (Dadgar et al. 2018) for doubting oneself first, CRDTs after Shapiro et al. 2011.
+//! (Dadgar et al. 2018) for local health awareness, and Shapiro et al. 2011 for CRDTs.
 //!
 //! [`SILENCE_MAX`]: crate::limits::SILENCE_MAX
 //! [`TOMBSTONE_LIFE`]: crate::limits::TOMBSTONE_LIFE
@@ -65,31 +68,31 @@
 
 mod access;
 mod address;
-mod admit;
+mod bootstrap;
 mod catalog;
 mod clocks;
 mod config;
+mod connect_reasons;
 mod entry;
+mod events;
+mod extensions;
 pub mod frames;
-pub(crate) mod guests;
-mod hidden;
-mod info;
 mod liveness;
-mod local;
+mod local_record;
 mod merge;
-mod notes;
-mod outlet;
-pub(crate) mod refused;
+pub(crate) mod monitoring_clients;
+mod overlay;
+mod peer_info;
+mod peer_search;
+pub(crate) mod rejection;
 mod requests;
-mod search;
 mod seeds;
-mod seek;
-mod standing;
+mod send_queue;
 mod sync;
 mod timer;
 mod tombstone;
-mod vocabulary;
-mod wants;
+mod validate;
+mod zone_only;
 mod zones;
 
 use alloc::{
@@ -99,37 +102,37 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub(crate) use self::search::SearchStatus;
+pub(crate) use self::peer_search::SearchStatus;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
-    admit::EntryRules,
     catalog::Catalog,
     config::Config,
     entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry, UnverifiedEntry},
-    info::PeerInfo,
-    local::{Draft, EntryError, LocalEntry},
-    notes::Abilities,
-    refused::Refused,
-    search::SearchEvent,
+    events::{Action, Change, Command, CommandError, Counter, Env, Event, News},
+    extensions::Abilities,
+    local_record::{Draft, EntryError, LocalEntry},
+    peer_info::PeerInfo,
+    peer_search::SearchEvent,
+    rejection::Refused,
     seeds::{NamedSeed, SeedAnswer},
     tombstone::Tombstone,
-    vocabulary::{Action, Change, Command, CommandError, Counter, Env, Event, News},
+    validate::EntryRules,
     zones::Presence,
 };
 use self::{
-    admit::Candidate,
     clocks::Clocks,
+    connect_reasons::Wants,
     frames::Message,
     liveness::Liveness,
-    merge::{Clash, Source},
-    outlet::Outlet,
+    merge::{Source, VersionConflict},
+    overlay::Overlay,
+    peer_search::Search,
     requests::Requests,
-    search::Search,
-    standing::Standing,
+    send_queue::SendQueue,
     sync::Round,
     timer::Timer,
-    wants::Wants,
+    validate::Candidate,
     zones::Zones,
 };
 use crate::{
@@ -144,6 +147,7 @@ use crate::{
 };
 
 /// The discovery core. See the [module](self) for how it works.
+#[doc(alias("gossip", "membership"))]
 #[derive(Debug)]
 pub struct Discovery {
     me: PeerId,
@@ -151,42 +155,42 @@ pub struct Discovery {
     rng: Rng,
     catalog: Catalog,
     links: BTreeMap<PeerId, LinkId>,
-    outlets: BTreeMap<LinkId, Outlet>,
-    /// Outlets that may have something to send.
+    queues: BTreeMap<LinkId, SendQueue>,
+    /// Connections whose send queue may have a frame to send.
     ready: BTreeSet<LinkId>,
     rounds: BTreeMap<LinkId, Round>,
     requests: Requests,
     search: Search,
     wants: Wants,
-    standing: Standing,
+    overlay: Overlay,
     liveness: Liveness,
-    clash: Clash,
-    /// Peers whose latest entry was refused, with the reason.
+    clash: VersionConflict,
+    /// Peers whose latest record was rejected, with the reason.
     refused: BTreeMap<PeerId, Refused>,
     clocks: Clocks,
     zones: Zones,
     timers: TimerQueue<Timer>,
-    /// Peers that the application named.
+    /// The number of peers that the application asked to dial.
     named: usize,
-    /// Peers named by address books that are being tried.
+    /// The number of peers from address sources that are being dialled.
     hints: usize,
     started: bool,
     sought: bool,
     departing: bool,
-    /// Our tombstone as a frame, while departing.
-    farewell: Bytes,
+    /// The encoded leave message, while this node is shutting down.
+    leave_frame: Bytes,
     departed: bool,
 }
 
-/// The clocks and the outbox of one step.
+/// The current time and the action buffer of one step.
 struct Step<'a> {
     now: Now,
     out: &'a mut Outbox<Action>,
 }
 
 impl Discovery {
-    /// The discovery of node `me` in `network`, which starts at `now`. Its own entry comes with
-    /// the first [`Event::Local`], before any link.
+    /// Creates the discovery core of node `me` in `network`, starting at `now`. The first
+    /// [`Event::Local`] must supply the node's record before any connection is reported.
     #[must_use]
     pub fn new(config: Config, network: NetworkId, me: PeerId, rng: Rng, now: Now) -> Self {
         let mut timers = TimerQueue::new();
@@ -201,14 +205,14 @@ impl Discovery {
             rng,
             catalog: Catalog::new(network, me),
             links: BTreeMap::new(),
-            outlets: BTreeMap::new(),
+            queues: BTreeMap::new(),
             ready: BTreeSet::new(),
             rounds: BTreeMap::new(),
             requests: Requests::default(),
             wants: Wants::default(),
-            standing: Standing::new(me),
+            overlay: Overlay::new(me),
             liveness: Liveness::new(now.mono),
-            clash: Clash::new(),
+            clash: VersionConflict::new(),
             refused: BTreeMap::new(),
             clocks: Clocks::default(),
             zones: Zones::default(),
@@ -218,7 +222,7 @@ impl Discovery {
             started: false,
             sought: false,
             departing: false,
-            farewell: Bytes::new(),
+            leave_frame: Bytes::new(),
             departed: false,
         };
         discovery.sought = discovery.config.no_automatic_bootstrap;
@@ -226,35 +230,37 @@ impl Discovery {
         discovery
     }
 
-    /// The catalog: all that is known of peers.
+    /// Returns the catalog of known peers.
     #[must_use]
     pub const fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// How often a version of our own entry turned up that was not below ours: after a restart
-    /// with a clock gone back, once; more often if another process uses our key.
+    /// Returns how often a peer had a conflicting or newer version of this node's record. This
+    /// happens once after a restart with the clock set back, and repeatedly if another process uses
+    /// the same key.
     #[must_use]
     pub const fn clashes(&self) -> u64 {
         self.clash.count()
     }
 
-    /// Adds a finding for each peer whose entry is refused.
+    /// Adds a diagnostic finding for each peer whose record was rejected.
     pub(crate) fn why_all(&self, findings: &mut Findings) {
         for (peer, refused) in &self.refused {
             findings.push(*peer, Reason::EntryRefused(*refused));
         }
     }
 
-    /// Milliseconds to add to our wall clock for the date of our entry, so that peers whose clocks show
-    /// something else take it: for [`LocalEntry::correct_dates`].
+    /// Returns the milliseconds to add to the local wall clock when timestamping this node's
+    /// record, so that peers accept it despite clock skew. Pass the value to
+    /// [`LocalEntry::correct_dates`].
     #[must_use]
     pub const fn date_correction(&self) -> i64 {
         self.clocks.correction()
     }
 
-    /// How far our wall clock is ahead of most linked peers' clocks, in milliseconds; negative if it is
-    /// behind, 0 if nobody told.
+    /// Returns how many milliseconds the local wall clock is ahead of most connected peers' clocks.
+    /// The value is negative if it is behind, and 0 if no peer has sent its time.
     #[must_use]
     pub fn clock_ahead(&self) -> i64 {
         self.clocks.ahead_of_most()
@@ -276,7 +282,7 @@ impl Discovery {
             }
             Event::Unreachable { peer, foreign } => {
                 if foreign {
-                    self.is_foreign(peer, step);
+                    self.on_foreign_peer(peer, step);
                 }
                 if !self.is_linked(&peer) {
                     self.search.forget(&peer);
@@ -284,7 +290,7 @@ impl Discovery {
                 self.dial_failed(peer, step);
             }
             Event::Frame { peer: _, link, kind, payload } => {
-                if self.outlets.get(&link).is_some_and(|outlet| !outlet.closed) {
+                if self.queues.get(&link).is_some_and(|queue| !queue.closed) {
                     match Message::decode(kind, &payload) {
                         Ok(message) => self.received(link, message, step),
                         Err(_) => self.violated(link, step),
@@ -299,26 +305,26 @@ impl Discovery {
         }
     }
 
-    /// Handles events while farewells go out: nothing else matters any more.
+    /// Handles events during shutdown, when only delivering the leave message matters.
     fn step_departing(&mut self, event: Event, step: &mut Step<'_>) {
         match event {
             Event::Timeout => self.expire(step),
             Event::Drained { link, bytes } => self.drained(link, bytes),
             Event::Disconnected { link, .. } => {
-                self.outlets.remove(&link);
+                self.queues.remove(&link);
             }
             Event::Command { request, command } => self.command(request, command, step),
             Event::Frame { peer, link, kind, payload } => {
-                // The peer leaves as well, and each side takes the other's farewell as the end of
-                // the link.
-                if Message::decode(kind, &payload).is_ok_and(|m| m.is_farewell_of(&peer)) {
+                // The peer is leaving too, so each side closes the connection on the other's leave
+                // message.
+                if Message::decode(kind, &payload).is_ok_and(|m| m.is_leave_of(&peer)) {
                     step.out.push(Action::Retire(link));
                 }
             }
-            // A peer that connects in the last moment gets our farewell too.
+            // A peer that connects during shutdown gets the leave message too.
             Event::Connected { peer, link, .. } => {
-                self.outlets.insert(link, Outlet::new(peer, step.now.mono));
-                self.say_farewell(link, step);
+                self.queues.insert(link, SendQueue::new(peer, step.now.mono));
+                self.send_leave(link, step);
             }
             Event::Local(_)
             | Event::Unreachable { .. }
@@ -326,9 +332,9 @@ impl Discovery {
             | Event::Cancel(_)
             | Event::Depart(_) => {}
         }
-        // Peers that have the farewell end their links. Bytes that the transport took are no proof:
-        // closing the link might overtake them (DISC-35).
-        if self.outlets.is_empty() {
+        // Peers close the connection when they get the leave message. Closing it here as soon as
+        // the transport accepts the bytes could overtake them (DISC-35).
+        if self.queues.is_empty() {
             self.departed(step);
         }
     }
@@ -354,26 +360,27 @@ impl Discovery {
             self.abandon_round(before, step);
             self.clocks.forget(before);
             self.zones.forget(before);
-            self.outlets.remove(&before)
+            self.queues.remove(&before)
         });
         let now = step.now.mono;
-        let outlet = old.map_or_else(|| Outlet::new(peer, now), Outlet::renewed);
-        self.outlets.insert(link, outlet);
+        let queue = old.map_or_else(|| SendQueue::new(peer, now), SendQueue::renewed);
+        self.queues.insert(link, queue);
         self.ready.insert(link);
         self.compare_clocks(link, &entry, step);
         let rank = (entry.update_version(), false);
         let merged = self.merge_entry(Candidate::Signed(entry), Source::Hello(link), step);
         self.alive(peer, step);
         if merged.is_err() && self.catalog.rank(&peer) > Some(rank) {
-            // The peer forgot a version of its own. Told of it, the peer jumps above.
-            self.outlets.entry(link).and_modify(|outlet| outlet.tell(peer));
+            // The peer is unaware of a newer version of its own record. Send it, so that the peer
+            // raises its version.
+            self.queues.entry(link).and_modify(|queue| queue.gossip(peer));
         }
-        self.company_changed(step);
-        self.choose_standing(step);
-        self.want_standing(peer, step);
+        self.peers_changed(step);
+        self.choose_neighbours(step);
+        self.want_neighbour(peer, step);
         self.end_hint(peer, step);
         self.search.wait_for(peer);
-        self.judge_member(peer, step);
+        self.check_zone_member(peer, step);
         if side == Side::Dialer || self.requests.waits(peer) {
             self.begin_round(link, step);
         }
@@ -386,7 +393,7 @@ impl Discovery {
         reason: DownReason,
         step: &mut Step<'_>,
     ) {
-        if self.outlets.remove(&link).is_none() {
+        if self.queues.remove(&link).is_none() {
             return;
         }
         self.ready.remove(&link);
@@ -398,22 +405,22 @@ impl Discovery {
             self.search.forget(&peer);
             self.link_lost(peer, reason, step);
         }
-        self.company_changed(step);
+        self.peers_changed(step);
     }
 
     fn drained(&mut self, link: LinkId, bytes: u32) {
-        if let Some(outlet) = self.outlets.get_mut(&link) {
-            outlet.drained(bytes);
+        if let Some(queue) = self.queues.get_mut(&link) {
+            queue.drained(bytes);
             self.ready.insert(link);
         }
     }
 
-    /// Sends what waits on the links that this step touched, as far as they have room.
+    /// Sends the queued frames of the connections touched in this step, as far as they have room.
     fn flush(&mut self, step: &mut Step<'_>) {
         while let Some(link) = self.ready.pop_first() {
-            let Some(outlet) = self.outlets.get_mut(&link) else { continue };
+            let Some(queue) = self.queues.get_mut(&link) else { continue };
             let clocks = (step.now, self.clocks.dated(step.now));
-            while let Some((kind, payload)) = outlet.next(&self.catalog, clocks) {
+            while let Some((kind, payload)) = queue.next(&self.catalog, clocks) {
                 step.out.push(Action::Send { link, kind, payload });
             }
         }
@@ -423,12 +430,12 @@ impl Discovery {
         self.close(link, CloseCode::PROTOCOL_VIOLATION, step);
     }
 
-    /// Ends a link. Nothing more is read from it or sent on it; `Disconnected` follows.
+    /// Closes a connection. Nothing more is read from it or sent on it; `Disconnected` follows.
     fn close(&mut self, link: LinkId, code: CloseCode, step: &mut Step<'_>) {
         step.out.push(Action::Close { link, code });
-        if let Some(outlet) = self.outlets.get_mut(&link) {
-            outlet.clear();
-            outlet.closed = true;
+        if let Some(queue) = self.queues.get_mut(&link) {
+            queue.clear();
+            queue.closed = true;
         }
     }
 
@@ -455,22 +462,22 @@ impl Discovery {
         self.timers = TimerQueue::new();
         self.refuse_requests(step);
         self.rounds.clear();
-        self.farewell = wire::encode(&frames::Item::Tombstone(tombstone.clone()));
-        for link in self.outlets.keys().copied().collect::<Vec<_>>() {
-            self.say_farewell(link, step);
+        self.leave_frame = wire::encode(&frames::Item::Tombstone(tombstone.clone()));
+        for link in self.queues.keys().copied().collect::<Vec<_>>() {
+            self.send_leave(link, step);
         }
-        if self.outlets.is_empty() {
+        if self.queues.is_empty() {
             self.departed(step);
         } else {
-            self.timers.set(Timer::Farewell, Some(step.now.mono + limits::FAREWELL));
+            self.timers.set(Timer::Leave, Some(step.now.mono + limits::FAREWELL));
         }
     }
 
-    fn say_farewell(&mut self, link: LinkId, step: &mut Step<'_>) {
-        let payload = self.farewell.clone();
-        if let Some(outlet) = self.outlets.get_mut(&link) {
-            outlet.clear();
-            outlet.sent(&payload);
+    fn send_leave(&mut self, link: LinkId, step: &mut Step<'_>) {
+        let payload = self.leave_frame.clone();
+        if let Some(queue) = self.queues.get_mut(&link) {
+            queue.clear();
+            queue.sent(&payload);
             step.out.push(Action::Send { link, kind: frames::ITEMS, payload });
         }
     }

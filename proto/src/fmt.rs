@@ -1,4 +1,4 @@
-//! Ways to show ids: short, abbreviated, pretty, redacted.
+//! Formatting adapters for ids: short, abbreviated, pretty and redacted.
 
 use core::{fmt, marker::PhantomData};
 
@@ -9,7 +9,7 @@ use crate::{
     tickets::Ticket,
 };
 
-/// Shows the first five bytes as ten hexadecimal digits.
+/// Formats the first five bytes of an id as ten hexadecimal digits.
 #[derive(Clone, Copy)]
 pub struct Short<T>(pub T);
 
@@ -41,7 +41,7 @@ short_entry!(PeerEntry, &PeerEntry, SignedPeerEntry, &SignedPeerEntry);
 
 impl fmt::Display for Short<PeerEntryVersion> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A week in milliseconds: enough to tell two starts apart at a glance.
+        // Reduce modulo one week in milliseconds, which is enough to tell two restarts apart.
         write!(f, "{}.{}", self.0.incarnation % 604_800_000, self.0.counter)
     }
 }
@@ -61,7 +61,7 @@ where
     }
 }
 
-/// Shows all digits up to `LEN` bytes, beyond that the first and last `LEN / 2` bytes.
+/// Formats bytes in hexadecimal. Beyond `LEN` bytes, only the first and last `LEN / 2` are printed.
 #[derive(Clone, Copy)]
 pub struct Abbreviated<const LEN: usize, T>(pub T);
 
@@ -82,7 +82,7 @@ impl<const LEN: usize, T: AsRef<[u8]>> fmt::Debug for Abbreviated<LEN, T> {
     }
 }
 
-/// Shows a value for people, over several lines where that helps.
+/// Formats a value for human readers, on several lines where that helps.
 #[derive(Clone, Copy)]
 pub struct Pretty<'a, T>(pub &'a T);
 
@@ -107,7 +107,7 @@ impl fmt::Display for Pretty<'_, SignedPeerEntry> {
     }
 }
 
-/// Places in a group's log: `4..=9`, or `4` alone.
+/// Formats a range of command indexes as `4..=9`, or as `4` if it has one element.
 impl fmt::Display for Pretty<'_, IndexRange> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (first, last) = (self.0.start(), self.0.end());
@@ -124,7 +124,7 @@ where
     }
 }
 
-/// Shows nothing of the value.
+/// Formats any value as `<redacted>`.
 #[derive(Clone, Copy)]
 pub struct Redacted<T>(pub T);
 
@@ -140,7 +140,7 @@ impl<T> fmt::Debug for Redacted<T> {
     }
 }
 
-/// `value.short()` for [`Short`].
+/// Adds the `short()` method, which formats a value with [`Short`].
 pub trait ShortFmtExt: Sized {
     /// Wraps a reference in [`Short`].
     fn short(&self) -> Short<&Self> {
@@ -150,7 +150,7 @@ pub trait ShortFmtExt: Sized {
 
 impl<T> ShortFmtExt for T {}
 
-/// `value.pretty()` for [`Pretty`].
+/// Adds the `pretty()` method, which formats a value with [`Pretty`].
 pub trait PrettyFmtExt: Sized {
     /// Wraps a reference in [`Pretty`].
     fn pretty(&self) -> Pretty<'_, Self> {
@@ -160,7 +160,7 @@ pub trait PrettyFmtExt: Sized {
 
 impl<T> PrettyFmtExt for T {}
 
-/// `value.redacted()` for [`Redacted`].
+/// Adds the `redacted()` method, which formats a value with [`Redacted`].
 pub trait RedactedFmtExt: Sized {
     /// Wraps a reference in [`Redacted`].
     fn redacted(&self) -> Redacted<&Self> {
@@ -170,24 +170,24 @@ pub trait RedactedFmtExt: Sized {
 
 impl<T> RedactedFmtExt for T {}
 
-/// Shows the items of a collection as `[a, b]`, each through the wrapper `W`.
+/// Formats the items of a collection as `[a, b]`, each in the style `W`.
 #[derive(Clone, Copy)]
 pub struct FmtIter<W, I>(I, PhantomData<W>);
 
-/// How [`FmtIter`] shows one item.
+/// A style in which [`FmtIter`] formats one item.
 pub trait FmtItem<T> {
-    /// Writes the item.
+    /// Writes one item to the formatter.
     ///
     /// # Errors
-    /// Errors of the formatter.
+    /// Returns any error from the formatter.
     fn fmt_item(item: T, f: &mut fmt::Formatter<'_>) -> fmt::Result;
 }
 
-/// Items by their own `Display`.
+/// The [`FmtIter`] style that uses each item's own `Display`.
 #[derive(Clone, Copy, Debug)]
 pub enum PlainFmt {}
 
-/// Items through [`Short`].
+/// The [`FmtIter`] style that formats each item with [`Short`].
 #[derive(Clone, Copy, Debug)]
 pub enum ShortFmt {}
 
@@ -207,7 +207,7 @@ where
 }
 
 impl<W, I> FmtIter<W, I> {
-    /// Wraps a collection that can be iterated by copy.
+    /// Wraps a collection, which is cloned each time it is formatted.
     pub const fn new(items: I) -> Self {
         Self(items, PhantomData)
     }
@@ -246,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_shown_as_a_range() {
+    fn indexes_are_formatted_as_a_range() {
         let show =
             |first: u64, last: u64| Pretty(&IndexRange::new(first.into(), last.into())).to_string();
         assert_eq!([show(4, 9), show(4, 4)], ["4..=9", "4"]);

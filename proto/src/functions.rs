@@ -1,68 +1,72 @@
-//! Functions: typed calls to whoever serves them, without an address.
+//! Functions (RPC): typed calls that are routed by function id to any node that serves them.
 //!
 //! # Theory of operation
 //!
-//! A node says in its entry which functions it serves. A *caller* keeps the handlers of its function that it
-//! accepts, and links with them. A call goes to the handler from which the answer is expected first; if that one
-//! refuses it or is lost, to the next, until one answers or the time is over. What the function itself returned,
-//! be it an error, is the answer.
+//! A node advertises the functions that it serves in its entry. A *caller* tracks the handlers of
+//! its function that it accepts, and connects to them. A call goes to the handler that is expected
+//! to respond first. If that handler refuses it or disconnects, the call is retried on the next
+//! one, until one responds or the call times out. An error that the function returns counts as a
+//! response. One *RPC channel* carries all calls from one node to another.
 //!
 //! ```text
-//!  caller                       line: one channel per pair of nodes and direction                handler
+//!  caller                       one RPC channel per pair of nodes and direction                  handler
 //!    Request::Call ─► best handler ─► CALL, PART … ────────────────► demands, capacity ─► Report::Invoke
 //!    Report::Answered ◄────────────── ANSWER, PART … or REFUSED ◄──────────────────────── Request::Answer
 //!                                     CANCEL ──────────────────────► Report::Abandoned
 //! ```
 //!
-//! | a call | is given up by |
+//! | state of a call | what ends that state |
 //! |---|---|
-//! | waits for a handler | a peer that serves it, the end of its time |
-//! | is in the caller's backlog, because all handlers are full | a response or a probe that makes room; its deadline |
-//! | is at one handler, or at two (hedged) | an answer; a refusal or a lost line: the next handler; the end of its time |
-//! | with a key, was at a handler that was lost | that handler, if it is still the same process; otherwise `Lost` |
+//! | waiting for a handler | a peer that serves the function; the timeout |
+//! | queued in the caller's backlog, because all handlers are full | a response or a probe that frees a slot; the timeout |
+//! | sent to one handler, or to two (hedged) | a response; a refusal or a closed channel, which retries it; the timeout |
+//! | keyed, and its handler disconnected | that handler, if it is still the same process; otherwise `Lost` |
 //!
-//! **Once or more.** A call without a key may run again elsewhere when its handler is lost. A call with a key does
-//! not run again while its handler remembers the key, and no other handler gets it.
+//! **Retries.** A call without an idempotency key may run again on another handler after a
+//! disconnect. A keyed call does not run again while its handler remembers the key, and is never
+//! sent to another handler.
 //!
 //! # Invariants
 //!
-//! - INV-FUN-1: each call is answered exactly once, unless it was given up.
-//! - INV-FUN-2: each invocation is answered or abandoned, and then forgotten.
+//! - INV-FUN-1: each call gets exactly one result, unless it was cancelled.
+//! - INV-FUN-2: each invocation is answered or abandoned, and then removed.
 //!
 //! Rules: `docs/spec/functions.md`.
 
 mod backlog;
-mod calling;
+mod client;
 mod context;
-mod flow;
+mod diagnostics;
+mod flow_control;
 pub(crate) mod frames;
 mod handlers;
 mod health;
-mod kept;
-mod key;
-mod keys;
-mod line;
-mod outgoing;
-mod serving;
+mod idempotency_key;
+mod key_bindings;
+mod outgoing_message;
+mod response_cache;
+mod rpc_channel;
+mod send_queue;
+mod server;
 mod vocabulary;
-mod why;
 
 pub use self::vocabulary::{
     Demands, Env, Failure, Flow, Form, Ranking, Report, Request, Returned, Target, Terms,
 };
 use self::{
-    calling::Calling,
+    client::Client,
     context::{Cx, Shared, Timer, loopback},
-    key::Key,
-    line::{Front, Heard, Line},
-    serving::{Incoming, Serving},
+    idempotency_key::Key,
+    rpc_channel::{MessageHeader, Received, RpcChannel},
+    server::{Incoming, Server},
 };
 pub(crate) use self::{
-    context::is_line,
+    context::is_rpc_channel,
     vocabulary::{Action, Event},
 };
 use crate::{
-    channels::{News, Opened},
+    budget::Budget,
+    channels::{ChannelEvent, Opened},
     core::Outbox,
     ids::ChannelId,
     time::Instant,
@@ -73,114 +77,144 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-/// The core of functions. See the [module](self) for how it works.
+/// The sans-I/O state machine for function calls (RPC). See the [module](self) for how it works.
 #[derive(Debug)]
 pub(crate) struct Functions {
-    calling: Calling,
-    serving: Serving,
+    client: Client,
+    server: Server,
     shared: Shared,
     /// True from [`Request::Drain`] until [`Report::Drained`].
     draining: bool,
 }
 
 impl Functions {
-    /// A core without functions.
+    /// Creates a core with no handlers or callers.
     pub(crate) fn new() -> Self {
-        let (calling, serving, shared) = (Calling::new(), Serving::new(), Shared::new());
-        Self { calling, serving, shared, draining: false }
+        let (client, server, shared) = (Client::new(), Server::new(), Shared::new());
+        Self { client, server, shared, draining: false }
+    }
+
+    /// Sets the budget within which the windows of call streams grow.
+    pub(crate) fn set_budget(&mut self, budget: Budget) {
+        self.shared.budget = budget;
     }
 
     /// Handles an event.
     pub(crate) fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        let Self { calling, serving, shared, .. } = self;
+        let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match event {
             Event::Timeout => self.on_timeout(env, out),
-            Event::Connected(peer) => calling.connected(&peer, cx),
-            Event::PeerChanged(peer) => calling.consider(&peer, cx),
+            Event::Connected(peer) => client.connected(&peer, cx),
+            Event::PeerChanged(peer) => client.on_peer_changed(&peer, cx),
             Event::Opened(Opened { peer, channel, frame: _, reader }) => {
-                shared.lines.insert(channel, Line::new(peer, false, reader));
+                shared.channels.insert(channel, RpcChannel::new(peer, false, reader));
             }
-            Event::Channel(channel, News::Data(chunk)) => self.on_data(env, channel, chunk, out),
-            Event::Channel(channel, News::Drained(bytes)) => {
-                if let Some(line) = cx.shared.lines.get_mut(&channel) {
-                    line.drained(bytes);
-                }
-                cx.flush(channel);
+            Event::Channel(channel, ChannelEvent::Data(chunk)) => {
+                self.on_data(env, channel, chunk, out)
             }
-            Event::Channel(channel, News::Down(_)) => {
-                let line = cx.forget(channel);
-                self.ended(env, channel, line, out);
+            Event::Channel(channel, ChannelEvent::Drained(bytes)) => {
+                self.on_drained(env, channel, bytes, out)
             }
-            Event::Channel(_, News::Accepted(_)) => {}
+            Event::Channel(channel, ChannelEvent::Down(_)) => {
+                let rpc = cx.forget(channel);
+                self.ended(env, channel, rpc, out);
+            }
+            Event::Channel(_, ChannelEvent::Accepted(_)) => {}
             Event::Request(request) => self.on_request(env, request, out),
             Event::Shutdown => {
-                calling.shut(cx);
-                serving.shut(cx);
+                client.shutdown(cx);
+                server.shutdown(cx);
             }
         }
         loop {
-            self.calling.advance(&mut Cx { env, shared: &mut self.shared, out: &mut *out });
+            self.client.advance(&mut Cx { env, shared: &mut self.shared, out: &mut *out });
             if !core::mem::take(&mut self.shared.loopback_ready) {
                 break;
             }
-            self.deliver_own(env, out);
+            self.deliver_loopback(env, out);
         }
         if self.draining {
             self.finish_drain(env, out);
         }
     }
 
-    /// The next report to the host; to be asked for after each step.
+    /// Returns the next report for the host. Call it after each step until it returns `None`.
     pub(crate) fn report(&mut self) -> Option<Report> {
         self.shared.reports.pop_front()
     }
 
-    /// The moment of the next timeout.
+    /// Returns when the next timer expires.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.shared.timers.next()
     }
 
     fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
-        let Self { calling, serving, shared, .. } = self;
+        let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match request {
             Request::Serve { function, form, demands, max_concurrent } => {
-                serving.serve(function, form, (demands, max_concurrent));
-                calling.set_own(function, true, cx);
+                server.serve(function, form, (demands, max_concurrent));
+                client.set_own(function, true, cx);
             }
-            Request::KeyedTimeout(function, limit) => serving.set_keyed_timeout(&function, limit),
+            Request::KeyedTimeout(function, limit) => server.set_keyed_timeout(&function, limit),
             Request::Withdraw(function) => {
-                serving.withdraw(&function, cx);
-                calling.set_own(function, false, cx);
+                server.withdraw(&function, cx);
+                client.set_own(function, false, cx);
             }
-            Request::IncludeOwn(caller) => calling.include_own(caller, cx),
+            Request::IncludeOwn(caller) => client.include_own(caller, cx),
             Request::Drain => {
-                serving.drain(cx);
-                calling.drain();
+                server.drain(cx);
+                client.drain();
                 self.draining = true;
             }
             Request::OpenCaller { caller, function, demands, ranking } => {
-                calling.open(caller, function, (demands, ranking), cx);
+                client.open(caller, function, (demands, ranking), cx);
             }
-            Request::CloseCaller(caller) => calling.close(caller, cx),
+            Request::CloseCaller(caller) => client.close(caller, cx),
             Request::Call { call, caller, argument, terms } => {
                 let key = terms.key.map(|head| Key { head, tail: None });
-                calling.call(call, caller, (argument, terms, key), cx);
+                client.call(call, caller, (argument, terms, key), cx);
             }
             Request::CallOnce { call, caller, argument, terms, key } => {
-                calling.call(call, caller, (argument, terms, Some(Key::whole(&key))), cx);
+                client.call(call, caller, (argument, terms, Some(Key::whole(&key))), cx);
             }
-            Request::GiveUp(call) => calling.give_up(call, cx),
-            Request::Answer { invocation, outcome } => serving.answer(invocation, outcome, cx),
+            Request::GiveUp(call) => client.cancel(call, cx),
+            Request::Answer { invocation, outcome } => server.answer(invocation, outcome, cx),
             Request::Send(flow, bytes) => {
-                let end = calling.end_of(flow, cx).or_else(|| serving.end_of(flow));
-                cx.with_line(end, |line, number| line.flow(number, bytes));
+                let end = client.channel_of(flow, cx).or_else(|| server.channel_of(flow));
+                cx.with_channel(end, |rpc, number| rpc.flow(number, bytes));
             }
             Request::Took(flow, bytes) => {
-                let end = calling.end_of(flow, cx).or_else(|| serving.end_of(flow));
-                cx.with_line(end, |line, number| line.taken(number, bytes));
+                let end = client.channel_of(flow, cx).or_else(|| server.channel_of(flow));
+                cx.took(end, bytes);
             }
+        }
+    }
+
+    /// Resumes sending on an RPC channel after the transport accepted bytes, and gives its streams
+    /// more room.
+    fn on_drained(
+        &mut self,
+        env: Env<'_>,
+        channel: ChannelId,
+        bytes: u32,
+        out: &mut Outbox<Action>,
+    ) {
+        let Self { client, server, shared, .. } = self;
+        let cx = &mut Cx { env, shared, out };
+        let Some(rpc) = cx.shared.channels.get_mut(&channel) else { return };
+        rpc.drained(bytes, env.now.mono);
+        cx.flush(channel);
+        let Some(rpc) = cx.shared.channels.get_mut(&channel) else { return };
+        let (peer, ours) = (rpc.peer, rpc.ours);
+        for (number, room) in rpc.more_room() {
+            let flow = if ours {
+                client.on_stream_started(&peer, number, cx)
+            } else {
+                server.flow_of((channel, number))
+            };
+            cx.shared.reports.extend(flow.map(|flow| Report::Room(flow, room)));
         }
     }
 
@@ -189,22 +223,26 @@ impl Functions {
             let cx = &mut Cx { env, shared: &mut self.shared, out: &mut *out };
             match timer {
                 Timer::Queued(channel, number) => {
-                    self.serving.give_back((channel, number), CloseCode::FUNCTION_NO_CAPACITY, cx);
+                    self.server.reject_queued(
+                        (channel, number),
+                        CloseCode::FUNCTION_NO_CAPACITY,
+                        cx,
+                    );
                 }
-                Timer::Keyed(invocation) => self.serving.keyed_timeout(invocation, cx),
-                _ => self.calling.on_timer(timer, cx),
+                Timer::Keyed(invocation) => self.server.keyed_timeout(invocation, cx),
+                _ => self.client.on_timer(timer, cx),
             }
         }
     }
 
-    /// FUN-14: moves frames between the two ends of the line on which this node calls itself.
-    fn deliver_own(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
-        let [calling, serving] = loopback();
-        for (from, to) in [(calling, serving), (serving, calling)] {
-            while let Some(line) = self.shared.lines.get_mut(&from)
-                && let Some((head, body)) = line.next()
+    /// FUN-14: moves frames between the two ends of the loopback channel for local calls.
+    fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        let [client, server] = loopback();
+        for (from, to) in [(client, server), (server, client)] {
+            while let Some(rpc) = self.shared.channels.get_mut(&from)
+                && let Some((head, body)) = rpc.next()
             {
-                line.drained((head.len() + body.len()) as u32);
+                rpc.drained((head.len() + body.len()) as u32, env.now.mono);
                 self.on_data(env, to, Bytes::copy_from_slice(head.as_slice()), out);
                 self.on_data(env, to, body, out);
             }
@@ -213,17 +251,17 @@ impl Functions {
 
     /// FUN-13: once all responses are written, tells every caller that its other calls did not run.
     fn finish_drain(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
-        let served = || self.shared.lines.iter().filter(|(_, line)| !line.ours);
-        let idle = self.serving.is_drained() && self.calling.is_drained();
-        if !idle || !served().all(|(_, line)| line.is_flushed()) {
+        let served = || self.shared.channels.iter().filter(|(_, rpc)| !rpc.ours);
+        let idle = self.server.is_drained() && self.client.is_drained();
+        if !idle || !served().all(|(_, rpc)| rpc.is_flushed()) {
             return;
         }
         self.draining = false;
         let channels: Vec<_> = served().map(|(channel, _)| *channel).collect();
         let cx = &mut Cx { env, shared: &mut self.shared, out };
         for channel in channels.into_iter().filter(|channel| !loopback().contains(channel)) {
-            cx.with_line(Some((channel, frames::ALL_CALLS)), |line, number| {
-                line.refuse(number, CloseCode::FUNCTION_DRAINING);
+            cx.with_channel(Some((channel, frames::ALL_CALLS)), |rpc, number| {
+                rpc.refuse(number, CloseCode::FUNCTION_DRAINING);
             });
             cx.close(channel, CloseCode::GRACEFUL_SHUTDOWN);
         }
@@ -237,58 +275,58 @@ impl Functions {
         mut chunk: Bytes,
         out: &mut Outbox<Action>,
     ) {
-        // An answer may end the line, so it is looked up for every frame.
-        while let Some(line) = self.shared.lines.get_mut(&channel) {
-            let heard = match line.reader.read(&mut chunk, line::limit) {
-                Ok(Some(frame)) => line.hear(frame.kind, frame.payload),
+        // A response may close the channel, so it is looked up for every frame.
+        while let Some(rpc) = self.shared.channels.get_mut(&channel) {
+            let received = match rpc.reader.read(&mut chunk, rpc_channel::limit) {
+                Ok(Some(frame)) => rpc.on_frame(frame.kind, frame.payload),
                 Ok(None) => return,
                 Err(_) => Err(frames::Violation),
             };
-            let (peer, ours) = (line.peer, line.ours);
-            let Self { calling, serving, shared, .. } = self;
-            // The numbers of calls belong to their line.
-            let flow_of =
-                |number, calling: &mut Calling, serving: &Serving, cx: &mut Cx<'_>| match ours {
-                    true => calling.began(&peer, number, cx),
-                    false => serving.flow_of((channel, number)),
-                };
+            let (peer, ours) = (rpc.peer, rpc.ours);
+            let Self { client, server, shared, .. } = self;
+            // Call numbers are unique only within one channel.
+            let flow_of = |number, client: &mut Client, server: &Server, cx: &mut Cx<'_>| match ours
+            {
+                true => client.on_stream_started(&peer, number, cx),
+                false => server.flow_of((channel, number)),
+            };
             let cx = &mut Cx { env, shared, out: &mut *out };
-            match heard {
-                Ok(Heard::Whole(Front::Call(call), argument)) => {
-                    serving.call(Incoming { channel, peer, call, streamed: None, argument }, cx);
+            match received {
+                Ok(Received::Complete(MessageHeader::Call(call), argument)) => {
+                    server.call(Incoming { channel, peer, call, streamed: None, argument }, cx);
                 }
-                Ok(Heard::Whole(Front::Stream(streamed), argument)) => {
+                Ok(Received::Complete(MessageHeader::Stream(streamed), argument)) => {
                     let (call, streamed) = (streamed.call, Some(streamed));
-                    serving.call(Incoming { channel, peer, call, streamed, argument }, cx);
+                    server.call(Incoming { channel, peer, call, streamed, argument }, cx);
                 }
-                Ok(Heard::Flow(number, bytes)) => {
-                    if let Some(flow) = flow_of(number, calling, serving, cx) {
+                Ok(Received::Flow(number, bytes)) => {
+                    if let Some(flow) = flow_of(number, client, server, cx) {
                         cx.report(Report::Came(flow, bytes));
                     }
                 }
-                Ok(Heard::Grant(number, bytes)) => {
-                    if let Some(flow) = flow_of(number, calling, serving, cx) {
+                Ok(Received::Grant(number, bytes)) => {
+                    if let Some(flow) = flow_of(number, client, server, cx) {
                         cx.report(Report::Room(flow, bytes));
                     }
                     cx.flush(channel);
                 }
-                Ok(Heard::Whole(Front::Answer(answer), value)) => {
-                    calling.answered(&peer, answer, value, cx);
+                Ok(Received::Complete(MessageHeader::Answer(answer), value)) => {
+                    client.answered(&peer, answer, value, cx);
                 }
-                Ok(Heard::Cancel(number)) => serving.cancel((channel, number), cx),
-                Ok(Heard::Refused(frames::ALL_CALLS, CloseCode::FUNCTION_DRAINING)) => {
+                Ok(Received::Cancel(number)) => server.cancel((channel, number), cx),
+                Ok(Received::Refused(frames::ALL_CALLS, CloseCode::FUNCTION_DRAINING)) => {
                     cx.close(channel, CloseCode::SUCCESS);
-                    calling.peer_drained(&peer, cx);
+                    client.peer_drained(&peer, cx);
                 }
-                Ok(Heard::Refused(number, code)) => calling.refused(&peer, number, code, cx),
-                Ok(Heard::TooMuch(number)) => {
+                Ok(Received::Refused(number, code)) => client.refused(&peer, number, code, cx),
+                Ok(Received::BufferFull(number)) => {
                     let call = Some((channel, number));
-                    cx.with_line(call, |line, number| line.refuse(number, CloseCode::BUSY));
+                    cx.with_channel(call, |rpc, number| rpc.refuse(number, CloseCode::BUSY));
                 }
-                Ok(Heard::Nothing) => {}
+                Ok(Received::Nothing) => {}
                 Err(frames::Violation) => {
-                    let line = cx.close(channel, CloseCode::PROTOCOL_VIOLATION);
-                    return self.ended(env, channel, line, out);
+                    let rpc = cx.close(channel, CloseCode::PROTOCOL_VIOLATION);
+                    return self.ended(env, channel, rpc, out);
                 }
             }
         }
@@ -298,15 +336,15 @@ impl Functions {
         &mut self,
         env: Env<'_>,
         channel: ChannelId,
-        line: Option<Line>,
+        rpc: Option<RpcChannel>,
         out: &mut Outbox<Action>,
     ) {
-        let Some(line) = line else { return };
+        let Some(rpc) = rpc else { return };
         let cx = &mut Cx { env, shared: &mut self.shared, out };
-        if line.ours {
-            self.calling.lost(&line, cx);
+        if rpc.ours {
+            self.client.lost(&rpc, cx);
         } else {
-            self.serving.cancel_all(channel, cx);
+            self.server.cancel_all(channel, cx);
         }
     }
 }

@@ -1,17 +1,18 @@
-//! Port mapping: asking the default gateway to forward a port to this node (REACH-24).
+//! Port mapping: asks the default gateway to forward a UDP port to this node (REACH-24).
 //!
 //! ```text
-//!   wanted ─► find the route ─► PCP ─► NAT-PMP ─► UPnP ─► none: again later
-//!                  ▲             └────────┴────────┴─► a lease
-//!                  └────────────── half of its time ──────┘
+//!   needed ─► find the route ─► PCP ─► NAT-PMP ─► UPnP ─► all failed: retry later
+//!                  ▲             └────────┴────────┴─► lease
+//!                  └──────────────── renewal ────────────┘
 //! ```
 //!
-//! This core stands beside the [`Node`](crate::node::Node), which believes a mapped address only when a peer has checked it.
+//! This core runs separately from the [`Node`](crate::node::Node), which advertises a mapped
+//! address only after a peer has verified it.
 
+mod events;
 mod packets;
 #[cfg(test)]
 mod tests;
-mod vocabulary;
 
 use alloc::collections::BTreeSet;
 use core::{
@@ -19,7 +20,7 @@ use core::{
     time::Duration,
 };
 
-pub use self::vocabulary::{Config, Env, Event, Failure, Mapping, Operation, Route};
+pub use self::events::{Config, Env, Event, Failure, Mapping, Operation, Route};
 use crate::{
     core::{Core, Outbox},
     limits,
@@ -28,48 +29,59 @@ use crate::{
     time::Instant,
 };
 
-/// The port of PCP and NAT-PMP at a gateway.
+/// The UDP port on which gateways serve PCP and NAT-PMP.
 pub const PORT: u16 = 5351;
-/// Time for the first answer; it doubles with each try.
-const PATIENCE: Duration = Duration::from_millis(250);
+/// The timeout of the first request. It doubles with each retry.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 const TRIES: u32 = 3;
-/// Pause after the first round without a mapping; it doubles up to half a lease.
-const PAUSE: Duration = Duration::from_secs(15);
-/// Least time before a renewal, however short a lease is.
+/// The backoff after the first failed attempt. It doubles up to half the lease time.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(15);
+/// The minimum delay before a renewal, however short the lease is.
 const RENEW_MIN: Duration = Duration::from_secs(4);
+/// The longest delay before a PCP or NAT-PMP mapping is renewed. A gateway that restarts forgets its
+/// mappings, and a renewal restores them.
+const RENEW_MAX: Duration = Duration::from_secs(60);
+/// The longest delay before a UPnP mapping is renewed, which takes several HTTP requests.
+const RENEW_MAX_UPNP: Duration = Duration::from_secs(120);
 const LEASE_SECONDS: u32 = limits::MAPPING_LEASE.as_secs() as u32;
-const NOWHERE: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+const UNSPECIFIED: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 const UPNP_PORT_TAKEN: u16 = 718;
 const UPNP_PERMANENT_ONLY: u16 = 725;
 
-/// The port mapping of one node. See the module's documentation.
+/// The state machine that obtains, renews and deletes one node's port mapping.
 #[derive(Debug)]
 pub struct Mapper {
     config: Config,
     rng: Rng,
     nonce: packets::Nonce,
-    round: Option<Round>,
+    attempt: Option<Attempt>,
     lease: Option<Lease>,
-    /// The start of the next round; `None` for as soon as a mapping is wanted.
+    /// When the next attempt starts. `None` means as soon as a mapping is needed.
     next: Option<Instant>,
-    pause: Duration,
-    /// The node's interfaces and whether it was open, as of the last step.
+    backoff: Duration,
+    /// The gateway's uptime in seconds, from its last successful PCP or NAT-PMP response.
+    epoch: u32,
+    /// The node's interface addresses and public reachability at the previous event.
     before: (BTreeSet<SocketAddr>, bool),
+    /// False if the node admits any peer and did not ask for a mapping explicitly.
+    permitted: bool,
+    /// True once the log has said why no mapping is requested.
+    explained: bool,
 }
 
-/// One pass through the protocols.
+/// One attempt to obtain a mapping, which tries each protocol in turn.
 #[derive(Clone, Copy, Debug)]
-struct Round {
+struct Attempt {
     route: Route,
     asked: Mapping,
-    question: Question,
+    request: Request,
     tries: u32,
-    /// The most telling failure so far.
+    /// The most informative failure so far.
     failure: Failure,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Question {
+enum Request {
     Pcp,
     PmpAddress,
     PmpMap,
@@ -80,12 +92,18 @@ enum Question {
 struct Lease {
     route: Route,
     mapping: Mapping,
-    by: Question,
+    by: Request,
     until: Instant,
 }
 
+impl Lease {
+    fn renew_max(&self) -> Duration {
+        if self.by == Request::Upnp { RENEW_MAX_UPNP } else { RENEW_MAX }
+    }
+}
+
 impl Mapper {
-    /// A node without a mapping.
+    /// Creates a mapper that has no mapping yet.
     #[must_use]
     pub fn new(config: Config, mut rng: Rng) -> Self {
         let random = rng.bytes();
@@ -94,33 +112,53 @@ impl Mapper {
             config,
             rng,
             nonce,
-            round: None,
+            attempt: None,
             lease: None,
             next: None,
-            pause: PAUSE,
+            backoff: INITIAL_BACKOFF,
+            epoch: 0,
             before: Default::default(),
+            permitted: true,
+            explained: false,
         }
     }
 
     fn on_changed(&mut self, Env { now, reach }: Env<'_>, out: &mut Outbox<Operation>) {
         let closed = reach.open == Some(false);
-        // A node that was open and is not any more may have a gateway that restarted.
+        // If the node has stopped being reachable, its gateway may have restarted.
         if self.before.0 != reach.interfaces || self.before.1 && closed {
-            (self.next, self.pause, self.before.0) = (None, PAUSE, reach.interfaces.clone());
+            (self.next, self.backoff, self.before.0) =
+                (None, INITIAL_BACKOFF, reach.interfaces.clone());
         }
         self.before.1 = reach.open.unwrap_or(self.before.1);
         self.forget_if(|lease| lease.until <= now, out);
         self.next.take_if(|next| *next <= now);
         let needed = closed && reach.nat && reach.stated.is_empty();
         let wanted = self.lease.is_some() || self.config.eager || needed;
-        if wanted && self.next.is_none() && reach.mode != RelayMode::Only {
-            out.push(Operation::FindRoute);
+        if !wanted || self.next.is_some() || reach.mode == RelayMode::Only {
+            return;
         }
+        if self.permitted {
+            out.push(Operation::FindRoute);
+        } else if !core::mem::replace(&mut self.explained, true) {
+            tracing::info!(
+                "not asking the router to forward a port, because the network is open to any peer; set a secret, require tickets, or enable it with `with_port_mapping(true)` or MOSAIK_PORT_MAPPING=on"
+            );
+        }
+    }
+
+    fn on_admission(&mut self, open: bool, env: Env<'_>, out: &mut Outbox<Operation>) {
+        self.permitted = self.config.eager || !open;
+        if !self.permitted && self.lease.is_some() {
+            out.push(Operation::Mapped(None));
+            self.delete(out);
+        }
+        self.on_changed(env, out);
     }
 
     fn forget_if(&mut self, is_over: impl FnOnce(&mut Lease) -> bool, out: &mut Outbox<Operation>) {
         if let Some(lease) = self.lease.take_if(is_over) {
-            tracing::info!(addr = %lease.mapping.outer, "the gateway's port mapping has ended");
+            tracing::info!(addr = %lease.mapping.outer, "port mapping lost: the lease expired or the default route changed");
             out.push(Operation::Mapped(None));
         }
     }
@@ -138,46 +176,54 @@ impl Mapper {
         };
         let [inner, same_port] =
             [route.local, Ipv4Addr::UNSPECIFIED].map(|ip| SocketAddrV4::new(ip, socket.port()));
-        let (question, outer) = match self.lease {
-            None => (Question::Pcp, same_port),
-            Some(Lease { by: Question::PmpMap, mapping, .. }) => {
-                (Question::PmpAddress, mapping.outer)
+        let (request, outer) = match self.lease {
+            None => (Request::Pcp, same_port),
+            Some(Lease { by: Request::PmpMap, mapping, .. }) => {
+                (Request::PmpAddress, mapping.outer)
             }
             Some(Lease { by, mapping, .. }) => (by, mapping.outer),
         };
         let asked = Mapping { inner, outer, seconds: LEASE_SECONDS };
-        self.ask(Round { route, asked, question, tries: 0, failure: Failure::Silent }, out);
+        self.ask(Attempt { route, asked, request, tries: 0, failure: Failure::Silent }, out);
     }
 
-    fn ask(&mut self, round: Round, out: &mut Outbox<Operation>) {
-        let exchange =
-            |packet| Operation::Exchange(round.route, packet, PATIENCE * (1 << round.tries));
-        out.push(match round.question {
-            Question::Pcp => exchange(packets::pcp_map(round.asked, &self.nonce)),
-            Question::PmpAddress => exchange(packets::PMP_ADDRESS.into()),
-            Question::PmpMap => exchange(packets::pmp_map(round.asked)),
-            Question::Upnp => Operation::UpnpAdd(round.route, round.asked),
+    fn ask(&mut self, attempt: Attempt, out: &mut Outbox<Operation>) {
+        let exchange = |packet| {
+            Operation::Exchange(attempt.route, packet, REQUEST_TIMEOUT * (1 << attempt.tries))
+        };
+        out.push(match attempt.request {
+            Request::Pcp => exchange(packets::pcp_map(attempt.asked, &self.nonce)),
+            Request::PmpAddress => exchange(packets::PMP_ADDRESS.into()),
+            Request::PmpMap => exchange(packets::pmp_map(attempt.asked)),
+            Request::Upnp => Operation::UpnpAdd(attempt.route, attempt.asked),
         });
-        self.round = Some(Round { tries: round.tries + 1, ..round });
+        self.attempt = Some(Attempt { tries: attempt.tries + 1, ..attempt });
     }
 
     fn on_packet(&mut self, packet: Option<&[u8]>, now: Instant, out: &mut Outbox<Operation>) {
-        let Some(mut round) = self.round.take() else { return };
-        let Mapping { inner, outer, .. } = round.asked;
-        let answer = match (packet, round.question) {
-            (None, _) if round.tries < TRIES => return self.ask(round, out),
-            (None, _) | (_, Question::Upnp) => Err(Failure::Silent),
-            (Some(packet), Question::Pcp) => packets::read_pcp_map(packet, inner, &self.nonce),
-            (Some(packet), Question::PmpMap) => packets::read_pmp_map(packet, inner, *outer.ip()),
-            (Some(packet), Question::PmpAddress) => match packets::read_pmp_address(packet) {
+        let Some(mut attempt) = self.attempt.take() else { return };
+        let Mapping { inner, outer, .. } = attempt.asked;
+        let answer = match (packet, attempt.request) {
+            (None, _) if attempt.tries < TRIES => return self.ask(attempt, out),
+            (None, _) | (_, Request::Upnp) => Err(Failure::Silent),
+            (Some(packet), Request::Pcp) => packets::read_pcp_map(packet, inner, &self.nonce),
+            (Some(packet), Request::PmpMap) => packets::read_pmp_map(packet, inner, *outer.ip()),
+            (Some(packet), Request::PmpAddress) => match packets::read_pmp_address(packet) {
                 Ok(ip) => {
-                    round.asked.outer.set_ip(ip);
-                    return self.ask(Round { question: Question::PmpMap, tries: 0, ..round }, out);
+                    attempt.asked.outer.set_ip(ip);
+                    return self
+                        .ask(Attempt { request: Request::PmpMap, tries: 0, ..attempt }, out);
                 }
                 Err(failure) => Err(failure),
             },
         };
-        self.conclude(round, answer, now, out);
+        if let Some(epoch) = packet.filter(|_| answer.is_ok()).and_then(packets::epoch)
+            && epoch < core::mem::replace(&mut self.epoch, epoch)
+            && self.lease.is_some()
+        {
+            tracing::info!(gateway = %attempt.route.gateway, "the gateway has restarted; port mapping restored");
+        }
+        self.conclude(attempt, answer, now, out);
     }
 
     fn on_upnp(
@@ -186,80 +232,89 @@ impl Mapper {
         now: Instant,
         out: &mut Outbox<Operation>,
     ) {
-        let Some(mut round) = self.round.take() else { return };
+        let Some(mut attempt) = self.attempt.take() else { return };
         match answer {
-            Err(Failure::Refused(UPNP_PORT_TAKEN)) if round.tries < TRIES => {
-                round.asked.outer.set_port(49_152 + self.rng.below(16_384) as u16)
+            Err(Failure::Refused(UPNP_PORT_TAKEN)) if attempt.tries < TRIES => {
+                attempt.asked.outer.set_port(49_152 + self.rng.below(16_384) as u16)
             }
-            Err(Failure::Refused(UPNP_PERMANENT_ONLY)) if round.tries < TRIES => {
-                round.asked.seconds = 0
+            Err(Failure::Refused(UPNP_PERMANENT_ONLY)) if attempt.tries < TRIES => {
+                attempt.asked.seconds = 0
             }
             answer => {
-                let outer = answer.map(|ip| SocketAddrV4::new(ip, round.asked.outer.port()));
+                let outer = answer.map(|ip| SocketAddrV4::new(ip, attempt.asked.outer.port()));
                 let granted =
-                    outer.map(|outer| Mapping { outer, seconds: LEASE_SECONDS, ..round.asked });
-                return self.conclude(round, granted, now, out);
+                    outer.map(|outer| Mapping { outer, seconds: LEASE_SECONDS, ..attempt.asked });
+                return self.conclude(attempt, granted, now, out);
             }
         }
-        self.ask(round, out);
+        self.ask(attempt, out);
     }
 
-    /// Takes the last word of one protocol: a lease, or the turn of the next one.
+    /// Handles the final result of one protocol: stores the lease, or tries the next protocol.
     fn conclude(
         &mut self,
-        round: Round,
+        attempt: Attempt,
         answer: Result<Mapping, Failure>,
         now: Instant,
         out: &mut Outbox<Operation>,
     ) {
         let failure = match answer {
             Ok(it) if it.seconds > 0 && it.outer.port() != 0 && !it.outer.ip().is_unspecified() => {
-                return self.hold(round, it, now, out);
+                return self.hold(attempt, it, now, out);
             }
             Ok(_) => Failure::Unreadable,
             Err(failure) => failure,
         };
-        let failure = failure.max(round.failure);
-        let question = match round.question {
-            Question::Pcp => Question::PmpAddress,
-            Question::PmpAddress | Question::PmpMap if self.config.upnp => Question::Upnp,
+        let failure = failure.max(attempt.failure);
+        let request = match attempt.request {
+            Request::Pcp => Request::PmpAddress,
+            Request::PmpAddress | Request::PmpMap if self.config.upnp => Request::Upnp,
             _ => return self.give_up(failure, now),
         };
-        self.ask(Round { question, tries: 0, failure, ..round }, out);
+        self.ask(Attempt { request, tries: 0, failure, ..attempt }, out);
     }
 
-    fn hold(&mut self, round: Round, mapping: Mapping, now: Instant, out: &mut Outbox<Operation>) {
+    fn hold(
+        &mut self,
+        attempt: Attempt,
+        mapping: Mapping,
+        now: Instant,
+        out: &mut Outbox<Operation>,
+    ) {
         let time = Duration::from_secs(mapping.seconds.min(LEASE_SECONDS).into());
-        let lease = Lease { route: round.route, mapping, by: round.question, until: now + time };
-        (self.next, self.pause) = (Some(now + RENEW_MIN.max(time / 2)), PAUSE);
+        let lease = Lease { route: attempt.route, mapping, by: attempt.request, until: now + time };
+        (self.next, self.backoff) =
+            (Some(now + (time / 2).clamp(RENEW_MIN, lease.renew_max())), INITIAL_BACKOFF);
         if self.lease.replace(lease).is_none_or(|before| before.mapping.outer != mapping.outer) {
-            tracing::info!(addr = %mapping.outer, gateway = %round.route.gateway, "the gateway forwards a port to this node");
+            tracing::info!(addr = %mapping.outer, gateway = %attempt.route.gateway, "port mapping created: the gateway forwards a port to this node");
             out.push(Operation::Mapped(Some(mapping.outer)));
         }
     }
 
     fn give_up(&mut self, failure: Failure, now: Instant) {
-        if self.pause == PAUSE {
+        if self.backoff == INITIAL_BACKOFF {
             tracing::info!(
-                "no port is mapped or renewed: {failure}; it is tried again later. To be dialled directly, forward a UDP port to this node and state it as its external address"
+                "port mapping failed: {failure}; retrying later. For direct connections, forward a UDP port to this node and configure it as the external address"
             );
         }
-        self.next = Some(now + self.pause);
-        self.pause = (self.pause * 2).min(limits::MAPPING_LEASE / 2);
+        self.next =
+            Some(now + self.lease.map_or(self.backoff, |it| self.backoff.min(it.renew_max())));
+        self.backoff = (self.backoff * 2).min(limits::MAPPING_LEASE / 2);
     }
 
-    fn on_shutdown(&mut self, out: &mut Outbox<Operation>) {
-        (self.round, self.next) = (None, None);
+    /// Abandons the current attempt and deletes the mapping.
+    fn delete(&mut self, out: &mut Outbox<Operation>) {
+        (self.attempt, self.next) = (None, None);
         let Some(Lease { route, mapping, by, .. }) = self.lease.take() else { return };
-        let none = Mapping { outer: NOWHERE, seconds: 0, ..mapping };
+        let none = Mapping { outer: UNSPECIFIED, seconds: 0, ..mapping };
         out.push(match by {
-            Question::Pcp => {
-                Operation::Exchange(route, packets::pcp_map(none, &self.nonce), PATIENCE)
+            Request::Pcp => {
+                Operation::Exchange(route, packets::pcp_map(none, &self.nonce), REQUEST_TIMEOUT)
             }
-            Question::PmpAddress | Question::PmpMap => {
-                Operation::Exchange(route, packets::pmp_map(none), PATIENCE)
+            Request::PmpAddress | Request::PmpMap => {
+                Operation::Exchange(route, packets::pmp_map(none), REQUEST_TIMEOUT)
             }
-            Question::Upnp => Operation::UpnpDelete(route, mapping.outer.port()),
+            Request::Upnp => Operation::UpnpDelete(route, mapping.outer.port()),
         });
     }
 }
@@ -272,10 +327,11 @@ impl Core for Mapper {
     fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Operation>) {
         match event {
             Event::Changed => self.on_changed(env, out),
+            Event::Admission { open } => self.on_admission(open, env, out),
             Event::Route(route) => self.on_route(route, env, out),
             Event::Packet(packet) => self.on_packet(packet.as_deref(), env.now, out),
             Event::Upnp(answer) => self.on_upnp(answer, env.now, out),
-            Event::Shutdown => self.on_shutdown(out),
+            Event::Shutdown => self.delete(out),
         }
     }
 

@@ -1,30 +1,36 @@
-//! Groups: members that agree on one order of commands.
+//! Groups: Raft clusters that replicate a state machine.
 //!
 //! # Theory of operation
 //!
-//! A node takes part in any number of groups; this core is their registry. It knows links, channels and
-//! timers and hands each thing to the group concerned. A group is put together from:
+//! A node can be a member of many groups. This core is their registry: it owns the connections,
+//! channels and timers, and routes each event to its group. A group has four parts:
 //!
 //! ```text
-//! node ── Groups: which group, whose channel, whose timer
+//! node ── Groups: routes channels and timers to groups
 //!           └ Group
-//!               ├ Bonds       who is a member, proof, announcements, channels
-//!               ├ History     founding, joining, rivals, copies; Raft under one lineage
-//!               ├ Commands    sessions, this node's commands, the leader's intake, reads
-//!               └ Snapshots   freezing, serving, fetching, comparing states
+//!               ├ Bonds       member authentication, announcements, channels
+//!               ├ Cluster     bootstrap, joining, split brain; the Raft instance
+//!               ├ Commands    sessions, proposals, deduplication, linearizable reads
+//!               └ Snapshots   taking, serving and fetching snapshots; state checksums
 //! ```
 //!
-//! A group is to its parts what a node is to its cores: `group.rs` says who feeds whom.
+//! `group.rs` routes events between these parts. Three terms recur:
 //!
-//! **Finding each other** (GRP-03). A member lists the group in its signed entry. Two members that
-//! accept each other by predicate and tickets keep a link, and the one with the smaller id opens
-//! the channel of their bond. Bonds hold between every two members, learners included; all groups
-//! of two nodes share one link.
+//! - A *bond* is an authenticated session between two members of a group.
+//! - A *lineage* is the id of one Raft cluster and its log. Members that bootstrap separately
+//!   create different lineages of the same group.
+//! - A [`Seat`](crate::raft::Seat) is a replica id: a peer together with one instance of its
+//!   storage.
 //!
-//! **Proof** (GRP-02). Each end proves that it knows the group's secret, bound to the link (TLS
-//! exporter), to its own key, to its end of the channel and to what it announces: a proof is of no
-//! use on any other link and for nobody else. A peer that cannot prove it learns nothing, not even
-//! that the group is here.
+//! **Discovery** (GRP-03). A member lists the group in its signed peer record. Two members that
+//! pass each other's predicate and ticket checks stay connected, and the one with the smaller id
+//! opens the bond's channel. Every pair of members has a bond, learners included. All groups of two
+//! nodes share one connection.
+//!
+//! **Authentication** (GRP-02). Each side proves that it knows the group's secret. The proof is
+//! bound to the connection (by a TLS exporter), the sender's key, its side of the channel and its
+//! announcement, so it cannot be replayed. A peer without a valid proof does not even learn that
+//! this node is in the group.
 //!
 //! ```text
 //! smaller id                          larger id
@@ -34,47 +40,48 @@
 //!    up                                      from now on: ANNOUNCE when something changes, Raft
 //! ```
 //!
-//! **Announcements** (GRP-05, GRP-06). A bond's channel is ordered, so what its ends announced last is known
-//! exactly at every point of it. Raft messages name neither lineage nor seat: they are said in the
-//! lineage and by the seat announced last, and carry the number of the announcement that the sender
-//! had heard last. What was meant for an earlier lineage or seat of the receiver is dropped there.
+//! **Announcements** (GRP-05, GRP-06). An announcement describes a member's state. The bond's
+//! channel is ordered, so Raft messages omit the lineage and replica id: those of the sender's
+//! latest announcement apply. Each message also carries the number of announcements that the sender
+//! had received, so the receiver can drop messages meant for its previous lineage or replica id.
 //!
-//! **Further channels** (GRP-07) for commands and snapshots are opened by the member that asks, on
-//! the link of a bond that is up, and end with it. Answers come back on the channel of the
-//! question. So no snapshot and no burst of commands stands before a heartbeat.
+//! **Request channels** (GRP-07). Commands and snapshots use separate channels, so they never delay
+//! a heartbeat. The requesting member opens them once the bond is up, responses come back on the
+//! same channel, and they close with the bond.
 //!
 //! # Invariants
 //!
-//! - INV-GRP-1: a channel has a route to a bond exactly as long as the bond has the channel.
-//! - INV-GRP-2: a group sees `Up`, then frames and changes, then `Down`, for every bond; and each frame
-//!   with the announcement that was in force when it was sent.
-//! - INV-GRP-3: nothing of a peer reaches a group before its proof, its predicate and its tickets did.
+//! - INV-GRP-1: a channel is routed to a bond exactly as long as the bond owns the channel.
+//! - INV-GRP-2: for every bond a group sees `Up`, then frames and changes, then `Down`. It sees
+//!   each frame together with the announcement that was current when the frame was sent.
+//! - INV-GRP-3: no input from a peer reaches a group before the peer has passed the proof,
+//!   predicate and ticket checks.
 //!
 //! References: `docs/spec/groups.md` (GRP rules); RFC 9266 (channel bindings).
 
 mod bonds;
-mod changes;
+mod cluster;
 mod commands;
 mod commit_point;
 mod config;
 mod context;
-mod facts;
+mod diagnostics;
+mod dirty_flags;
+mod events;
 mod faults;
 mod group;
 mod health;
-mod history;
 mod index;
-mod notice;
-mod probes;
+mod leader_probes;
+mod operator_notices;
+mod optional_events;
 mod removals;
 mod restore;
 mod schema;
 mod snapshots;
-mod stance;
+mod split_brain;
 mod status;
-mod step;
-mod vocabulary;
-mod why;
+mod step_context;
 
 use alloc::{
     boxed::Box,
@@ -86,29 +93,29 @@ use bytes::Bytes;
 
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
+    cluster::LOST_STORE,
     config::{ConsensusConfig, GroupConfig, InvalidTiming},
-    facts::{CommitPoint, Fact, MemberOptions, MissingSeeds, Report, SetAside},
+    events::{
+        Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
+        Rejection,
+    },
     health::{Blocked, Member, Status},
-    history::LOST_STORE,
     index::{Cursor, Index, IndexRange},
-    notice::Notice,
+    operator_notices::Notice,
+    optional_events::{CommitPoint, Fact, MemberOptions, MissingSeeds, Report, SetAside},
     restore::Restore,
     schema::{Mismatch, Schema, Shape},
     snapshots::{
-        head::head_length,
-        loaded::{FrozenHead, Loaded, StoreFault},
+        header::head_length,
         snapshot_digest::SnapshotDigest,
-    },
-    vocabulary::{
-        Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
-        Rejection,
+        stored_state::{FrozenHead, Loaded, StoreFault},
     },
 };
 use self::{
     bonds::{frames, schemas::Versioned},
     context::{Cx, Link, Search, Shared, Timer},
     group::Group,
-    probes::Due,
+    leader_probes::ProbeAction,
 };
 use crate::{
     channels::Opened,
@@ -121,26 +128,27 @@ use crate::{
     wire::CloseCode,
 };
 
-/// The core of groups. See the module's documentation.
+/// The sans-I/O state of all groups of a node. See the [module documentation](self).
+#[doc(alias("raft", "cluster"))]
 #[derive(Debug)]
 pub struct Groups {
     me: PeerId,
     groups: BTreeMap<GroupId, Group>,
-    /// The ids that earlier versions have for groups, with those of today.
+    /// Maps legacy group ids and schema family ids to current group ids.
     former: BTreeMap<GroupId, GroupId>,
     /// The schemas of groups that are about to be joined.
     schemas: BTreeMap<GroupId, Versioned>,
-    /// Groups that are to be joined again as soon as they have been left.
-    again: BTreeMap<GroupId, Box<GroupConfig>>,
+    /// Groups to rejoin as soon as their pending leave completes.
+    rejoin: BTreeMap<GroupId, Box<GroupConfig>>,
     shared: Shared,
-    /// True once the node ends: nothing is joined any more.
-    ending: bool,
-    /// True while [`Action::Left`] is owed.
-    owes_end: bool,
+    /// True once the node is shutting down and refuses to join groups.
+    shutting_down: bool,
+    /// True while [`Action::Left`] still has to be emitted.
+    left_pending: bool,
 }
 
 impl Groups {
-    /// A core without groups.
+    /// Creates the core with no groups.
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
         Self {
@@ -148,17 +156,22 @@ impl Groups {
             groups: BTreeMap::new(),
             former: BTreeMap::new(),
             schemas: BTreeMap::new(),
-            again: BTreeMap::new(),
+            rejoin: BTreeMap::new(),
             shared: Shared::new(rng),
-            ending: false,
-            owes_end: false,
+            shutting_down: false,
+            left_pending: false,
         }
+    }
+
+    /// Sets the budget within which snapshot transfers grow.
+    pub(crate) fn set_budget(&mut self, budget: crate::budget::Budget) {
+        self.shared.budget = budget;
     }
 
     // --- groups ----------------------------------------------------------------------------
 
-    /// The group that a peer means by an id.
-    fn meant(&self, id: &GroupId) -> GroupId {
+    /// Resolves a group id used by a peer, which may be a legacy id, to the current id.
+    fn resolve_id(&self, id: &GroupId) -> GroupId {
         let known = self.groups.contains_key(id);
         self.former.get(id).filter(|_| !known).copied().unwrap_or(*id)
     }
@@ -166,11 +179,11 @@ impl Groups {
     fn join(&mut self, env: Env<'_>, config: Box<GroupConfig>, out: &mut Outbox<Action>) {
         let id = config.id;
         if self.groups.contains_key(&id) {
-            // The group is being left; a new part in it begins when the old one has ended.
-            self.again.insert(id, config);
+            // The group is still being left. Rejoin it when that completes.
+            self.rejoin.insert(id, config);
             return;
         }
-        assert!(self.groups.len() < limits::GROUPS, "the host bounds its groups");
+        assert!(self.groups.len() < limits::GROUPS, "the driver must limit the number of groups");
         let mut cx = Cx { env, me: self.me, shared: &mut self.shared, out };
         let mut group = Group::join(*config, &mut cx);
         for (former, _) in self.former.iter().filter(|(_, group)| **group == id) {
@@ -183,7 +196,7 @@ impl Groups {
         self.with_group(env, id, out, |_, _| {});
     }
 
-    /// Lets a group act, and takes the consequences: its timer, its end.
+    /// Runs `act` on a group, then updates the group's timer or removes the group if it closed.
     fn with_group<R>(
         &mut self,
         env: Env<'_>,
@@ -202,7 +215,7 @@ impl Groups {
         group.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
         cx.set_timer(Timer::Group(id), None);
         self.groups.remove(&id);
-        if let Some(config) = self.again.remove(&id) {
+        if let Some(config) = self.rejoin.remove(&id) {
             self.join(env, config, out);
         } else {
             self.former.retain(|_, group| *group != id);
@@ -213,10 +226,10 @@ impl Groups {
 
     fn on_input(&mut self, env: Env<'_>, group: GroupId, input: Input, out: &mut Outbox<Action>) {
         match input {
-            Input::Join(config) if !self.ending => self.join(env, config, out),
+            Input::Join(config) if !self.shutting_down => self.join(env, config, out),
             Input::Join(_) => out.push(Action::Output { group, output: Output::Closed }),
             Input::Leave => {
-                self.again.remove(&group);
+                self.rejoin.remove(&group);
                 self.with_group(env, group, out, |group, cx| group.on_input(Input::Leave, cx));
             }
             input => {
@@ -225,8 +238,8 @@ impl Groups {
         }
     }
 
-    /// Takes in a fact that the host knows. Stands beside [`handle`](Core::handle), whose events
-    /// programs may match one by one.
+    /// Handles a [`Fact`] from the driver. This is separate from [`handle`](Core::handle) because
+    /// [`Event`] is exhaustive and cannot gain variants.
     pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<Action>) {
         match fact {
             Fact::Looking(looking) => {
@@ -280,14 +293,15 @@ impl Groups {
         }
     }
 
-    /// The next report to the host; to be asked for after each step.
+    /// Returns the next [`Report`] for the driver. Call this after each step until it returns
+    /// `None`.
     pub fn report(&mut self) -> Option<Report> {
         self.shared.reports.pop_front()
     }
 
     fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
-        (self.ending, self.owes_end) = (true, true);
-        self.again.clear();
+        (self.shutting_down, self.left_pending) = (true, true);
+        self.rejoin.clear();
         let all: Vec<_> = self.groups.keys().copied().collect();
         for id in all {
             self.with_group(env, id, out, |group, cx| group.on_input(Input::Leave, cx));
@@ -296,8 +310,8 @@ impl Groups {
     }
 
     fn finish(&mut self, out: &mut Outbox<Action>) {
-        if self.owes_end && self.groups.is_empty() {
-            self.owes_end = false;
+        if self.left_pending && self.groups.is_empty() {
+            self.left_pending = false;
             out.push(Action::Left);
         }
     }
@@ -306,12 +320,12 @@ impl Groups {
 
     fn on_connected(&mut self, env: Env<'_>, peer: PeerId, link: Link, out: &mut Outbox<Action>) {
         if self.shared.links.insert(peer, link).is_some() {
-            // Normally the end of the old link is reported first. In any case a proof must not
-            // outlive its link.
+            // The old connection is normally reported closed first. Its bonds must end either way,
+            // because their proofs are bound to it.
             self.on_disconnected(env, peer, out);
             self.shared.links.insert(peer, link);
         }
-        // With a link there is a round-trip time, which predicates may ask for.
+        // Predicates may depend on the round-trip time, which is only known once connected.
         self.on_peer_changed(env, peer, out);
     }
 
@@ -319,12 +333,12 @@ impl Groups {
         let mut concerned: BTreeSet<GroupId> = self.shared.concerned.of(&peer).collect();
         if let Some(entry) = env.catalog.get(&peer) {
             let listed = entry.groups().iter().chain(entry.hidden_groups());
-            let meant = listed.map(|id| self.meant(id));
-            concerned.extend(meant.filter(|id| self.groups.contains_key(id)));
+            let resolve_id = listed.map(|id| self.resolve_id(id));
+            concerned.extend(resolve_id.filter(|id| self.groups.contains_key(id)));
             if entry.has_further_groups() {
                 let known = self.groups.keys().chain(self.former.keys());
-                let meant = known.filter(|id| entry.is_in(id)).map(|id| self.meant(id));
-                concerned.extend(meant.filter(|id| self.groups.contains_key(id)));
+                let resolve_id = known.filter(|id| entry.is_in(id)).map(|id| self.resolve_id(id));
+                concerned.extend(resolve_id.filter(|id| self.groups.contains_key(id)));
             }
         }
         for id in concerned {
@@ -374,20 +388,21 @@ impl Groups {
         }
     }
 
-    /// Gives a new channel to the bond in the group that its first frame names, or closes it.
+    /// Assigns a new channel to a bond of the group named in its first frame, or closes the
+    /// channel.
     fn on_opened(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
         let Opened { peer, channel, frame, reader } = opened;
         let Ok((open, sealed)) = frames::read_open(&frame.payload) else {
             return out.push(Action::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
-        let kept = self.with_group(env, self.meant(&open.group), out, |group, cx| {
+        let kept = self.with_group(env, self.resolve_id(&open.group), out, |group, cx| {
             let result = group.bonds.on_opened(peer, (channel, reader), &open, &sealed, cx);
             result.inspect_err(|code| cx.count(Counter::BondRefused(open.group, *code)))
         });
         if let Err(code) = kept.unwrap_or(Err(CloseCode::GROUP_NOT_FOUND)) {
-            let group = self.meant(&open.group);
+            let group = self.resolve_id(&open.group);
             self.shared.refused(group, peer, By::Us, code);
-            // TKT-10: who is not in the zone does not learn that the group exists.
+            // TKT-10: a peer outside the zone must not learn that the group exists.
             let hidden = env.catalog.local().is_some_and(|ours| ours.hides_group(&group));
             let code = if hidden { CloseCode::GROUP_NOT_FOUND } else { code };
             out.push(Action::Close { channel, code });
@@ -402,9 +417,7 @@ impl Groups {
         out: &mut Outbox<Action>,
     ) {
         if let Some((id, peer)) = self.shared.channels.owner(channel) {
-            self.with_group(env, id, out, |group, _| {
-                group.bonds.on_drained(&peer, channel, bytes);
-            });
+            self.with_group(env, id, out, |group, cx| group.on_drained(peer, channel, bytes, cx));
         }
     }
 
@@ -420,7 +433,7 @@ impl Groups {
         let now = env.now.mono;
         loop {
             let next = self.shared.timers.next();
-            if let Some(channel) = self.shared.channels.overdue(now, next) {
+            if let Some(channel) = self.shared.channels.pop_expired(now, next) {
                 out.push(Action::Close { channel, code: CloseCode::GROUP_TIMEOUT });
                 continue;
             }
@@ -443,14 +456,14 @@ impl Groups {
     fn on_probe(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
         let rtt = env.paths.rtt(&peer).unwrap_or_default();
         match self.shared.probes.on_timeout(&peer, rtt, env.now.mono) {
-            Some(Due::Wait(next)) => self.shared.timers.set(Timer::Probe(peer), Some(next)),
-            Some(Due::Ping(id, next)) => {
+            Some(ProbeAction::Wait(next)) => self.shared.timers.set(Timer::Probe(peer), Some(next)),
+            Some(ProbeAction::Ping(id, next)) => {
                 self.shared.timers.set(Timer::Probe(peer), Some(next));
                 self.with_group(env, id, out, |group, cx| {
                     group.bonds.signal(&peer, frames::Signal::Ping, cx)
                 });
             }
-            Some(Due::Suspect(groups)) => {
+            Some(ProbeAction::Suspect(groups)) => {
                 for id in groups {
                     self.with_group(env, id, out, Group::suspect_leader);
                 }

@@ -1,22 +1,23 @@
-//! The one room where this machine's clock, entropy and files may be named (feature `host`).
+//! Convenience functions that need the operating system's clock, entropy or files (feature `host`).
 //!
-//! Programs expect `NetworkId::random()`, `Expiration::in_1h()` and
-//! `SecretKey::load_or_create(path)`, and all of them need the host. They are conveniences for
-//! applications, compiled for drivers only: a core cannot call them, because `mosaik-proto` alone
-//! is built without this file (and CI builds it for a target without an operating system).
+//! These include `NetworkId::random()`, `Expiration::in_1h()` and
+//! `SecretKey::load_or_create(path)`. They are meant for applications. Cores cannot call them,
+//! because `mosaik-proto` on its own is built without this module, and CI builds it for a target
+//! without an operating system.
 
 mod key_file;
 pub(crate) mod names;
+mod secret_file;
 
 use chrono::{Duration, Utc};
 
 use crate::{crypto::SecretKey, groups::GroupKey, ids::Digest, tickets::Expiration};
 
 impl Digest {
-    /// 32 random bytes from the operating system.
+    /// Returns a random id from the operating system's random number generator.
     ///
     /// # Panics
-    /// If the operating system has no entropy to give.
+    /// Panics if the operating system cannot provide entropy.
     #[must_use]
     pub fn random() -> Self {
         let mut bytes = [0; 32];
@@ -26,10 +27,10 @@ impl Digest {
 }
 
 impl SecretKey {
-    /// A fresh random key.
+    /// Generates a random secret key.
     ///
     /// # Panics
-    /// If the operating system has no entropy to give.
+    /// Panics if the operating system cannot provide entropy.
     #[must_use]
     pub fn generate() -> Self {
         Digest::random().into()
@@ -37,10 +38,10 @@ impl SecretKey {
 }
 
 impl GroupKey {
-    /// A random key, which nobody else has.
+    /// Generates a random group key.
     ///
     /// # Panics
-    /// If the operating system has no entropy to give.
+    /// Panics if the operating system cannot provide entropy.
     #[must_use]
     pub fn random() -> Self {
         Self::new(Digest::random())
@@ -48,7 +49,7 @@ impl GroupKey {
 }
 
 impl Expiration {
-    /// Expires this long from now; a negative duration lies in the past.
+    /// Returns an expiration `duration` from now. A negative duration gives one in the past.
     #[must_use]
     pub fn after(duration: Duration) -> Self {
         Utc::now().checked_add_signed(duration).map_or(Self::Never, Self::At)
@@ -90,13 +91,13 @@ impl Expiration {
         Self::in_n_hours(24)
     }
 
-    /// True if the moment has passed on this host's clock.
+    /// Returns true if the expiration has passed by the system clock.
     #[must_use]
     pub fn is_expired(&self) -> bool {
         matches!(self, Self::At(at) if *at <= Utc::now())
     }
 
-    /// The time left on this host's clock; `None` if it never expires or has expired.
+    /// Returns the time left by the system clock, or `None` if it never expires or has expired.
     #[must_use]
     pub fn remaining(&self) -> Option<core::time::Duration> {
         match self {

@@ -1,10 +1,10 @@
-//! Identities: peers, digests and the small handles by which cores and drivers name things.
+//! Identifiers: peer ids, digests, and the numeric handles that cores and drivers share.
 
 mod digest;
 mod hex;
 mod order;
 mod peer;
-mod type_mark;
+mod type_fingerprint;
 
 use core::fmt;
 
@@ -13,24 +13,24 @@ pub use self::{
     digest::{Digest, ParseDigestError},
     hex::Hex,
     peer::{ParsePeerIdError, PeerId},
-    type_mark::TypeMark,
+    type_fingerprint::TypeMark,
 };
 
 /// A 32-byte id derived from a name; the same type as [`Digest`].
 pub type UniqueId = Digest;
 /// A label that a peer advertises.
 pub type Tag = Digest;
-/// Names a network. Peers of different networks never talk.
+/// The id of a network. Peers in different networks never communicate.
 pub type NetworkId = Digest;
-/// Names a stream of one datum type.
+/// The id of a stream, which carries items of one type.
 pub type StreamId = Digest;
-/// Names a callable function.
+/// The id of a remotely callable function (RPC).
 pub type FunctionId = Digest;
-/// Names a group.
+/// The id of a group (Raft cluster).
 pub type GroupId = Digest;
-/// Names a replicated collection.
+/// The id of a replicated collection.
 pub type StoreId = Digest;
-/// Names a kind of ticket and so the validator in charge.
+/// The id of a kind of ticket, which selects its validator.
 pub type TicketClass = Digest;
 
 macro_rules! handle_id {
@@ -48,64 +48,66 @@ macro_rules! handle_id {
 }
 
 handle_id! {
-    /// One connection to one peer, as named by the driver; never reused within a node's life.
+    /// The id of one connection to a peer. The driver assigns it and never reuses it while the node
+    /// runs.
     LinkId, "link"
 }
 handle_id! {
-    /// One bidirectional byte channel on a link; never reused within a node's life.
+    /// The id of one bidirectional byte stream on a connection. It is never reused while the node
+    /// runs.
     ///
-    /// Even numbers are allocated by the core ([`ChannelId::core`]), odd ones by the driver
-    /// ([`ChannelId::driver`]), so that both sides of that seam allocate without asking.
+    /// The core allocates even numbers ([`ChannelId::core`]) and the driver odd ones
+    /// ([`ChannelId::driver`]), so they need not coordinate.
     ChannelId, "ch"
 }
 handle_id! {
-    /// One request of the application, answered by exactly one reply unless cancelled.
+    /// The id of an application request, which gets exactly one reply unless it is cancelled.
     RequestId, "req"
 }
 handle_id! {
-    /// A local producer.
+    /// The id of a stream producer on this node.
     ProducerId, "prod"
 }
 handle_id! {
-    /// A local consumer.
+    /// The id of a stream consumer on this node.
     ConsumerId, "cons"
 }
 handle_id! {
-    /// A local caller of a function.
+    /// The id of a function caller on this node.
     CallerId, "caller"
 }
 handle_id! {
-    /// One call of the application.
+    /// The id of one outgoing function call.
     CallId, "call"
 }
 handle_id! {
-    /// One run of a function for a peer.
+    /// The id of one execution of a function for an incoming call.
     InvocationId, "run"
 }
 handle_id! {
-    /// One subscription between a producer and a consumer, as seen by one of its two ends.
+    /// The local id of one subscription between a producer and a consumer.
     SubscriptionId, "sub"
 }
 
 impl ChannelId {
-    /// The `n`-th id of the core.
+    /// Returns the `n`-th channel id that the core allocates.
     #[must_use]
     pub const fn core(n: u64) -> Self {
         Self(n << 1)
     }
 
-    /// The `n`-th id of the driver.
+    /// Returns the `n`-th channel id that the driver allocates.
     #[must_use]
     pub const fn driver(n: u64) -> Self {
         Self((n << 1) | 1)
     }
 }
 
-/// Our end of a link or channel.
+/// Which side of a connection or channel this node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// We dialled or opened it.
+    /// This node dialled the connection or opened the channel.
     Dialer,
-    /// The other end dialled or opened it.
+    /// The peer dialled the connection or opened the channel.
     Listener,
 }

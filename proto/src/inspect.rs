@@ -1,8 +1,8 @@
-//! Inspection: the report in which a node describes itself to `mosaik top` and `mosaik why`.
+//! Inspection: the status report that a node provides to `mosaik top` and `mosaik why`.
 //!
-//! A report is read from the state that the cores have anyway, when somebody asks for it. Nothing is counted or
-//! sent in between. It travels as the answer of an ordinary [function](FUNCTION), encoded with the names of its
-//! fields, so a later version may add fields that have a default.
+//! A report is built on request from the cores' existing state, so it costs nothing otherwise. It
+//! is the response of an ordinary [function](FUNCTION), and is encoded with field names so that
+//! later versions can add fields.
 //!
 //! Rules: `docs/spec/inspection.md`.
 
@@ -17,50 +17,52 @@ pub use self::{
     obstacle::{Cause, Obstacle},
     topic::{Membership, Partner, Role, Topic},
 };
-pub use crate::discovery::guests::GUEST;
+pub use crate::discovery::monitoring_clients::GUEST;
 use crate::ids::{Digest, FunctionId, PeerId};
 
 /// The function that answers a [`Request`] with a [`Report`] (INS-01).
 pub const FUNCTION: FunctionId = Digest::from_bytes(*b"mosaik function: inspect a node.");
 
-/// A request for a report.
+/// A request for a node's status [`Report`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Request {
-    /// True if the report is to list topics, which is most of its cost.
+    /// True to include streams, functions and groups, which account for most of a report's cost.
     pub topics: bool,
 }
 
 impl Request {
-    /// Asks for everything.
+    /// Requests the complete report.
     pub const FULL: Self = Self { topics: true };
-    /// Asks for the node and its links only.
+    /// Requests only the node's own status and its connections.
     pub const BRIEF: Self = Self { topics: false };
 }
 
-/// The state of one node. It holds no items, commands or keys, and nothing of zones (INS-02).
+/// The status of one node. It contains no items, commands or keys, and nothing about zones
+/// (INS-02).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Report {
-    /// The name of the node for people.
+    /// The human-readable name of the node.
     pub name: String,
-    /// The version of mosaik.
+    /// The version of mosaik that the node runs.
     pub version: String,
-    /// Texts from which ids of the network, of tags or of topics were made, as far as the operator tells them.
+    /// Names that the operator has disclosed, from which network, tag or topic ids were hashed.
     pub labels: Vec<String>,
     /// The node's wall clock, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The node's monotonic clock, which counts from its start.
+    /// The time since the node started, in milliseconds.
     pub uptime_ms: u64,
-    /// How the node believes that others reach it, in words.
+    /// A description of how the node believes that peers can reach it.
     pub reachability: String,
-    /// The number of peers that it knows, without guests.
+    /// The number of known peers, excluding monitoring clients.
     pub known: u64,
-    /// Links with others than guests, at most [`FINDINGS`](crate::limits::FINDINGS).
+    /// Up to [`FINDINGS`](crate::limits::FINDINGS) connections, excluding those of monitoring
+    /// clients.
     pub links: Vec<Link>,
-    /// Peers with which there is no link, and why.
+    /// The peers that the node cannot connect to, with the reasons.
     pub obstacles: Vec<Obstacle>,
     /// The node's streams, functions and groups.
     pub topics: Vec<Topic>,
@@ -68,16 +70,16 @@ pub struct Report {
     pub omitted: u64,
 }
 
-/// A link, as one of its ends sees it.
+/// One connection of the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Link {
-    /// The other end.
+    /// The remote peer.
     pub peer: PeerId,
-    /// The smoothed round-trip time.
+    /// The smoothed round-trip time in microseconds.
     pub rtt_us: u64,
-    /// How far the peer's wall clock is ahead of this node's, if the peer told it.
+    /// How many milliseconds the peer's wall clock is ahead of this node's, if known.
     pub clock_ms: Option<i64>,
-    /// The member that carries the packets, if the link is not direct.
+    /// The peer that relays the connection, if it is not direct.
     pub relay: Option<PeerId>,
 }

@@ -1,25 +1,32 @@
-//! The protocol cores of mosaik: everything that decides, and nothing that does I/O.
+//! The sans-I/O protocol cores of mosaik: state machines that make every protocol decision.
 //!
-//! A [`node::Node`] is one participant. Feed it [`node::Event`]s (a link came up, bytes arrived,
-//! the application produced items, time passed) and carry out the [`node::Action`]s that it leaves
-//! in an [`Outbox`]. It has no socket, no clock, no entropy and no thread; the same events give the
-//! same actions, on any runtime, in a simulator or in a fuzzer.
+//! A [`node::Node`] is one peer. Pass it [`node::Event`]s (a connection opened, bytes arrived, the
+//! application produced items, time passed) and execute the [`node::Action`]s that it leaves in an
+//! [`Outbox`]. It uses no sockets, clocks, entropy or threads, so the same events produce the same
+//! actions on any runtime, in a simulator or in a fuzzer. The code that runs a node and performs
+//! its I/O is called the *driver*.
 //!
 //! # Reading order
 //!
-//! 1. [`core`]: the shape of every state machine here ([`Core`], [`Outbox`]); [`time`] and [`rng`],
-//!    which turn clocks and chance into arguments; [`limits`], every bound by name.
-//! 2. [`ids`], [`crypto`], [`wire`]: names, signatures, frames.
-//! 3. [`links`]: one authenticated connection per pair of peers; hello, admission, channels.
-//!    [`reach`]: the ways to peers behind NATs.
-//! 4. [`discovery`]: who is there. The catalog is a CRDT of signed entries.
-//! 5. [`streams`]: typed data from producers to consumers, with credit end to end.
-//! 6. [`raft`]: one log that the members of a group agree on.
-//! 7. [`groups`]: replicated state machines on top of it: members, commands, snapshots.
-//! 8. [`node`]: puts them together; `node/route.rs` is the only file that names two of them.
-//! 9. Beside a node: [`books`] and [`gateway`], for hosts that use a DHT or map ports; [`trace`], for those that trace.
+//! 1. [`core`]: the interface of every state machine here ([`Core`], [`Outbox`]). [`time`] and
+//!    [`rng`] make clocks and randomness explicit inputs, and [`limits`] names the cores' limits.
+//! 2. [`ids`], [`crypto`], [`wire`]: identifiers, signatures and frames.
+//! 3. [`links`]: one authenticated connection per pair of peers, with its handshake and channels.
+//!    [`reach`]: NAT traversal and relays.
+//! 4. [`discovery`]: gossip of signed peer records, and failure detection.
+//! 5. [`tickets`]: credentials that control access to nodes, streams, functions and groups.
+//! 6. [`streams`]: typed publish/subscribe with end-to-end backpressure.
+//! 7. [`functions`]: remote procedure calls (RPC).
+//! 8. [`raft`]: the consensus algorithm that replicates a log.
+//! 9. [`groups`]: replicated state machines on top of Raft, with membership and snapshots.
+//! 10. [`collections`]: the state machines of replicated maps, vectors, cells and queues.
+//!     [`eventual`]: conflict-free collections (CRDTs), which need no leader.
+//! 11. [`node`]: combines the cores. `node/route.rs` turns each core's actions into events for the
+//!     others. Some cores also use each other's types and read-only views, such as the catalog.
+//! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
+//!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!
-//! To run a node in a loop of your own, read `docs/write-your-own-driver.md` and
+//! To run a node in a loop of your own, read `docs/guides/write-your-own-driver.md` and
 //! `examples/custom_driver.rs` in the repository.
 #![no_std]
 #![forbid(unsafe_code)]
@@ -27,12 +34,17 @@
 extern crate alloc;
 
 pub mod books;
+mod budget;
 mod by_peer;
 mod channels;
 pub mod collections;
+pub mod congestion;
 pub mod core;
 pub mod crypto;
 pub mod discovery;
+pub mod eventual;
+#[cfg(test)]
+mod fixtures;
 mod fmt;
 pub mod functions;
 pub mod gateway;
@@ -43,6 +55,7 @@ pub mod ids;
 pub mod inspect;
 pub mod limits;
 pub mod links;
+mod meter;
 pub mod mutant;
 pub mod node;
 mod paths;

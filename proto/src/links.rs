@@ -1,73 +1,89 @@
-//! Links: one authenticated connection per pair of peers, admitted before anything is said on it.
+//! Links: one authenticated connection per pair of peers, with its handshake and admission checks.
 //!
 //! # Theory of operation
 //!
-//! The transport connects and proves keys; this core decides. For each peer it knows at most one
-//! *chosen* link and it dials the peers that siblings want. A link passes through:
+//! The transport connects and authenticates keys, and this core makes the decisions. It keeps at
+//! most one *chosen* connection per peer, and dials the peers that the other cores need. A
+//! connection passes through these phases:
 //!
-//! | phase | meaning | leaves by |
+//! | phase | meaning | ends with |
 //! |---|---|---|
-//! | (dialling) | the transport is asked to connect; no link yet | `LinkUp`, `DialFailed` |
-//! | `AwaitHello` | connected; the other end's hello is missing | hello, timeout |
-//! | `AwaitReady` | listener only: hello accepted, ours is sent | `Ready` or any channel, timeout |
-//! | `Admitted` | siblings know the link; channels may be opened by both ends | down, replaced, idle |
+//! | (dialling) | the transport is connecting | `LinkUp`, `DialFailed` |
+//! | `AwaitProof` | private network only: waiting for the peer's proof of the secret | proof, timeout |
+//! | `AwaitHello` | connected, waiting for the peer's hello | hello, timeout |
+//! | `AwaitReady` | listener only: hello accepted and answered | `Ready` or any channel, timeout |
+//! | `Admitted` | usable by the other cores; both sides may open channels | closed, replaced, idle |
 //!
-//! **Handshake.** The dialler opens the control channel (its first byte is `Protocol::Control`) and
-//! sends `Hello`: protocol version, network, a serial number and its signed entry. The listener
-//! checks them in that order, on the authenticated key, answers with its own `Hello`, and the
-//! dialler says `Ready`. An end that refuses closes the link with the code that says why; nothing
-//! else is parsed before (rule LINK-01). `Ready` exists because channels are not ordered against
-//! each other: without it the listener's first stream could overtake its hello (LINK-02).
+//! **Handshake.** The dialler opens the control channel (first byte `Protocol::Control`) and sends
+//! `Hello`: protocol version, network id, a serial number and its signed peer record. The listener
+//! checks them in that order against the authenticated key and replies with its own `Hello`. The
+//! dialler then sends `Ready`. Either side refuses by closing the connection with a reason code,
+//! and nothing else is parsed before that (LINK-01). `Ready` is needed because channels are not
+//! ordered relative to each other, so the listener's first channel could overtake its hello
+//! (LINK-02).
 //!
-//! **Duplicates** (LINK-04). Two nodes that dial each other end with one link, and both pick the
-//! same: if both dials are connected, the one of the smaller peer id stays. A dial that is not
-//! connected yet yields to an arriving hello. So no link is closed on which a sibling has work.
+//! **Private networks** (LINK-21). If the policy has [`Secrets`], the dialler first sends `Proof`, a
+//! MAC of the connection's channel binding, and the listener answers a valid one with its own.
+//! Neither sends its `Hello` before it has verified the other's proof.
 //!
-//! **Replacement** (LINK-05). A peer dials only when it has no good link to us. A new hello from a peer
-//! with a chosen link therefore means that the peer lost that link, found a better way or was restarted, *unless* the
-//! hello is older than the link. Hellos carry (incarnation, serial), which orders them: a later one
-//! replaces the link, an earlier one is refused as a duplicate.
+//! **Duplicates** (LINK-04). Two nodes that dial each other keep the same single connection. If
+//! both dials have connected, that of the smaller peer id wins. A dial that has not connected yet
+//! yields to an incoming hello. A connection that is already in use is therefore never closed as a
+//! duplicate.
 //!
-//! **Channels.** Either end of an admitted link opens channels; the first byte names the protocol
-//! and so the sibling that owns the channel. Events of a channel go to its owner, in order; when a
-//! link ends, its channels end first (INV-LINK-2).
+//! **Replacement** (LINK-05). A peer dials only when it has no good connection. A new hello from a
+//! connected peer therefore means that it lost the connection, found a better path or restarted,
+//! *unless* the hello is older than the connection. Hellos are ordered by (incarnation, serial): a
+//! later one replaces the connection, and an earlier one is refused as a duplicate.
 //!
-//! **Dialling.** Siblings state *wants*, per peer; while one exists and there is no link, the peer
-//! is dialled, with a doubling, jittered wait between attempts ([`limits::REDIAL_MIN`] to
-//! [`limits::REDIAL_MAX`]). The dialler closes a link that nobody here wants and that carries no
-//! channel; the listener never does, because it cannot know what the dialler wants (LINK-07).
+//! **Channels.** A channel is an ordered byte stream that either side of an admitted connection can
+//! open. Its first byte names the protocol, and thus the core that owns it. Its events go to that
+//! core in order. When a connection closes, its channels close first (INV-LINK-2).
+//!
+//! **Dialling.** The other cores register their interest in peers. A wanted peer without a
+//! connection is dialled with jittered exponential backoff ([`limits::REDIAL_MIN`] to
+//! [`limits::REDIAL_MAX`]). The dialler closes a connection that is unwanted and has no channels.
+//! The listener never does, because it cannot know what the dialler needs (LINK-07).
 //!
 //! # Invariants
 //!
-//! - INV-LINK-1: per peer at most one link is chosen, and only a chosen link is admitted.
-//! - INV-LINK-2: siblings see `Connected`, then channels, then their ends, then `Disconnected`.
-//! - INV-LINK-3: no byte of an unadmitted link reaches a sibling.
+//! - INV-LINK-1: at most one connection per peer is chosen, and only a chosen one is admitted.
+//! - INV-LINK-2: other cores see `Connected`, then channels opening and closing, then
+//!   `Disconnected`.
+//! - INV-LINK-3: no data from an unadmitted connection reaches another core.
+//! - INV-LINK-4: with secrets, only `Proof` is sent before the peer's proof is verified.
 //!
-//! References: `docs/spec/wire.md` (LINK rules); RFC 9000 §2 (streams are unordered among each
-//! other), RFC 7250 (raw public keys).
+//! References: `docs/spec/wire.md` (LINK rules); RFC 9000 §2 (streams are not ordered relative to
+//! each other), RFC 7250 (raw public keys).
 
 mod admission;
 mod channels;
+mod diagnostics;
 mod dialing;
+mod events;
 mod hello;
+mod lifecycle;
 mod link_limits;
-mod need;
+mod nat_traversal;
 mod policy;
-mod steering;
-mod traffic;
-mod urgent;
-mod vocabulary;
-mod why;
+mod priority_peers;
+mod proof;
+mod routing;
+mod secrets;
 
-use alloc::collections::BTreeMap;
+use alloc::{boxed::Box, collections::BTreeMap};
 
 use bytes::Bytes;
 
+pub use self::events::{Action, Counter, Env, Event, Interest};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
+pub(crate) use self::nat_traversal::Steer;
 pub use self::policy::Policy;
-pub(crate) use self::steering::Steer;
-pub use self::vocabulary::{Action, Counter, Env, Event, Interest};
-use self::{channels::Channels, dialing::Dialing, steering::Steering, urgent::Urgent};
+pub use self::secrets::{SecretError, Secrets};
+use self::{
+    channels::Channels, diagnostics::MismatchLog, dialing::Dialing, nat_traversal::Steering,
+    priority_peers::Urgent,
+};
 pub use crate::paths::{DialError, DownReason, Path, Paths};
 use crate::{
     core::{Core, Outbox},
@@ -76,34 +92,37 @@ use crate::{
     limits,
     refusals::{By, Refusals},
     rng::Rng,
-    tickets::Leases,
+    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Frame, FrameError, FrameReader, Head, Protocol, header},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// The hello or ready of this link is overdue.
+    /// The handshake on this connection timed out.
     Handshake(LinkId),
     /// Dial this peer again.
     Dial(PeerId),
-    /// Close this link if it is still not needed.
+    /// Close this connection if it is still unused.
     Idle(LinkId),
-    /// Close this link, whose peer said farewell.
+    /// Close this connection, whose peer sent a leave message.
     Retire(LinkId),
-    /// Tickets of a linked peer are to be looked at.
+    /// Revalidate the tickets of this connected peer.
     Tickets(PeerId),
+    /// Close this connection, whose ends no longer share a secret.
+    Secret(LinkId),
 }
 
 #[derive(Debug)]
 enum Phase {
+    AwaitProof,
     AwaitHello,
     AwaitReady(SignedPeerEntry),
     Admitted,
 }
 
-/// Facts about a new link that the transport proved or measured.
-struct Proved {
+/// What the transport authenticated or measured about a new connection.
+struct Established {
     peer: PeerId,
     side: Side,
     rtt: core::time::Duration,
@@ -115,22 +134,27 @@ struct Link {
     peer: PeerId,
     side: Side,
     rtt: core::time::Duration,
-    /// A value that the two ends of this connection know, and nobody else.
+    /// The TLS channel binding, known only to the two ends of the connection.
     binding: [u8; 32],
     phase: Phase,
+    /// The peer's latest proof of its secrets. `None` in an open network.
+    proof: Option<Box<[u8]>>,
     /// The control channel, once it is open.
     control: Option<ChannelId>,
     reader: FrameReader,
-    /// Orders this link's hello among all of the peer's hellos.
+    /// The incarnation and serial number of the peer's hello, which order its connections.
     order: (u64, u64),
-    /// True if the peer said farewell: the link ends when its channels have (LINK-08).
+    /// True if the peer sent a leave message. The connection closes once its channels have
+    /// (LINK-08).
     retiring: bool,
-    /// True if this end closes the link when it does not need it (LINK-07).
+    /// True if this side is responsible for closing the connection when it is idle (LINK-07).
     ours: bool,
     admitted_at: Option<Instant>,
 }
 
-/// The core of links. See the module's documentation.
+/// The sans-I/O core that dials, admits and multiplexes peer connections. See the [module
+/// documentation](self).
+#[doc(alias = "connections")]
 #[derive(Debug)]
 pub struct Links {
     network: NetworkId,
@@ -139,10 +163,10 @@ pub struct Links {
     /// Serial number of our next hello.
     serial: u64,
     links: BTreeMap<LinkId, Link>,
-    /// Links that others dialled and that are not admitted. Ours do not count: strangers must not
-    /// be able to keep us from dialling.
-    strangers: usize,
-    /// The chosen link of each peer (INV-LINK-1).
+    /// The number of incoming connections still in their handshake. Outgoing ones are not counted,
+    /// so that unadmitted peers cannot block our dials.
+    pending_handshakes: usize,
+    /// The chosen connection to each peer (INV-LINK-1).
     chosen: BTreeMap<PeerId, LinkId>,
     paths: Paths,
     channels: Channels,
@@ -152,18 +176,19 @@ pub struct Links {
     timers: TimerQueue<Timer>,
     next_channel: u64,
     policy: Policy,
-    leases: Leases,
+    ticket_deadlines: TicketDeadlines,
     limits: LinkLimits,
     refusals: Refusals<PeerId>,
-    /// True once a warning said that another node has our key.
-    twin: bool,
-    /// Wanted peers that the last dial did not reach.
+    mismatch_log: MismatchLog,
+    /// True once the warning about another node using our key has been logged.
+    warned_key_reuse: bool,
+    /// Wanted peers whose last dial failed, with the error.
     unreachable: BTreeMap<PeerId, DialError>,
     closed: bool,
 }
 
 impl Links {
-    /// A core without links.
+    /// Creates the core with no connections.
     #[must_use]
     pub fn new(network: NetworkId, me: PeerId, rng: Rng) -> Self {
         Self {
@@ -172,7 +197,7 @@ impl Links {
             local: None,
             serial: 0,
             links: BTreeMap::new(),
-            strangers: 0,
+            pending_handshakes: 0,
             chosen: BTreeMap::new(),
             paths: Paths::default(),
             channels: Channels::default(),
@@ -182,16 +207,17 @@ impl Links {
             timers: TimerQueue::new(),
             next_channel: 0,
             policy: Policy::default(),
-            leases: Leases::new(),
+            ticket_deadlines: TicketDeadlines::new(),
             limits: LinkLimits::default(),
             refusals: Refusals::new(),
-            twin: false,
+            mismatch_log: MismatchLog::default(),
+            warned_key_reuse: false,
             unreachable: BTreeMap::new(),
             closed: false,
         }
     }
 
-    /// The admitted links.
+    /// Returns the admitted connections and their round-trip times.
     #[must_use]
     pub const fn paths(&self) -> &Paths {
         &self.paths
@@ -203,11 +229,11 @@ impl Links {
         &mut self,
         env: Env<'_>,
         link: LinkId,
-        Proved { peer, side, rtt, binding }: Proved,
+        Established { peer, side, rtt, binding }: Established,
         out: &mut Outbox<Action>,
     ) {
-        let word = self.steering.next.take();
-        let superfluous = side == Side::Dialer && self.is_superfluous(link, peer, word);
+        let instruction = self.steering.next.take();
+        let superfluous = side == Side::Dialer && self.is_superfluous(link, peer, instruction);
         if side == Side::Dialer {
             self.start_waiting(env, out);
         }
@@ -215,12 +241,12 @@ impl Links {
             Some(CloseCode::GRACEFUL_SHUTDOWN)
         } else if superfluous
             || peer == self.me
-            || matches!(word, Some(Steer::Refuse(it)) if it == link)
+            || matches!(instruction, Some(Steer::Refuse(it)) if it == link)
         {
             Some(CloseCode::DUPLICATE)
         } else if !self.policy.may_try(&peer) {
             Some(CloseCode::NOT_ADMITTED)
-        } else if side == Side::Listener && self.strangers >= self.limits.handshakes {
+        } else if side == Side::Listener && self.pending_handshakes >= self.limits.handshakes {
             Some(CloseCode::BUSY)
         } else {
             None
@@ -238,12 +264,14 @@ impl Links {
             return;
         }
         self.timers.set(Timer::Handshake(link), Some(env.now.mono + self.limits.handshake_timeout));
+        let private = self.policy.secrets().is_some();
         let mut state = Link {
             peer,
             side,
             rtt,
             binding,
-            phase: Phase::AwaitHello,
+            phase: if private { Phase::AwaitProof } else { Phase::AwaitHello },
+            proof: None,
             control: None,
             reader: FrameReader::new(),
             order: (0, 0),
@@ -252,18 +280,27 @@ impl Links {
             admitted_at: None,
         };
         if side == Side::Dialer {
-            self.steering.invited.extend(word.map(|_| (peer, link)));
-            let channel = Protocol::Control.channel(self.next_channel);
-            self.next_channel += 1;
-            state.control = Some(channel);
-            self.channels.open(link, channel, Protocol::Control);
-            out.push(Action::OpenChannel { link, channel, protocol: Protocol::Control });
-            self.send_hello(channel, Head::new().with(&[Protocol::Control as u8]), out);
+            self.steering.invited.extend(instruction.map(|_| (peer, link)));
+            self.open_control(link, &mut state, out);
             self.arm_dial(peer);
         } else {
-            self.strangers += 1;
+            self.pending_handshakes += 1;
         }
         self.links.insert(link, state);
+    }
+
+    /// Opens the control channel of an outgoing connection, and sends its first frame.
+    fn open_control(&mut self, link: LinkId, state: &mut Link, out: &mut Outbox<Action>) {
+        let channel = Protocol::Control.channel(self.next_channel);
+        self.next_channel += 1;
+        state.control = Some(channel);
+        self.channels.open(link, channel, Protocol::Control);
+        out.push(Action::OpenChannel { link, channel, protocol: Protocol::Control });
+        let head = Head::new().with(&[Protocol::Control as u8]);
+        match state.phase {
+            Phase::AwaitProof => self.send_proof(state, head, out),
+            _ => self.send_hello(channel, head, out),
+        }
     }
 
     fn on_link_down(
@@ -277,6 +314,7 @@ impl Links {
         self.timers.cancel(&Timer::Handshake(link));
         self.timers.cancel(&Timer::Idle(link));
         self.timers.cancel(&Timer::Retire(link));
+        self.timers.cancel(&Timer::Secret(link));
         for (channel, protocol) in self.channels.close_link(link) {
             if state.control != Some(channel) {
                 out.push(Action::ChannelDown { channel, protocol, reason });
@@ -290,13 +328,18 @@ impl Links {
         self.steering.answered(&state.peer, link);
         let peer = state.peer;
         if let DownReason::Closed(code) = reason {
+            // Versions without secrets take a proof for a protocol violation (LINK-22).
+            let code = match (code, &state.phase) {
+                (CloseCode::PROTOCOL_VIOLATION, Phase::AwaitProof) => CloseCode::SECRET_UNEXPECTED,
+                _ => code,
+            };
             self.refused(peer, By::Them, code, env.now.mono);
         }
         if state.side == Side::Listener && state.admitted_at.is_none() {
-            self.strangers -= 1;
+            self.pending_handshakes -= 1;
         }
         if let Some(admitted_at) = state.admitted_at {
-            self.paths.by_peer.remove(&peer);
+            self.paths.set(peer, None);
             out.push(Action::Path { peer, rtt: None });
             out.push(Action::Disconnected { peer, link, reason });
             let lived = env.now.mono.since(admitted_at) >= limits::REDIAL_MAX;
@@ -313,7 +356,7 @@ impl Links {
                     DownReason::Closed(CloseCode::DIFFERENT_NETWORK)
                         | DownReason::Local(CloseCode::DIFFERENT_NETWORK)
                 );
-                // A peer that answers, if only to refuse, is there.
+                // A peer that refuses the connection is still reachable.
                 if foreign || !matches!(reason, DownReason::Closed(_)) {
                     out.push(Action::Unreachable { peer, foreign });
                 }
@@ -322,7 +365,7 @@ impl Links {
         self.arm_dial(peer);
     }
 
-    /// Closes a link ourselves: tells the transport, and everybody else as if it had gone down.
+    /// Closes a connection: tells the transport, then handles it like any other disconnect.
     fn close(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Action>) {
         if self.links.contains_key(&link) {
             out.push(Action::CloseLink { link, code });
@@ -340,7 +383,7 @@ impl Links {
         }
     }
 
-    /// Closes a link that is not, or not any more, to be admitted.
+    /// Closes a connection that fails admission, and records the refusal.
     fn refuse(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Action>) {
         out.push(Action::Count(Counter::Refused(code)));
         if let Some(state) = self.links.get(&link) {
@@ -352,8 +395,7 @@ impl Links {
     fn on_rtt(&mut self, link: LinkId, rtt: core::time::Duration, out: &mut Outbox<Action>) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.rtt = rtt;
-        if let Some(path) = self.paths.by_peer.get_mut(&state.peer).filter(|p| p.link == link) {
-            path.rtt = rtt;
+        if self.paths.sample_rtt(&state.peer, link, rtt) {
             out.push(Action::Path { peer: state.peer, rtt: Some(rtt) });
         }
     }
@@ -392,7 +434,8 @@ impl Links {
             match state.reader.read(&mut chunk, limit) {
                 Ok(Some(frame)) => self.on_frame(env, link, frame, out),
                 Ok(None) => return,
-                // The hello is within the limit of the protocol, but above ours (LINK-15).
+                // The hello is within the protocol's size limit but exceeds the configured one
+                // (LINK-15).
                 Err(FrameError::TooLong { kind: hello::HELLO, length, .. })
                     if length <= limits::HELLO_BYTES && state.admitted_at.is_none() =>
                 {
@@ -406,11 +449,15 @@ impl Links {
     fn on_frame(&mut self, env: Env<'_>, link: LinkId, frame: Frame, out: &mut Outbox<Action>) {
         let Some(state) = self.links.get(&link) else { return };
         match (&state.phase, frame.kind) {
+            (_, hello::PROOF) => self.on_proof(env, link, &frame.payload, out),
+            (Phase::AwaitProof, hello::HELLO) => {
+                self.refuse(env, link, CloseCode::SECRET_REQUIRED, out);
+            }
             (Phase::AwaitHello, hello::HELLO) => self.on_hello(env, link, &frame.payload, out),
             (Phase::AwaitReady(_), hello::READY) if frame.payload.is_empty() => {
                 self.admit(env, link, out);
             }
-            // A channel that overtook this frame has admitted the link already.
+            // A channel that overtook this frame has already completed the handshake.
             (Phase::Admitted, hello::READY)
                 if frame.payload.is_empty() && state.side == Side::Listener => {}
             (Phase::Admitted, kind) if kind != hello::HELLO && kind != hello::READY => {
@@ -443,7 +490,7 @@ impl Links {
     }
 }
 
-/// The longest payload of each kind of frame on the control channel (WIRE-03).
+/// Returns the maximum payload length for a kind of control frame (WIRE-03).
 fn frame_limit(kind: u8, reach: bool) -> Option<u32> {
     let of_reach = crate::reach::frames::control_limit(kind).filter(|_| reach);
     hello::limit(kind).or_else(|| discovery::frames::limit(kind)).or(of_reach)
@@ -458,7 +505,7 @@ impl Core for Links {
         match event {
             Event::Timeout => self.on_timeout(env, out),
             Event::LinkUp { link, peer, side, rtt, binding } => {
-                self.on_link_up(env, link, Proved { peer, side, rtt, binding }, out);
+                self.on_link_up(env, link, Established { peer, side, rtt, binding }, out);
             }
             Event::LinkDown { link, reason } => self.on_link_down(env, link, reason, out),
             Event::LinkRtt { link, rtt } => self.on_rtt(link, rtt, out),

@@ -1,9 +1,9 @@
-//! Bugs that programs of the first release could name. None is in this crate, so none is ever on.
-#![deprecated(note = "no build has known bugs in it; nothing takes this module's place")]
+//! Deprecated fault injection switches, kept for source compatibility. None has any effect.
+#![deprecated(note = "fault injection was removed; this module has no effect and no replacement")]
 
 macro_rules! mutants {
     ($($list:ident: $count:literal { $($name:ident)* })*) => {
-        /// A known bug.
+        /// The name of a bug that the first release could inject for mutation testing.
         #[allow(missing_docs, reason = "there is nothing behind the names")]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant { $($($name,)*)* }
@@ -43,7 +43,7 @@ mutants! {
     }
 }
 
-/// False: no bug is on.
+/// Always returns false, because bugs can no longer be injected this way.
 #[inline(always)]
 #[must_use]
 pub const fn on(_: Mutant) -> bool {

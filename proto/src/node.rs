@@ -1,4 +1,4 @@
-//! One participant: links, reach, discovery, streams, functions and groups, put together.
+//! A node: the cores for links, reach, discovery, streams, functions, groups and eventual collections.
 //!
 //! # Theory of operation
 //!
@@ -15,6 +15,7 @@
 //!              │      │          reach ──────┤                                  │
 //!              │      │          streams ────┤            (node/route.rs)       │
 //!              │      │          functions ──┤                                  │
+//!              │      │          eventual ───┤                                  │
 //!              │      └────────── groups ────┘                                  │
 //!              └────────────────────────────────────────────────────────────────┘
 //! ```
@@ -22,29 +23,31 @@
 //! Children see their siblings' facts as read-only views in their `Env` (the catalog, the admitted
 //! links), never as copies. `route.rs` is the only file that names two children.
 //!
-//! A farewell waits in the node until groups have been left (NODE-02): a group hands its work over on
-//! links, and a departed node has none.
+//! The leave message is delayed until the node has left its groups (NODE-02), because a group needs
+//! the node's connections to transfer leadership.
 //!
 //! # Invariants
 //!
 //! - INV-NODE-1: after a step the work queue and all scratch outboxes are empty.
 //! - INV-NODE-2: a step passes at most [`limits::HOPS`] internal events.
 
+mod events;
 mod inspect;
 mod route;
-mod vocabulary;
 
 use alloc::collections::VecDeque;
 
+use self::events::StepOutput;
+pub use self::events::{Action, Event, Output};
 use self::route::Internal;
-use self::vocabulary::Vocabulary;
-pub use self::vocabulary::{Action, Event, Output};
 use crate::{
+    budget::Budget,
     core::{Core, Outbox},
     discovery::{self, Catalog, Discovery, EndpointAddr, Tombstone},
+    eventual::{self, Collection, Replicas},
     functions::{self, Functions},
     groups::{self, Groups},
-    ids::{NetworkId, PeerId},
+    ids::{GroupId, NetworkId, PeerId},
     limits,
     links::{self, Links, Paths},
     reach::{self, Reach},
@@ -54,14 +57,14 @@ use crate::{
     why::{Findings, Question, Reason, What, Why},
 };
 
-/// The configuration of a node, by its cores.
+/// The configuration of a node, grouped by core.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
     /// The configuration of discovery.
     pub discovery: discovery::Config,
 }
 
-/// One participant of a network. See the module's documentation.
+/// The sans-I/O state machine of one node in a network. See the module's documentation.
 #[derive(Debug)]
 pub struct Node {
     links: Links,
@@ -70,13 +73,15 @@ pub struct Node {
     streams: Streams,
     functions: Functions,
     groups: Groups,
-    /// The farewell, which goes out once every group has been left.
-    farewell: Option<Tombstone>,
+    eventual: Replicas,
+    budget: Budget,
+    /// The leave message, which is sent once the node has left every group.
+    leave_message: Option<Tombstone>,
     work: VecDeque<Internal>,
     scratch: Scratch,
 }
 
-/// One reusable outbox per child.
+/// One reusable action buffer for each core.
 #[derive(Debug, Default)]
 struct Scratch {
     links: Outbox<links::Action>,
@@ -85,11 +90,12 @@ struct Scratch {
     streams: Outbox<streams::Action>,
     functions: Outbox<functions::Action>,
     groups: Outbox<groups::Action>,
+    eventual: Outbox<eventual::Action>,
 }
 
 impl Node {
-    /// A node that knows nobody. All its randomness comes from `seed`; its first event must be
-    /// [`Event::LocalEntry`].
+    /// Creates a node with no known peers. All its randomness derives from `seed`. Its first event
+    /// must be [`Event::LocalEntry`].
     #[must_use]
     pub fn new(config: Config, network: NetworkId, me: PeerId, seed: [u8; 32], now: Now) -> Self {
         let rng = Rng::new(seed);
@@ -101,20 +107,50 @@ impl Node {
             streams: Streams::new(me, rng.fork("streams")),
             functions: Functions::new(),
             groups: Groups::new(me, rng.fork("groups")),
-            farewell: None,
+            eventual: Replicas::new(me, rng.fork("eventual")),
+            budget: Budget::NONE,
+            leave_message: None,
             work: VecDeque::new(),
             scratch: Scratch::default(),
         }
     }
 
-    /// The catalog: all that is known of peers.
+    /// Lets stream windows, replay buffers, call streams and snapshot transfers grow with the
+    /// bandwidth-delay product, within `bytes` in total. Without a budget they keep their
+    /// configured sizes. Call this before the first event.
+    ///
+    /// When memory is short, windows also shrink below their defaults. The host then has to follow
+    /// [`streams::Report::Window`], unless it reports every consumed batch at once.
+    #[must_use]
+    pub fn with_memory_budget(mut self, bytes: u64) -> Self {
+        self.budget = Budget::new(bytes);
+        self.streams.set_budget(self.budget.clone());
+        self.functions.set_budget(self.budget.clone());
+        self.groups.set_budget(self.budget.clone());
+        self
+    }
+
+    /// Returns the bytes of the [memory budget](Self::with_memory_budget) that hold data or are
+    /// promised to peers as credit.
+    #[must_use]
+    pub fn memory_reserved(&self) -> u64 {
+        self.budget.used()
+    }
+
+    /// Returns the catalog of known peers.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         self.discovery.catalog()
     }
 
-    /// Why the streams, functions and groups of a name are connected, or are not: what the cores know at
-    /// `now`.
+    /// Returns this node's replica of an eventual collection, while it is open.
+    #[must_use]
+    pub fn eventual(&self, collection: &GroupId) -> Option<&Collection> {
+        self.eventual.get(collection)
+    }
+
+    /// Explains why the streams, functions and groups with a given name are or are not connected,
+    /// from local state.
     #[must_use]
     pub fn why(&self, now: Now, question: &Question) -> Why {
         let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
@@ -123,7 +159,12 @@ impl Node {
         let mut topics = self.streams.why(env, question, &link);
         let calls = functions::Env { now, catalog, paths };
         topics.extend(self.functions.why(calls, question, &link));
-        topics.extend(self.groups.why(groups::Env { now, catalog, paths }, question, &link));
+        let mut of_groups = question.clone();
+        of_groups.groups.retain(|id| self.eventual(id).is_none());
+        topics.extend(self.groups.why(groups::Env { now, catalog, paths }, &of_groups, &link));
+        topics.extend(question.groups.iter().filter_map(|id| {
+            Some(self.eventual(id)?.why(eventual::Env { now, catalog, paths }, *id, &link))
+        }));
         if topics.is_empty() {
             let mut others = Findings::default();
             Streams::others(env, &question.name, &mut others);
@@ -139,7 +180,8 @@ impl Node {
         Why { name: question.name.clone(), topics, known, unheard: unheard.into_inner() }
     }
 
-    /// Milliseconds to add to the dates of our entry; see [`Discovery::date_correction`].
+    /// Returns the milliseconds to add to the timestamps of this node's peer record; see
+    /// [`Discovery::date_correction`].
     #[must_use]
     pub const fn date_correction(&self) -> i64 {
         self.discovery.date_correction()
@@ -151,7 +193,7 @@ impl Node {
         self.discovery.clock_ahead()
     }
 
-    /// The admitted links.
+    /// Returns the established connections.
     #[must_use]
     pub const fn paths(&self) -> &Paths {
         self.links.paths()
@@ -176,7 +218,7 @@ impl Node {
         self.links.is_missing_member(peer)
     }
 
-    fn with_discovery<O: Vocabulary>(
+    fn with_discovery<O: StepOutput>(
         &mut self,
         now: Now,
         out: &mut Outbox<O>,
@@ -189,7 +231,7 @@ impl Node {
         }
     }
 
-    fn with_links<O: Vocabulary>(
+    fn with_links<O: StepOutput>(
         &mut self,
         now: Now,
         out: &mut Outbox<O>,
@@ -202,7 +244,7 @@ impl Node {
         }
     }
 
-    fn tell_reach<O: Vocabulary>(&mut self, now: Now, event: reach::Event, out: &mut Outbox<O>) {
+    fn handle_reach<O: StepOutput>(&mut self, now: Now, event: reach::Event, out: &mut Outbox<O>) {
         let (catalog, paths, policy) =
             (self.discovery.catalog(), self.links.paths(), self.links.policy());
         self.reach.handle(
@@ -215,7 +257,7 @@ impl Node {
         }
     }
 
-    fn with_groups<O: Vocabulary>(
+    fn with_groups<O: StepOutput>(
         &mut self,
         now: Now,
         out: &mut Outbox<O>,
@@ -228,27 +270,58 @@ impl Node {
             out.extend(O::group(report));
         }
         for action in self.scratch.groups.drain() {
-            route::from_groups(action, &mut self.farewell, &mut self.work, out);
+            route::from_groups(action, &mut self.leave_message, &mut self.work, out);
         }
     }
 
-    /// Does a step like [`handle`](Core::handle), and outputs the reports of cores as well.
-    pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
-        self.take_in(now, event, out);
+    fn with_eventual<O: StepOutput>(
+        &mut self,
+        now: Now,
+        out: &mut Outbox<O>,
+        act: impl FnOnce(&mut Replicas, eventual::Env<'_>, &mut Outbox<eventual::Action>),
+    ) {
+        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
+        act(&mut self.eventual, eventual::Env { now, catalog, paths }, &mut self.scratch.eventual);
+        for action in self.scratch.eventual.drain() {
+            route::from_eventual(action, &mut self.work, out);
+        }
     }
 
-    fn take_in<O: Vocabulary>(&mut self, now: Now, event: Event, out: &mut Outbox<O>) {
+    fn handle_functions<O: StepOutput>(
+        &mut self,
+        now: Now,
+        event: functions::Event,
+        out: &mut Outbox<O>,
+    ) {
+        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
+        let env = functions::Env { now, catalog, paths };
+        self.functions.handle(env, event, &mut self.scratch.functions);
+        for action in self.scratch.functions.drain() {
+            route::from_functions(action, &mut self.work);
+        }
+        while let Some(report) = self.functions.report() {
+            out.extend(O::call(report));
+        }
+    }
+
+    /// Handles an event like [`handle`](Core::handle), and also outputs the reports of the cores.
+    pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
+        self.process(now, event, out);
+    }
+
+    fn process<O: StepOutput>(&mut self, now: Now, event: Event, out: &mut Outbox<O>) {
         debug_assert!(self.work.is_empty(), "INV-NODE-1");
-        route::enter(event, self.links.is_steered(), &mut self.farewell, &mut self.work);
-        self.work_off(now, out);
+        route::enter(event, self.links.is_steered(), &mut self.leave_message, &mut self.work);
+        self.drain_work(now, out);
         // Last, so that groups know the peers that a search found before they learn of its end.
         while self.discovery.is_search_stale() {
             self.work.push_back(Internal::SearchStatus);
-            self.work_off(now, out);
+            self.drain_work(now, out);
         }
+        self.streams.watch_budget(now.mono);
     }
 
-    fn with_streams<O: Vocabulary>(
+    fn with_streams<O: StepOutput>(
         &mut self,
         now: Now,
         out: &mut Outbox<O>,
@@ -263,15 +336,15 @@ impl Node {
         };
         for action in self.scratch.streams.drain() {
             if matches!(action, streams::Action::Finished(_) | streams::Action::Deliver(_)) {
-                // Reports on a producer's last items go out before the word that it has finished, and
-                // spans before their items.
+                // Reports about a producer's last items precede its `Finished` action, and spans
+                // precede their items.
                 reports(&mut self.streams, out);
             }
             route::from_streams(action, &mut self.work, out);
         }
         reports(&mut self.streams, out);
         while let Some(event) = self.streams.call() {
-            self.work.push_back(Internal::Functions(event.into()));
+            self.work.push_back(Internal::Forwarded(event));
         }
     }
 }
@@ -282,23 +355,26 @@ impl Core for Node {
     type Action = Action;
 
     fn handle(&mut self, now: Now, event: Event, out: &mut Outbox<Action>) {
-        self.take_in(now, event, out);
+        self.process(now, event, out);
     }
 
     fn deadline(&self) -> Option<Instant> {
         let below = [self.links.deadline(), self.reach.deadline(), self.discovery.deadline()];
         let above = [self.streams.deadline(), self.functions.deadline(), self.groups.deadline()];
-        earliest([earliest(below), earliest(above)])
+        earliest([earliest(below), earliest(above), self.eventual.deadline()])
     }
 }
 
 impl Node {
-    /// Calls children until none has anything for another.
-    fn work_off<O: Vocabulary>(&mut self, now: Now, out: &mut Outbox<O>) {
+    /// Routes internal events between the cores until the work queue is empty.
+    fn drain_work<O: StepOutput>(&mut self, now: Now, out: &mut Outbox<O>) {
         let mut hops = 0;
         while let Some(internal) = self.work.pop_front() {
             hops += 1;
-            assert!(hops < limits::HOPS, "INV-NODE-2: cores feed each other for ever");
+            assert!(
+                hops < limits::HOPS,
+                "INV-NODE-2: events are routed between cores in an endless loop"
+            );
             match internal {
                 Internal::Links(event) => {
                     self.with_links(now, out, |links, env, out| links.handle(env, event, out));
@@ -306,7 +382,7 @@ impl Node {
                 Internal::Steer(steer) => {
                     self.with_links(now, out, |links, env, out| links.steer(env, steer, out));
                 }
-                Internal::Reach(event) => self.tell_reach(now, event, out),
+                Internal::Reach(event) => self.handle_reach(now, event, out),
                 Internal::Retry => self.discovery.retry(now.mono),
                 Internal::Discovery(event) => {
                     self.with_discovery(now, out, |it, env, out| it.handle(env, event, out));
@@ -331,21 +407,23 @@ impl Node {
                         streams.request(env, request, out);
                     });
                 }
-                Internal::Lend(peer, wanted) => {
-                    self.with_streams(now, out, |streams, env, out| {
-                        streams.lend(env, peer, wanted, out);
+                Internal::FunctionsWant(peer, wanted) => {
+                    self.with_links(now, out, |it, env, _| {
+                        it.want_for_functions(env, peer, wanted)
                     });
                 }
-                Internal::Functions(event) => {
-                    let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
-                    let env = functions::Env { now, catalog, paths };
-                    self.functions.handle(env, event, &mut self.scratch.functions);
-                    for action in self.scratch.functions.drain() {
-                        route::from_functions(action, &mut self.work);
-                    }
-                    while let Some(report) = self.functions.report() {
-                        out.extend(O::call(report));
-                    }
+                Internal::Functions(event) => self.handle_functions(now, event, out),
+                Internal::Eventual(event) => {
+                    self.with_eventual(now, out, |it, env, out| it.handle(env, event, out));
+                }
+                Internal::EventualWant(peer, on) => {
+                    self.with_links(now, out, |it, env, _| it.want_for_eventual(env, peer, on));
+                }
+                Internal::EventualOpened(opened) => {
+                    self.with_eventual(now, out, |it, env, out| it.on_opened(env, opened, out));
+                }
+                Internal::Forwarded(event) => {
+                    self.work.push_front(route::forwarded(event, |it| self.eventual.owns(it)));
                 }
                 Internal::Groups(event) => {
                     self.with_groups(now, out, |groups, env, out| groups.handle(env, event, out));

@@ -1,30 +1,33 @@
-//! Admitted links as siblings see them, and the reasons for which links end and dials fail.
+//! The other cores' view of the established connections, and the reasons for disconnects and failed
+//! dials.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use crate::{
     ids::{LinkId, PeerId, Side},
+    limits,
     wire::CloseCode,
 };
 
-/// Why a link or a channel went down.
+/// The reason why a connection or channel closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DownReason {
-    /// The other end closed it with this code.
+    /// The peer closed it with this code.
     Closed(CloseCode),
-    /// We closed it with this code.
+    /// This node closed it with this code.
     Local(CloseCode),
-    /// Nothing was heard for too long.
+    /// The connection timed out.
     Timeout,
-    /// The other end lost its state, or the transport failed.
+    /// The peer lost its connection state, or the transport failed.
     Lost,
-    /// The other end finished its direction (channels only).
+    /// The peer finished sending on the channel. Not used for connections.
     Finished,
 }
 
 impl DownReason {
-    /// True if another link between the same two processes is about to take over (REACH-16).
+    /// Returns true if the connection is migrating to another path between the same two processes
+    /// (REACH-16).
     pub(crate) const fn is_move(self) -> bool {
         matches!(self, Self::Closed(CloseCode::MOVED) | Self::Local(CloseCode::MOVED))
     }
@@ -36,72 +39,141 @@ pub enum DialError {
     /// No address is known for the peer.
     #[error("no address is known for the peer")]
     NoAddress,
-    /// Nobody answered in time.
-    #[error("nobody answered in time")]
+    /// The connection attempt timed out.
+    #[error("the connection attempt timed out")]
     Timeout,
-    /// Somebody answered who is not the peer.
-    #[error("another peer answered at that address")]
+    /// A different peer answered at that address.
+    #[error("a different peer answered at that address")]
     WrongPeer,
     /// The other end closed the connection with this code.
     #[error("the peer closed the connection: {0}")]
     Closed(CloseCode),
     /// The local transport could not dial.
-    #[error("the transport could not dial")]
+    #[error("the local transport could not start the connection")]
     Transport,
 }
 
-/// The admitted links, one per peer: a read-only view for siblings.
+/// A read-only view of the established connections, at most one per peer.
 #[derive(Clone, Debug, Default)]
 pub struct Paths {
-    pub(crate) by_peer: BTreeMap<PeerId, Path>,
+    by_peer: BTreeMap<PeerId, Path>,
+    min_rtts: BTreeMap<PeerId, MinRtt>,
 }
 
-/// An admitted link.
+/// The minimum of a connection's recent round-trip times, which excludes queueing delay.
+#[derive(Clone, Copy, Debug)]
+struct MinRtt {
+    /// The minimum of the current run of samples, and of the previous one.
+    runs: [Duration; 2],
+    samples: u32,
+}
+
+impl MinRtt {
+    fn get(&self) -> Duration {
+        self.runs[0].min(self.runs[1])
+    }
+
+    fn sample(&mut self, rtt: Duration) {
+        self.samples = (self.samples + 1) % limits::RTT_SAMPLES;
+        // A short path keeps its minimum: there, lasting delay comes from busy processors.
+        if self.samples == 0 && self.get() >= limits::LONG_PATH_RTT {
+            self.runs = [rtt, self.runs[0]];
+        }
+        self.runs[0] = self.runs[0].min(rtt);
+    }
+}
+
+/// An established and admitted connection to a peer.
 #[derive(Clone, Copy, Debug)]
 pub struct Path {
-    /// The link.
+    /// The id of the connection.
     pub link: LinkId,
     /// The smoothed round-trip time.
     pub rtt: Duration,
-    /// The end that dialled.
+    /// Whether this node dialled or accepted the connection.
     pub side: Side,
 }
 
 impl Paths {
-    /// The link to a peer, if one is admitted.
+    /// Returns the connection to a peer, if there is one.
     #[must_use]
     pub fn get(&self, peer: &PeerId) -> Option<&Path> {
         self.by_peer.get(peer)
     }
 
-    /// The round-trip time to a peer, if there is a link.
+    /// Returns the round-trip time to a peer, if it is connected.
     #[must_use]
     pub fn rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.by_peer.get(peer).map(|path| path.rtt)
     }
 
-    /// All admitted links in the order of their peers.
+    /// Returns the minimum round-trip time to a peer, if it is long enough for windows to grow.
+    pub(crate) fn long_rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.min_rtts.get(peer).map(MinRtt::get).filter(|rtt| *rtt >= limits::LONG_PATH_RTT)
+    }
+
+    /// Records a round-trip time. Returns false if `link` is not the peer's admitted link.
+    pub(crate) fn sample_rtt(&mut self, peer: &PeerId, link: LinkId, rtt: Duration) -> bool {
+        let Some(path) = self.by_peer.get_mut(peer).filter(|path| path.link == link) else {
+            return false;
+        };
+        path.rtt = rtt;
+        if let Some(min) = self.min_rtts.get_mut(peer) {
+            min.sample(rtt);
+        }
+        true
+    }
+
+    /// Returns all connections, ordered by peer id.
     pub fn iter(&self) -> impl Iterator<Item = (&PeerId, &Path)> {
         self.by_peer.iter()
     }
 
-    /// The number of admitted links.
+    /// Returns the number of connections.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_peer.len()
     }
 
-    /// True if there is no link.
+    /// Returns true if there are no connections.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_peer.is_empty()
     }
 
-    /// Adds or removes a path by hand: for tests of siblings.
+    /// Adds, replaces or removes the path to a peer.
     pub fn set(&mut self, peer: PeerId, path: Option<Path>) {
         match path {
-            Some(path) => self.by_peer.insert(peer, path),
-            None => self.by_peer.remove(&peer),
-        };
+            Some(path) => {
+                self.by_peer.insert(peer, path);
+                self.min_rtts.insert(peer, MinRtt { runs: [path.rtt; 2], samples: 0 });
+            }
+            None => {
+                self.by_peer.remove(&peer);
+                self.min_rtts.remove(&peer);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns `long_rtt` in milliseconds after a link came up with `first` and `count` samples of `later`.
+    fn long_rtt(first: u64, later: u64, count: u32) -> Option<u128> {
+        let (mut paths, peer, link) = (Paths::default(), PeerId::from_bytes([1; 32]), LinkId(1));
+        paths.set(peer, Some(Path { link, rtt: Duration::from_millis(first), side: Side::Dialer }));
+        (0..count)
+            .for_each(|_| assert!(paths.sample_rtt(&peer, link, Duration::from_millis(later))));
+        paths.long_rtt(&peer).map(|rtt| rtt.as_millis())
+    }
+
+    #[test]
+    fn win_01_the_minimum_rtt_ignores_queueing_and_follows_route_changes() {
+        assert_eq!(long_rtt(20, 90, limits::RTT_SAMPLES), Some(20));
+        assert_eq!(long_rtt(20, 90, 2 * limits::RTT_SAMPLES), Some(90));
+        assert_eq!(long_rtt(20, 1, 1), None);
+        assert_eq!(long_rtt(1, 20, 1_000), None);
     }
 }

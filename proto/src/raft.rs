@@ -1,63 +1,66 @@
-//! Raft: one log that all members of a lineage agree on.
+//! Raft consensus: one replicated log for all members of a cluster (a lineage).
 //!
 //! # Theory of operation
 //!
-//! A member follows a leader, or asks for votes, or leads. The leader appends what it is asked to,
-//! sends it to the others, and counts an entry as committed when a majority of the voters has it in
-//! a durable place. Everything a step decides is in its actions; the host carries messages, writes
-//! to a store, and applies committed entries.
+//! A member is a follower, a candidate or the leader. The leader appends proposals, replicates
+//! them, and commits an entry once a quorum of voters has stored it durably. Every decision of a
+//! step is returned as an action; the host delivers messages, writes to storage and applies
+//! committed entries. Members are identified by a replica id (`Seat`).
 //!
 //! ```text
-//!            election timeout            majority would            majority votes
+//!            election timeout            pre-vote granted          majority votes
 //! Follower ───────────────► PreCandidate ────────────► Candidate ───────────────► Leader
 //!    ▲  ▲                        │                         │                        │
 //!    │  └────────────────────────┴─── a leader is heard ───┘                        │
 //!    └──────────────────────── a higher term, or no majority heard ─────────────────┘
 //! ```
 //!
-//! **Runs.** Entries travel and are kept as [`Run`]s: contiguous entries of one term whose bytes are
-//! written once and shared by the log, the store and every message. A batch of a thousand commands
-//! costs each step as much as one.
+//! **Runs.** Entries are sent and stored as [`Run`]s: contiguous entries of one term whose bytes
+//! are shared by the log, the storage and every message. A batch of a thousand commands costs a
+//! step as much as one command.
 //!
-//! **Durability** (RAFT-05). What a message promises is on disk before it leaves: votes wait for
-//! their write, and an acknowledgement says how much of the log survives a crash. A leader sends
-//! entries while it writes them itself, and its own copy counts when the write is done. Writes are
-//! named by tickets, and a completed write is matched to the log as it is now, so a late one says
-//! nothing about entries that replaced it. Members without a disk write nothing.
+//! **Durability** (RAFT-05). A message is sent only after the state that it promises is on disk:
+//! votes wait for their write, and an acknowledgement reports the durable index. The leader
+//! replicates entries while it writes them, and its own copy counts once the write completes.
+//! Writes are numbered (`Ticket`), and a completed write is checked against the current log, so it
+//! never counts for entries that replaced its own. In-memory members write nothing.
 //!
-//! **Elections** (RAFT-01 to 04). Pre-vote, so that a member that comes back does not disturb;
-//! stickiness, so that one that hears a leader does not help to topple it; check-quorum, so that a
-//! leader that nobody hears gives up.
+//! **Elections** (RAFT-01 to 04). Pre-vote keeps a returning member from disrupting the cluster.
+//! Leader stickiness keeps a member that hears a leader from voting against it. Check-quorum makes
+//! a leader step down when it loses its quorum.
 //!
-//! **Voters** (RAFT-07 to 12) are data in the log. Every change is joint but for the one that leaves a
-//! set of one. Learners are known to the leader only, and get committed entries only. While the log
-//! holds no command there is one voter; the change that brings the others follows the first command
-//! in the same step.
+//! **Voters** (RAFT-07 to 12) are stored in the log. Every membership change uses joint consensus,
+//! except one that starts from a single voter. Only the leader knows the learners, and sends them
+//! committed entries only. There is one voter until the log holds a command; the change that adds
+//! the others follows the first command in the same step.
 //!
-//! **Reads** (RAFT-13). A leader that has committed in its term knows that its commit index covers
-//! every acknowledged write; a majority that answers a round proves that it still led when the
-//! round began. Reads that wait share one round; those of followers are asked of the leader.
+//! **Reads** (RAFT-13) use ReadIndex. Once a leader has committed an entry in its term, its commit
+//! index covers every acknowledged write. A quorum of responses to a heartbeat round proves that it
+//! was still the leader when the round began. Pending reads share one round, and followers ask the
+//! leader.
 //!
 //! # Invariants
 //!
-//! - INV-RAFT-1: at most one leader per term. INV-RAFT-2: logs with an equal entry are equal up to it.
-//! - INV-RAFT-3: a leader holds every committed entry. INV-RAFT-4: commit and term never fall.
-//! - INV-RAFT-5: nothing up to the commit index is ever cut off (asserted).
+//! - INV-RAFT-1: at most one leader per term.
+//! - INV-RAFT-2: two logs that share an entry are identical up to it.
+//! - INV-RAFT-3: a leader holds every committed entry.
+//! - INV-RAFT-4: the commit index and the term never decrease.
+//! - INV-RAFT-5: committed entries are never truncated (asserted).
 //!
 //! References: D. Ongaro, *Consensus: Bridging Theory and Practice* (2014), by section; rules
 //! RAFT-nn in `docs/spec/raft.md`.
 
-mod directive;
+mod deferred_replication;
 mod election;
 mod follower;
-mod fork;
+mod forced_recovery;
+mod internal_events;
 mod log;
 mod membership;
 mod progress;
-mod read;
+mod read_index;
 mod replication;
 mod store;
-mod thrift;
 mod vocabulary;
 mod voters;
 
@@ -67,10 +70,10 @@ use alloc::{
 };
 use core::time::Duration;
 
-pub(crate) use self::directive::Directive;
+pub(crate) use self::internal_events::InternalEvent;
 use self::{
-    election::Ballot, follower::Owed, read::Reads, replication::Leader, store::Store,
-    voters::History,
+    election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
+    store::Store, voters::MembershipLog,
 };
 pub use self::{
     log::Log,
@@ -92,23 +95,23 @@ use crate::{
 #[derive(Debug)]
 enum State {
     Follower,
-    PreCandidate(Ballot),
-    Candidate(Ballot),
+    PreCandidate(VoteTally),
+    Candidate(VoteTally),
     Leader(Leader),
 }
 
-/// Content of the store when a member starts.
+/// The persistent state that a member starts from.
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
-    /// Term and vote.
+    /// The current term and vote.
     pub hard: HardState,
-    /// The snapshot that the log begins behind.
+    /// The snapshot that precedes the first log entry.
     pub base: Snapshot,
-    /// The log's entries behind `base`.
+    /// The log entries after `base`.
     pub runs: Vec<Run>,
 }
 
-/// A linked member.
+/// A connected member of the cluster.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     can_vote: bool,
@@ -116,18 +119,18 @@ struct Peer {
     heartbeat: Duration,
 }
 
-/// One member of one lineage. See the module's documentation.
+/// The Raft state machine of one cluster member. See the module's documentation.
 #[derive(Debug)]
 pub struct Raft {
     config: Config,
     rng: Rng,
     hard: HardState,
     log: Log,
-    history: History,
+    memberships: MembershipLog,
     commit: LogIndex,
     state: State,
     leader: Option<Seat>,
-    /// When the leader was heard last.
+    /// When this member last heard from the leader.
     heard: Option<Instant>,
     /// When this member voted in an election that has no known winner yet.
     voted: Option<Instant>,
@@ -135,39 +138,42 @@ pub struct Raft {
     log_limit: u64,
     /// The last entry up to which the log is known to agree with the present leader's.
     verified: LogIndex,
-    owed: Owed,
-    /// The present election timeout, with its jitter, and when it ends.
-    patience: Duration,
+    pending_ack: PendingAck,
+    /// The current election timeout, including jitter.
+    randomized_timeout: Duration,
     election_at: Instant,
-    /// Silence that the leader's heartbeat calls for, however short our election timeout.
-    beats: Duration,
+    /// The minimum election timeout that the leader's heartbeat interval requires.
+    min_leader_timeout: Duration,
     /// True while the host does not let this member lead (GRP-57).
-    stands_back: bool,
-    /// True if spare voters get their entries together (RAFT-22).
+    leadership_blocked: bool,
+    /// True if entries for voters outside the fastest quorum are batched (RAFT-22).
     thrifty: bool,
+    /// The initial send allowance in bytes for each follower, until its channel reports free room.
+    /// Unlimited if pacing is off.
+    first_channel_room: usize,
     peers: BTreeMap<Seat, Peer>,
-    /// Seats under which peers can be reached, in whatever lineage.
-    met: BTreeSet<Seat>,
+    /// The replica ids of all connected peers, in any cluster of the group.
+    known_replicas: BTreeSet<Seat>,
     store: Store,
     reads: Reads,
     reported: (Role, Term, Option<Seat>),
 }
 
 impl Raft {
-    /// A member with what its store holds; an empty one has [`Stored::default`].
+    /// Creates a member from its persistent state, which is [`Stored::default`] for a new member.
     #[must_use]
     pub fn new(config: Config, mut stored: Stored, mut rng: Rng, now: Instant) -> Self {
-        // An empty store is told whose log it keeps with the first write.
+        // Empty storage gets its cluster id with the first write.
         let unnamed = config.durable && stored.base.lineage != config.lineage;
         stored.base.lineage = config.lineage;
         let named = unnamed.then(|| stored.base.clone());
         let reads = Reads::new(rng.next_u64());
         let mut log = Log::behind(stored.base.last, stored.base.commands);
         let commit = stored.base.last.index;
-        let mut history = History::new(commit.0, stored.base.membership);
+        let mut memberships = MembershipLog::new(commit.0, stored.base.membership);
         for run in stored.runs {
             if let Some(membership) = membership_of(&run) {
-                history.push(run.first.0, membership);
+                memberships.push(run.first.0, membership);
             }
             log.append(run);
         }
@@ -178,7 +184,7 @@ impl Raft {
             rng,
             hard: stored.hard,
             log,
-            history,
+            memberships,
             commit,
             state: State::Follower,
             leader: None,
@@ -186,20 +192,21 @@ impl Raft {
             voted: None,
             log_limit: limits::LOG_BYTES,
             verified: commit,
-            owed: Owed::default(),
-            patience: Duration::ZERO,
+            pending_ack: PendingAck::default(),
+            randomized_timeout: Duration::ZERO,
             election_at: now,
-            beats: Duration::ZERO,
-            stands_back: false,
+            min_leader_timeout: Duration::ZERO,
+            leadership_blocked: false,
             thrifty: false,
+            first_channel_room: usize::MAX,
             peers: BTreeMap::new(),
-            met: BTreeSet::new(),
+            known_replicas: BTreeSet::new(),
             store,
             reads,
             reported: (Role::Follower, stored.hard.term, None),
         };
-        raft.rest(now);
-        let voters = raft.history.latest();
+        raft.reset_election_timer(now);
+        let voters = raft.memberships.latest();
         if !voters.is_joint() && voters.seats() == [raft.config.seat] {
             // A sole voter has no leader to wait for.
             raft.election_at = now;
@@ -207,7 +214,8 @@ impl Raft {
         raft
     }
 
-    /// The sole voter of a new lineage. It leads with the first timeout, which is due at once.
+    /// Bootstraps a new cluster with this member as its only voter. It becomes leader at the first
+    /// timeout, which is due immediately.
     #[must_use]
     pub fn found(config: Config, rng: Rng, now: Instant) -> Self {
         let membership = sole(config.seat);
@@ -225,13 +233,13 @@ impl Raft {
 
     // --- views -----------------------------------------------------------------------------
 
-    /// The seat of this member.
+    /// Returns this member's replica id.
     #[must_use]
     pub const fn seat(&self) -> Seat {
         self.config.seat
     }
 
-    /// The lineage that this member takes part in.
+    /// Returns the id of the cluster that this member belongs to.
     pub(crate) const fn lineage(&self) -> Lineage {
         self.config.lineage
     }
@@ -253,19 +261,19 @@ impl Raft {
         self.hard.term
     }
 
-    /// Term and vote.
+    /// The current term and vote.
     #[must_use]
     pub const fn hard_state(&self) -> HardState {
         self.hard
     }
 
-    /// The leader that this member follows; its own seat if it leads.
+    /// Returns the replica id of the current leader, which may be this member.
     #[must_use]
     pub const fn leader(&self) -> Option<Seat> {
         self.leader
     }
 
-    /// The log from behind the snapshot on.
+    /// Returns the log, which starts after the snapshot.
     #[must_use]
     pub const fn log(&self) -> &Log {
         &self.log
@@ -277,29 +285,28 @@ impl Raft {
         self.commit
     }
 
-    /// The last entry that survives a crash of this member.
+    /// Returns the index of the last entry that this member has stored durably.
     #[must_use]
     pub const fn durable(&self) -> LogIndex {
         if self.config.durable { self.store.durable() } else { self.log.last().index }
     }
 
-    /// The voters in force: the last set in the log, committed or not.
+    /// Returns the effective membership: the latest one in the log, committed or not.
     #[must_use]
     pub fn membership(&self) -> &Membership {
-        self.history.latest()
+        self.memberships.latest()
     }
 
-    /// The voters in force at an entry that is not below the last commit.
+    /// Returns the membership in effect at `index`, which must not be below the commit index.
     #[must_use]
     pub fn membership_at(&self, index: LogIndex) -> &Membership {
-        self.history.at(index.0)
+        self.memberships.at(index.0)
     }
 
-    /// True if this member is a voter by its own log: a voter set from the last committed one
-    /// onwards lists it.
+    /// Returns `true` if the last committed membership or a later one lists this member as a voter.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.history.lists(&self.config.seat)
+        self.memberships.lists(&self.config.seat)
     }
 
     /// Progress of every member, as the leader sees it; empty on other members.
@@ -320,14 +327,20 @@ impl Raft {
 
     // --- from the group around it ------------------------------------------------------------
 
-    /// RAFT-21: notes the heartbeat interval that a linked member has when it leads.
+    /// RAFT-21: records the heartbeat interval that a connected member uses as leader.
     pub(crate) fn note_heartbeat(&mut self, seat: &Seat, heartbeat: Duration) {
         if let Some(peer) = self.peers.get_mut(seat) {
             peer.heartbeat = heartbeat;
             if self.leader == Some(*seat) {
-                self.beats = beats(heartbeat);
+                self.min_leader_timeout = min_leader_timeout(heartbeat);
             }
         }
+    }
+
+    /// WIN-12: limits appends by the room that [`InternalEvent::Channel`] reports.
+    pub(crate) const fn paced(mut self) -> Self {
+        self.first_channel_room = limits::BOND_QUEUE_MIN as usize;
+        self
     }
 
     /// GRP-40: sets the log size at which a leader refuses proposals.
@@ -335,20 +348,21 @@ impl Raft {
         self.log_limit = bytes;
     }
 
-    /// True if a voter set from the last committed one onwards lists the seat.
-    pub(crate) fn counts_on(&self, seat: &Seat) -> bool {
-        self.history.lists(seat)
+    /// Returns `true` if the last committed membership or a later one lists this replica as a
+    /// voter.
+    pub(crate) fn is_voter(&self, seat: &Seat) -> bool {
+        self.memberships.lists(seat)
     }
 
-    /// True after [`stand_back`](Self::stand_back).
-    pub(crate) const fn stands_back(&self) -> bool {
-        self.stands_back
+    /// Returns `true` if [`block_leadership`](Self::block_leadership) currently keeps this member from leading.
+    pub(crate) const fn leadership_blocked(&self) -> bool {
+        self.leadership_blocked
     }
 
     /// GRP-57: keeps this member, the only voter of a log without commands, from leading, or lets
     /// it lead again. The actions that follow come with the next event.
-    pub(crate) fn stand_back(&mut self, back: bool, now: Instant) {
-        self.stands_back = back;
+    pub(crate) fn block_leadership(&mut self, back: bool, now: Instant) {
+        self.leadership_blocked = back;
         if !back {
             self.election_at = now;
         } else if matches!(self.state, State::Leader(_)) {
@@ -358,13 +372,13 @@ impl Raft {
 
     // --- shared ----------------------------------------------------------------------------
 
-    /// RAFT-09: true if the seat's peer is present under another seat.
+    /// RAFT-09: returns `true` if this replica's peer is connected with a different replica id.
     fn is_superseded(&self, seat: &Seat) -> bool {
         let of_peer = |id| Seat { peer: seat.peer, id };
         let all = of_peer(SeatId([0; 16]))..=of_peer(SeatId([u8::MAX; 16]));
         self.config.seat.peer == seat.peer && self.config.seat != *seat
             || self.peers.range(all.clone()).any(|(linked, _)| linked != seat)
-            || self.met.range(all).any(|met| met != seat)
+            || self.known_replicas.range(all).any(|known_replicas| known_replicas != seat)
     }
 
     fn send(&self, to: Seat, message: Message, out: &mut Outbox<Action>) {
@@ -380,15 +394,16 @@ impl Raft {
         }
         if !matches!(self.state, State::Follower) {
             self.state = State::Follower;
-            self.rest(now);
+            self.reset_election_timer(now);
         }
         self.leader = None;
         self.heard = None;
         self.verified = self.commit;
-        self.reads.unanswered();
+        self.reads.requeue();
     }
 
-    /// Raises the commit index up to `index` and hands the entries to the host.
+    /// Advances the commit index to `index`, and emits the newly committed entries for the host to
+    /// apply.
     fn commit_to(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
         let index = index.min(self.log.last().index);
         if index <= self.commit {
@@ -396,14 +411,14 @@ impl Raft {
         }
         let from = self.commit.next();
         self.commit = index;
-        self.history.commit(index.0);
+        self.memberships.commit(index.0);
         self.log.visit(from, index, usize::MAX, |run| out.push(Action::Apply(run)));
     }
 
-    /// Appends a run to log and store.
+    /// Appends a run of entries to the log and to the pending storage write.
     fn append(&mut self, run: Run) {
         if let Some(membership) = membership_of(&run) {
-            self.history.push(run.first.0, membership);
+            self.memberships.push(run.first.0, membership);
         }
         if self.config.durable {
             self.store.write.runs.push(run.clone());
@@ -428,29 +443,29 @@ impl Raft {
     fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Action>) {
         let heartbeat = self.peers.get(&seat).map_or(Duration::ZERO, |peer| peer.heartbeat);
         self.peers.insert(seat, Peer { can_vote, heartbeat });
-        self.survey(now);
+        self.sync_members(now);
         if self.leader == Some(seat) {
-            self.ask_reads(out);
+            self.request_read_index(out);
         }
     }
 
     fn on_unlinked(&mut self, seat: Seat, now: Instant) {
         self.peers.remove(&seat);
         self.reads.forget(seat);
-        self.survey(now);
+        self.sync_members(now);
         if self.leader == Some(seat) {
             // No leader is heard any more, so this member may vote for another (RAFT-03).
             self.leader = None;
             self.heard = None;
-            self.reads.unanswered();
+            self.reads.requeue();
             // The leader is gone: its slow heartbeat no longer prolongs the wait.
-            self.election_at = self.election_at.min(now + self.patience);
+            self.election_at = self.election_at.min(now + self.randomized_timeout);
         }
     }
 
     fn on_met(&mut self, seats: Vec<Seat>, now: Instant) {
-        self.met = seats.into_iter().collect();
-        self.survey(now);
+        self.known_replicas = seats.into_iter().collect();
+        self.sync_members(now);
     }
 
     fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Action>) {
@@ -480,7 +495,8 @@ impl Raft {
         }
     }
 
-    /// Ends a step: writes what was appended, commits what can be, sends the answer that is due.
+    /// Finishes a step: persists appended entries, advances the commit index and sends a pending
+    /// acknowledgement.
     fn settle(&mut self, now: Instant, out: &mut Outbox<Action>) {
         self.flush(out);
         if matches!(self.state, State::Leader(_)) {
@@ -508,14 +524,14 @@ impl Core for Raft {
             Event::Persisted(ticket) => self.on_persisted(ticket, now, out),
             Event::Propose { kind, count, origin, data, asker } => {
                 self.propose(kind, count, origin, data, out);
-                self.await_word(asker);
+                self.notify_on_commit(asker);
             }
             Event::Read { id } => self.on_read(id, out),
             Event::Compact(index) => self.on_compact(index),
             Event::Install { term, snapshot } => self.on_install(term, snapshot, now),
             Event::CanVote(can_vote) => {
                 self.config.can_vote = can_vote;
-                self.survey(now);
+                self.sync_members(now);
             }
             Event::Transfer(to) => self.on_transfer(to, now, out),
         }
@@ -534,7 +550,7 @@ fn membership_of(run: &Run) -> Option<Membership> {
     if run.kind == Kind::Membership { vocabulary::decode(&run.data) } else { None }
 }
 
-/// RAFT-21: silence of a leader to put up with, given its heartbeat.
-fn beats(heartbeat: Duration) -> Duration {
+/// RAFT-21: returns the minimum election timeout for a leader with this heartbeat interval.
+fn min_leader_timeout(heartbeat: Duration) -> Duration {
     heartbeat.min(limits::HEARTBEAT).saturating_mul(limits::BEATS)
 }

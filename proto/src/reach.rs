@@ -1,82 +1,88 @@
-//! Reach: how a node gets to peers behind NATs and firewalls, and stays reachable when it moves.
+//! NAT traversal: connects to peers behind NATs and firewalls, and keeps a node reachable when its
+//! address changes.
 //!
 //! # Theory of operation
 //!
-//! Links decide *whom* to dial; this core decides *how*. It stands between their dials and the transport:
+//! The links core decides *whom* to dial, and this core decides *how*. It sits between the links
+//! core and the transport, and tries these steps:
 //!
 //! ```text
-//!   at once      A ════════════ QUIC ═══════════► P     the addresses of P's entry
-//!   a call       A ── CALL ──► R ── CALL ──► P          R, a neighbour of both, tells each where it sees the other
-//!   a round      A ◄═══════════ QUIC ═══════════► P     both dial at one moment, which opens both NATs
-//!   a tunnel     A ══ PACKET ═ R ═ PACKET ══► P         QUIC end to end, inside the channels of the call
+//!   direct dial   A ════════════ QUIC ═══════════► P   the addresses in P's entry
+//!   introduction  A ── CALL ──► R ── RING ──► P        R, a neighbour of both, passes on the observed addresses
+//!   hole punch    A ◄═══════════ QUIC ═══════════► P   both dial at the same time, which opens both NATs
+//!   relay tunnel  A ══ PACKET ═ R ═ PACKET ══► P       end-to-end QUIC inside the introduction's channels
 //! ```
 //!
-//! The first link wins. One that is relayed, or that ran over an address which the node has lost, is replaced by a second
-//! link as soon as there is a better one; nothing is switched below QUIC.
+//! The API calls an introduction a *call* and one hole punching attempt a *round*. The first link
+//! wins. A link that is relayed, or that used an address which the node has lost, is replaced by a
+//! new link as soon as a better path exists. Paths are never switched underneath QUIC.
 //!
-//! | file | job |
+//! | file | purpose |
 //! |---|---|
-//! | `neighbours` | the admitted links, and the way of each |
-//! | `addresses`, `votes`, `checks` | the node's own addresses, and whether others can dial them |
-//! | `advert` | the part of the node's entry that says so, and the peers that take its calls |
-//! | `attempts` | one try to get a link: which way when |
-//! | `calls`, `rounds` | both ends of a call |
-//! | `relay` | the middle of a call |
-//! | `moves` | changes of address, and sleep |
+//! | `neighbours` | the admitted links and their paths |
+//! | `addresses`, `address_votes`, `checks` | the node's own addresses, and whether peers can dial them |
+//! | `advert` | the addresses and relays that the node advertises |
+//! | `attempts`, `race` | the order in which paths and addresses are tried |
+//! | `introductions`, `hole_punching` | the caller and the callee of an introduction |
+//! | `relay`, `signalling` | the introducer, and the channels that it connects |
+//! | `migration`, `flow` | address changes and system sleep |
 //!
-//! A host takes part by naming [`Abilities::REACH`](crate::discovery::Abilities::REACH) in its entry, sending
-//! [`Request`]s and carrying out [`Report`]s. Without that ability dials go straight to the transport.
+//! A driver opts in by setting [`Abilities::REACH`](crate::discovery::Abilities::REACH) in its
+//! entry, sending [`Request`]s and executing [`Report`]s. Otherwise dials go straight to the
+//! transport.
 //!
 //! # Invariants
 //!
-//! - INV-REACH-1: an address behind a closed NAT gets packets only inside rounds.
-//! - INV-REACH-2: a relayed pair lives only while both of its links do.
-//! - INV-REACH-3: no node is made to send to a host that the peer neither signed nor was seen at.
+//! - INV-REACH-1: an address behind a closed NAT receives packets only during hole punching.
+//! - INV-REACH-2: a relayed link exists only while both links to the relay do.
+//! - INV-REACH-3: a peer can only make a node send to a host that the peer signed or was observed
+//!   at.
 //!
-//! References: `docs/spec/reach.md`; RFC 4787 (kinds of NAT), RFC 8445 (kinds of addresses).
+//! References: `docs/spec/reach.md`, RFC 4787 (NAT behaviour) and RFC 8445 (candidate types).
 
+mod address_votes;
 mod addresses;
-mod advert;
-mod attempts;
-mod bucket;
-mod calls;
-mod checks;
+mod advertisement;
+mod connect_attempts;
 mod context;
+mod events;
 pub mod flow;
 pub(crate) mod frames;
-mod legs;
-mod moves;
+mod hole_punching;
+mod introductions;
+mod migration;
 mod neighbours;
+pub mod race;
+mod reachability_checks;
 mod relay;
-mod rounds;
+mod signalling;
 mod status;
 #[cfg(test)]
 mod tests;
-mod vocabulary;
-mod votes;
+mod token_bucket;
 
 use alloc::collections::BTreeMap;
 
-pub(crate) use self::vocabulary::{Action, Env, Event};
-pub(crate) use self::votes::is_private;
+pub use self::address_votes::is_private;
+pub(crate) use self::events::{Action, Env, Event};
 use self::{
     addresses::Addresses,
-    advert::Publisher,
-    attempts::Attempt,
-    calls::Calls,
-    checks::Checks,
+    advertisement::Publisher,
+    connect_attempts::Attempt,
     context::{Cx, Timer},
-    legs::Legs,
+    hole_punching::Rounds,
+    introductions::Calls,
     neighbours::Neighbours,
+    reachability_checks::Checks,
     relay::Relay,
-    rounds::Rounds,
+    signalling::Legs,
 };
 pub use self::{
+    events::{Advert, Config, Counter, Report, Request, Route},
     status::{ParseRelayModeError, Reachability, RelayMode, Way},
-    vocabulary::{Advert, Config, Counter, Report, Request, Route},
 };
 use crate::{
-    channels::News,
+    channels::ChannelEvent,
     core::Outbox,
     ids::{ChannelId, LinkId, PeerId},
     paths::DownReason,
@@ -85,7 +91,7 @@ use crate::{
     wire::{self, CloseCode, Frame},
 };
 
-/// The core of reach. See the module's documentation.
+/// The NAT traversal state machine of one node.
 #[derive(Debug)]
 pub(crate) struct Reach {
     mode: RelayMode,
@@ -134,7 +140,7 @@ impl Reach {
             Event::Closed(link) => self.on_closed(link, cx),
             Event::PeerChanged(peer) => self.on_peer_changed(peer, cx),
             Event::Control { peer, link, frame } => self.on_control(peer, link, &frame, cx),
-            Event::Channel(channel, news) => self.on_channel(channel, news, cx),
+            Event::Channel(channel, event) => self.on_channel(channel, event, cx),
             Event::Shutdown => self.relay.close(&mut self.legs, cx),
         }
     }
@@ -148,7 +154,7 @@ impl Reach {
             match timer {
                 Timer::Review => self.review(cx),
                 Timer::Check => self.ask_for_check(cx),
-                Timer::Attempt(peer) => self.go_on(peer, cx),
+                Timer::Attempt(peer) => self.advance_attempt(peer, cx),
                 Timer::Improve(peer) => self.improve(peer, cx),
                 Timer::Lease(peer) => self.end_lease(peer, cx),
                 Timer::Punch(channel) => self.punch(channel, cx),
@@ -195,30 +201,32 @@ impl Reach {
         }
     }
 
-    fn on_channel(&mut self, channel: ChannelId, news: News, cx: &mut Cx<'_>) {
-        match news {
-            News::Accepted(peer) => self.on_accepted(channel, peer, cx),
-            News::Drained(bytes) => self.legs.drained(channel, bytes),
-            News::Data(mut chunk) => {
+    fn on_channel(&mut self, channel: ChannelId, event: ChannelEvent, cx: &mut Cx<'_>) {
+        match event {
+            ChannelEvent::Accepted(peer) => self.on_accepted(channel, peer, cx),
+            ChannelEvent::Drained(bytes) => self.legs.drained(channel, bytes),
+            ChannelEvent::Data(mut chunk) => {
                 while let Some(read) = self.legs.read(channel, &mut chunk) {
                     if let Err(code) = read.and_then(|frame| self.on_frame(channel, frame, cx)) {
-                        self.hang_up(channel, code, cx);
+                        self.close_introduction(channel, code, cx);
                     }
                 }
             }
-            News::Down(reason) => {
-                // The loss of a relay, unlike its word that the peer is gone, leaves hope for another way (REACH-16).
+            ChannelEvent::Down(reason) => {
+                // If the relay was lost, another path may still work. If it closed the channel, the
+                // peer is gone (REACH-16).
                 let lost_relay = match reason {
                     DownReason::Closed(code) | DownReason::Local(code) => code == CloseCode::MOVED,
                     _ => !self.relay.has(channel),
                 };
                 let code = if lost_relay { CloseCode::MOVED } else { CloseCode::UNEXPECTED };
-                self.hang_up(channel, code, cx);
+                self.close_introduction(channel, code, cx);
             }
         }
     }
 
-    /// Hands a frame to the end or to the middle of a call. An error is the code with which the call ends.
+    /// Dispatches a frame of an introduction to the relay or to the endpoint logic. An error is the
+    /// code with which to close the channel.
     fn on_frame(
         &mut self,
         channel: ChannelId,
@@ -226,7 +234,7 @@ impl Reach {
         cx: &mut Cx<'_>,
     ) -> Result<(), CloseCode> {
         if self.relay.has(channel) {
-            self.pass_on(channel, frame, cx)
+            self.forward_frame(channel, frame, cx)
         } else if self.calls.has(channel) {
             self.on_call_frame(channel, frame, cx)
         } else {
@@ -238,8 +246,8 @@ impl Reach {
         }
     }
 
-    /// Ends a call, whichever part this node has in it.
-    fn hang_up(&mut self, channel: ChannelId, code: CloseCode, cx: &mut Cx<'_>) {
+    /// Ends an introduction, whether this node is its caller, callee or introducer.
+    fn close_introduction(&mut self, channel: ChannelId, code: CloseCode, cx: &mut Cx<'_>) {
         self.legs.close(channel, code, cx);
         self.timers.cancel(&Timer::Call(channel));
         self.timers.cancel(&Timer::Punch(channel));

@@ -1,70 +1,96 @@
-//! Refusals: which end refused the other, and for what. Each is logged once and remembered.
+//! Records of which side refused a connection or channel, and why. Each is logged once.
 
 use alloc::collections::BTreeMap;
 use core::{fmt, time::Duration};
 
 use crate::{limits, tickets, time::Instant, wire::CloseCode};
 
-/// The end that refused the other.
+/// The side that refused a connection or channel.
+#[doc(alias = "side")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum By {
-    /// This node.
+    /// This node refused the peer.
     Us,
-    /// The peer.
+    /// The peer refused this node.
     Them,
 }
 
-/// A refusal: by whom, and with which code.
+/// A refused connection or channel: which side refused, and with which close code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Refusal {
-    /// The end that refused the other.
+    /// The side that refused the other.
     pub by: By,
-    /// The code that the other was given.
+    /// The close code that was sent.
     pub code: CloseCode,
 }
 
 impl Refusal {
-    /// The reason in words. `None` for codes that end something without refusing anybody.
+    /// Returns a description of the reason, or `None` if the code is a normal close and not a
+    /// refusal.
     #[must_use]
     pub const fn reason(&self) -> Option<&'static str> {
         if let Some(ticket) = tickets::Refusal::of(self.code) {
             return Some(ticket.text());
         }
         Some(match self.code {
-            CloseCode::VERSION_MISMATCH => "the two speak different versions of the protocol",
-            CloseCode::DIFFERENT_NETWORK => "the two are in different networks",
-            CloseCode::BUSY => "there is no room for more links or channels (`LinkLimits`)",
-            CloseCode::TIMEOUT | CloseCode::GROUP_TIMEOUT => "the other did not answer in time",
-            CloseCode::PROTOCOL_VIOLATION => "the other broke the protocol",
+            CloseCode::VERSION_MISMATCH => "the nodes use different protocol versions",
+            CloseCode::DIFFERENT_NETWORK => "the nodes are in different networks",
+            CloseCode::BUSY => "the limit on connections or channels was reached (`LinkLimits`)",
+            CloseCode::TIMEOUT | CloseCode::GROUP_TIMEOUT => "timed out waiting for a response",
+            CloseCode::PROTOCOL_VIOLATION => "a protocol violation was detected",
             CloseCode::NOT_ADMITTED => {
-                "the other is not admitted: by the deny list, the test of entries or a limit on them"
+                "not admitted by the deny list, the admission predicate or the peer record size \
+                 limit"
+            }
+            CloseCode::SECRET_REQUIRED => {
+                "the refusing node requires a network secret, and the other has none"
+            }
+            CloseCode::SECRET_MISMATCH => "the nodes have different network secrets",
+            CloseCode::SECRET_UNEXPECTED => {
+                "the refusing node has no network secret, and the other requires one"
             }
             CloseCode::STREAM_NOT_ALLOWED | CloseCode::GROUP_NOT_ALLOWED => {
-                "the other does not pass `require`, or has no valid ticket"
+                "the `require` predicate failed, or there is no valid ticket"
             }
-            CloseCode::STREAM_NOT_FOUND => "the stream is not produced there",
-            CloseCode::STREAM_TOO_SLOW => "the consumer stood still for too long",
+            CloseCode::STREAM_NOT_FOUND => "the node does not produce this stream",
+            CloseCode::STREAM_TOO_SLOW => {
+                "the consumer was stalled for longer than the lag timeout"
+            }
             CloseCode::STREAM_NOT_SHARED => {
-                "the producer's version does not know shared streams, and would send everything to each worker"
+                "the producer's version does not support shared streams, and would send every \
+                 item to each worker"
             }
-            CloseCode::STREAM_NO_CAPACITY => "the producer has as many consumers as it takes",
-            CloseCode::FUNCTION_NOT_ALLOWED => "the other does not pass `require`",
-            CloseCode::FUNCTION_NOT_FOUND => "the function is not served there",
+            CloseCode::STREAM_NO_CAPACITY => {
+                "the producer has reached its maximum number of consumers"
+            }
+            CloseCode::FUNCTION_NOT_ALLOWED => "the `require` predicate failed",
+            CloseCode::FUNCTION_NOT_FOUND => "the node does not serve this function",
             CloseCode::FUNCTION_OTHER_FORM => {
-                "one end has a stream as argument or answer where the other has one value"
+                "one side expects a stream as the argument or response, and the other a single \
+                 value"
             }
             CloseCode::FUNCTION_TIMED_OUT => {
-                "the keyed call ran for too long and was stopped (see `with_keyed_timeout`)"
+                "the call with an idempotency key ran for too long and was stopped (see `with_keyed_timeout`)"
             }
             CloseCode::FUNCTION_ALREADY_EXECUTED => {
-                "a call with this key was already executed, and its response is no longer cached"
+                "a call with this idempotency key was already executed, and its response is no longer cached"
             }
             CloseCode::FUNCTION_DRAINING => "the handler's node is shutting down",
             CloseCode::FUNCTION_STOPPED => "the function was stopped while it ran",
-            CloseCode::FUNCTION_FAILED => "the function panicked, or its result has no encoding",
+            CloseCode::FUNCTION_FAILED => {
+                "the function panicked, or its result could not be encoded"
+            }
             CloseCode::FUNCTION_BAD_ARGUMENT => "the argument is not of the function's type",
-            CloseCode::FUNCTION_NO_CAPACITY => "as many calls run as the handler allows",
-            CloseCode::GROUP_NOT_FOUND => "the other is not in the group, or has another key",
+            CloseCode::FUNCTION_NO_CAPACITY => {
+                "the handler has reached its limit of concurrent calls"
+            }
+            CloseCode::GROUP_NOT_FOUND => "the node is not in the group, or the group keys differ",
+            CloseCode::GROUP_OTHER_TYPE => {
+                "the members' versions of the collection's types are incompatible"
+            }
+            CloseCode::GROUP_TOO_LARGE => {
+                "a delta exceeds the size limit of the receiver's replica"
+            }
             _ => return None,
         })
     }
@@ -83,7 +109,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The latest refusal of each peer, or of each peer and topic.
+/// The latest refusal per key, which is a peer or a pair of topic and peer.
 #[derive(Debug)]
 pub(crate) struct Refusals<K> {
     /// Each refusal, and when it was last repeated.
@@ -96,13 +122,13 @@ impl<K: Ord> Refusals<K> {
         Self { latest: BTreeMap::new(), told: 0 }
     }
 
-    /// Remembers a refusal. `Some` if it is to be logged: it differs from the last one, and not too
-    /// many were logged before.
+    /// Records a refusal. Returns it if it should be logged: it differs from the previous one, and
+    /// the log limit has not been reached.
     pub(crate) fn note(&mut self, of: K, by: By, code: CloseCode) -> Option<Refusal> {
         self.note_at(of, by, code, Instant::ZERO)
     }
 
-    /// Remembers a refusal as [`note`](Self::note) does, with its time.
+    /// Like [`note`](Self::note), but also records the time.
     pub(crate) fn note_at(
         &mut self,
         of: K,
@@ -122,7 +148,21 @@ impl<K: Ord> Refusals<K> {
         (self.told <= limits::REFUSALS).then_some(refusal)
     }
 
-    /// Forgets a refusal that is over.
+    /// Records a refusal that the caller logs by itself. If the table is full, it replaces the
+    /// oldest.
+    pub(crate) fn record(&mut self, of: K, refusal: Refusal, now: Instant)
+    where
+        K: Copy,
+    {
+        self.latest.insert(of, (refusal, now));
+        if self.latest.len() > limits::REFUSALS
+            && let Some((&oldest, _)) = self.latest.iter().min_by_key(|(_, (_, at))| *at)
+        {
+            self.latest.remove(&oldest);
+        }
+    }
+
+    /// Removes the recorded refusal for a key.
     pub(crate) fn forget(&mut self, of: &K) {
         self.latest.remove(of);
     }
@@ -147,10 +187,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_once_and_in_words() {
+    fn a_refusal_is_logged_once_with_its_reason() {
         let mut refusals = Refusals::new();
         let told = refusals.note(1, By::Them, CloseCode::NOT_ADMITTED).unwrap();
-        assert!(told.to_string().starts_with("refused by the peer: the other is not admitted"));
+        assert!(told.to_string().starts_with("refused by the peer: not admitted"));
         assert_eq!(refusals.note(1, By::Them, CloseCode::NOT_ADMITTED), None, "known");
         assert_eq!(refusals.note(1, By::Us, CloseCode::IDLE), None, "no refusal");
         assert!(refusals.note(1, By::Us, CloseCode::BUSY).is_some());

@@ -1,7 +1,7 @@
-//! Seeded randomness with labelled forks.
+//! A seeded random number generator with labelled forks.
 //!
-//! Each core draws from its own fork, so adding a core, or a draw in one, does not shift the
-//! others' draws and a recorded seed keeps meaning what it meant.
+//! Each core draws from its own fork, so adding a core or a draw does not change the numbers that
+//! the others get, and recorded seeds stay reproducible.
 
 use core::time::Duration;
 
@@ -10,7 +10,8 @@ use rand_chacha::{
     rand_core::{RngCore, SeedableRng},
 };
 
-/// A deterministic generator (ChaCha8). Not for keys or nonces: those are inputs.
+/// A deterministic random number generator (ChaCha8). It must not be used for keys or cryptographic
+/// nonces.
 #[derive(Clone, Debug)]
 pub struct Rng {
     seed: [u8; 32],
@@ -18,13 +19,14 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: [u8; 32]) -> Self {
         Self { seed, stream: ChaCha8Rng::from_seed(seed) }
     }
 
-    /// An independent generator for one purpose; depends on the seed and the label, not on draws.
+    /// Returns an independent generator that depends only on the seed and `label`, not on earlier
+    /// draws.
     #[must_use]
     pub fn fork(&self, label: &str) -> Self {
         let mut hasher = blake3::Hasher::new_keyed(&self.seed);
@@ -32,12 +34,12 @@ impl Rng {
         Self::new(*hasher.finalize().as_bytes())
     }
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.stream.next_u64()
     }
 
-    /// A number below `bound` (0 if `bound` is 0).
+    /// Returns a random number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         // Multiply-shift: biased by less than 2^-32 for the bounds used here.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
@@ -48,14 +50,14 @@ impl Rng {
         self.below(1_000_000) < u64::from(per_million)
     }
 
-    /// A duration drawn evenly from `base - base/spread ..= base + base/spread`.
+    /// Returns a duration drawn uniformly from `base - base/spread ..= base + base/spread`.
     pub fn jittered(&mut self, base: Duration, spread: u32) -> Duration {
         let nanos = u64::try_from(base.as_nanos()).unwrap_or(u64::MAX);
         let half = nanos / u64::from(spread.max(1));
         Duration::from_nanos((nanos - half).saturating_add(self.below(half.saturating_mul(2) + 1)))
     }
 
-    /// 32 random bytes.
+    /// Returns 32 random bytes.
     pub fn bytes(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         RngCore::fill_bytes(&mut self.stream, &mut bytes);
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below() {
+    fn below_returns_values_under_its_bound() {
         let mut rng = Rng::new([1; 32]);
         assert!((0..1000).all(|_| rng.below(3) < 3));
         assert_eq!(rng.below(0), 0);

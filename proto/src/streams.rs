@@ -1,90 +1,91 @@
-//! Streams: typed data from producers to consumers, with credit from application to application.
+//! Streams (pub/sub): typed items from producers to consumers, with end-to-end flow control.
 //!
 //! # Theory of operation
 //!
-//! A node advertises the streams that it produces in its signed entry. A consumer follows every
-//! peer whose entry lists its stream and passes its predicate and tickets: it asks links for a
-//! link, opens a channel of its own, and sends `SUBSCRIBE`. The producer checks the same from its
-//! side and answers `ACCEPT` or closes the channel with a code that says why. From then on items
-//! flow one way and credit the other.
+//! A node advertises its streams in its signed entry. A consumer subscribes to every peer that
+//! lists its stream and passes its predicate and ticket checks: it connects, opens a channel and
+//! sends `SUBSCRIBE`. The producer makes the same checks, and responds with `ACCEPT` or closes the
+//! channel with a reason code. Items then flow one way and credit the other.
 //!
 //! ```text
 //! application        core of the producer                    core of the consumer     application
-//!  send ─► lane ─► Offer ─► log ─► cursor per consumer ─► ITEMS ─► check ─► Deliver ─► lane ─► next
+//!  send ─► queue ► Offer ─► log ─► cursor per consumer ─► ITEMS ─► check ─► Deliver ─► queue ► next
 //!            ▲               │            ▲                                              │
 //!            └─── Window ────┘            └───────────── CREDIT ◄────── Consumed ◄───────┘
 //! ```
 //!
-//! **Batches.** Items travel as contiguous bytes ([`item`]); a batch is encoded once, kept once in
-//! the producer's log and shared by reference with every subscriber. Nothing here copies an item.
+//! **Batches.** Items travel as contiguous bytes ([`item`]). A batch is encoded once, stored once
+//! in the producer's log and shared by reference with every subscriber.
 //!
-//! **Credit** (STR-05) counts items *and* payload bytes, as running totals per channel, from what
-//! the application took. A consumer that stops reading stops the producer; nothing grows. An item
-//! larger than what is left may be sent alone when half the byte window is free (STR-06).
+//! **Credit** (STR-05) counts items *and* payload bytes, cumulatively per channel, from what the
+//! application has consumed. A consumer that stops reading blocks the producer. An item larger than
+//! the remaining credit may be sent alone when half the byte window is free (STR-06).
 //!
 //! **The log** (STR-07) is bounded. The host may offer at most half of it ahead of the slowest
-//! consumer; the other half is the tail from which a consumer that lost its link resumes.
+//! consumer. The other half is the replay buffer (the tail), from which a consumer resumes.
 //!
-//! **Numbering** (STR-09). Items are numbered within the producer's incarnation, from 0, without
-//! holes. A resuming consumer says what it expects next; it continues there, or the gap is reported
-//! exactly, or the producer is a new incarnation and that is reported. Duplicates are refused.
+//! **Sequence numbers** (STR-09) count from 0 in each incarnation (run) of a producer. A resuming
+//! consumer names the next item that it expects. It either continues there, or is told the exact
+//! gap, or is told that the producer restarted. Duplicates are refused.
 //!
-//! **Slow consumers** (STR-08). A consumer that could not be sent anything for the producer's lag
-//! timeout is cut off with `STREAM_TOO_SLOW`, so that it cannot hold the others.
+//! **Slow consumers** (STR-08). A consumer that accepts nothing for the producer's lag timeout is
+//! disconnected with `STREAM_TOO_SLOW`, so that it cannot block the others.
 //!
-//! **Lossy streams** (STR-18) wait for nobody: no consumer holds the log, so what a slow one has not
-//! got leaves the tail under its cursor, and the cursor goes on at the oldest item kept. The numbers
-//! make the gap exact at both ends; nothing else is different.
+//! **Lossy streams** (STR-18) apply no backpressure. When a slow consumer's next item is evicted,
+//! it skips to the oldest buffered item, and both ends learn the exact gap.
 //!
-//! **Replay** (STR-19). A consumer that has nothing of an incarnation may start in its tail. On the
-//! way through it is treated like a consumer of a lossy stream; near the end it begins to hold.
+//! **Replay** (STR-19). A new consumer may start within the replay buffer. It is treated as lossy
+//! until it has nearly caught up, and applies backpressure from then on.
 //!
-//! **Undelivered** (STR-20). If the host asks, the producer keeps the ranges of items that were sent
-//! to nobody (`unsent`) and hands them over when nobody will get them any more.
+//! **Undelivered items** (STR-20). On request, the producer tracks the items that no consumer was
+//! sent, and returns them to the host once they can no longer be delivered.
 //!
-//! **Workers** (STR-29). Consumers that say the same name are a `crew` with one cursor between them. What they were given and
-//! have not confirmed is kept apart from the log, and counts against their windows in place of credit.
+//! **Workers** (STR-29). Consumers with the same name form a consumer group with one
+//! cursor. Their unconfirmed jobs are stored outside the log, and count against their windows
+//! instead of credit.
 //!
-//! | subscription, seen by the consumer | left by |
+//! | subscription state at the consumer | what ends it |
 //! |---|---|
-//! | `Unlinked` | the link is admitted |
-//! | `Waiting` | 50 ms doubling to 1 s; at once when the peer's entry changes |
-//! | `Subscribing` | `ACCEPT`, close, 5 s |
-//! | `Active` | close, link lost, entry or tickets no longer fit |
+//! | `Unlinked` | the connection is admitted |
+//! | `Waiting` | a backoff from 50 ms to 1 s, or a change of the peer's entry |
+//! | `Subscribing` | `ACCEPT`, a close, or 5 s |
+//! | `Active` | a close, a lost connection, or a failed predicate or ticket check |
 //!
 //! # Invariants
 //!
-//! - INV-STR-1: granted − sent is never negative but for one item above a free window, both ends.
-//! - INV-STR-2: per subscription, sequence numbers only rise; what is skipped was reported.
-//! - INV-STR-3: a channel belongs to at most one subscription, and its route goes with it.
-//! - INV-STR-4: a producer's log holds at most its bounds, one batch, and what it granted to its host.
+//! - INV-STR-1: at both ends, sent never exceeds granted, except by one oversized item.
+//! - INV-STR-2: sequence numbers increase within a subscription, and every gap is reported.
+//! - INV-STR-3: a channel belongs to at most one subscription, and its route is removed with it.
+//! - INV-STR-4: a producer's log holds at most its limit, one batch, and its host's window.
 //!
-//! References: `docs/spec/streams.md` (STR rules), credit after HTTP/2 flow control (RFC 9113
+//! References: `docs/spec/streams.md` (STR rules). Credit follows HTTP/2 flow control (RFC 9113
 //! §5.2) and reactive streams.
 
-mod absent;
+mod autotune;
 mod condition;
 mod consumer;
+mod consumer_group;
 mod context;
-mod crew;
-pub(crate) mod difference;
+mod diagnostics;
+mod disconnected_consumers;
 mod frames;
-mod held;
-mod incoming;
+mod incoming_subscription;
 pub mod item;
 mod jobs;
 mod log;
-mod namesakes;
-mod outgoing;
-mod own;
+mod loopback;
+mod memory_pressure;
+mod outgoing_subscription;
 mod producer;
 mod reports;
 mod requests;
 mod spans;
 mod terms;
-mod unsent;
+mod type_matching;
+pub(crate) mod type_mismatch;
+mod unacked_jobs;
+mod unsent_items;
 mod vocabulary;
-mod why;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -95,13 +96,13 @@ use bytes::Bytes;
 
 use self::{
     consumer::Consumer,
-    context::{Cx, Route, Shared, Timer, Way},
-    frames::{Credit, Wish},
+    context::{Cx, Direction, Route, Shared, Timer},
+    frames::{Credit, SubscribeRequest},
     producer::Producer,
     terms::End,
 };
 use crate::{
-    channels::{Forwarded, News, Opened},
+    channels::{ChannelEvent, EVENTUAL_OPEN, Forwarded, Opened},
     core::{Core, Outbox},
     discovery::SignedPeerEntry,
     functions::frames::CALLS,
@@ -116,24 +117,24 @@ use crate::{
 
 pub use self::{
     condition::Condition,
-    difference::Difference,
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
-    namesakes::StreamType,
     reports::{Jobs, Report, Work},
     requests::Request,
     terms::{EndReason, Replay, StreamKind, Terms},
+    type_matching::StreamType,
+    type_mismatch::Difference,
     vocabulary::{
         Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
         Predicate, ProducerConfig, State,
     },
 };
 
-/// The core of streams. See the module's documentation.
+/// The sans-I/O state machine for streams (pub/sub). See the module's documentation.
 #[derive(Debug)]
 pub struct Streams {
     me: PeerId,
     producers: BTreeMap<ProducerId, Producer>,
-    /// The producer that serves a stream now; one that is closing serves none.
+    /// The open producer of each stream. Closing producers are not included.
     serving: BTreeMap<StreamId, ProducerId>,
     /// Producers that are closing.
     closing: BTreeSet<(StreamId, ProducerId)>,
@@ -141,12 +142,12 @@ pub struct Streams {
     by_stream: BTreeSet<(StreamId, ConsumerId)>,
     shared: Shared,
     last_incarnation: u64,
-    /// True if a consumer follows our own node, or did once.
+    /// True if a consumer has ever subscribed to this node's own producers.
     follows_own: bool,
 }
 
 impl Streams {
-    /// A core without streams.
+    /// Creates a core with no producers or consumers.
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
         Self {
@@ -162,22 +163,8 @@ impl Streams {
         }
     }
 
-    /// Wants a link to a peer on behalf of functions, or does not any more. Links know both as streams, so the reasons are
-    /// counted here.
-    pub(crate) fn lend(
-        &mut self,
-        env: Env<'_>,
-        peer: PeerId,
-        wanted: bool,
-        out: &mut Outbox<Action>,
-    ) {
-        /// No consumer ever has this id.
-        const FUNCTIONS: ConsumerId = ConsumerId(u64::MAX);
-        let mut cx = Cx { env, shared: &mut self.shared, out };
-        if wanted { cx.follow(peer, FUNCTIONS) } else { cx.unfollow(peer, FUNCTIONS) }
-    }
-
-    /// The next event of a channel on which a peer calls functions; to be asked for after each step.
+    /// Returns the next event of an incoming channel of functions or eventual collections, to
+    /// forward after each step.
     pub(crate) fn call(&mut self) -> Option<Forwarded> {
         self.shared.calls.pop_front()
     }
@@ -191,7 +178,10 @@ impl Streams {
         config: ProducerConfig,
         out: &mut Outbox<Action>,
     ) {
-        assert!(self.producers.len() < limits::STREAMS, "the host bounds its producers");
+        assert!(
+            self.producers.len() < limits::STREAMS,
+            "the host must not exceed `limits::STREAMS` producers"
+        );
         // Wall time orders incarnations across restarts; within a process it must rise as well.
         self.last_incarnation = env.now.wall.0.max(self.last_incarnation + 1);
         self.serving.insert(config.stream, id);
@@ -221,7 +211,7 @@ impl Streams {
         let cx = &mut Cx { env, shared: &mut self.shared, out };
         act(producer, cx);
         producer.ask(cx);
-        producer.watch_crews(cx);
+        producer.update_groups_timer(cx);
         if producer.is_done() {
             producer.finish(cx);
             self.closing.remove(&(producer.config.stream, id));
@@ -238,7 +228,10 @@ impl Streams {
         config: ConsumerConfig,
         out: &mut Outbox<Action>,
     ) {
-        assert!(self.consumers.len() < limits::STREAMS, "the host bounds its consumers");
+        assert!(
+            self.consumers.len() < limits::STREAMS,
+            "the host must not exceed `limits::STREAMS` consumers"
+        );
         self.by_stream.insert((config.stream, id));
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let consumer = Consumer::open(id, config, &mut cx);
@@ -275,7 +268,7 @@ impl Streams {
 
     // --- peers -----------------------------------------------------------------------------
 
-    /// STR-02: consumers look at the peer again, producers at their subscribers from there.
+    /// STR-02: re-evaluates all subscriptions to and from a peer whose entry changed.
     fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
         if peer == self.me && !self.follows_own {
             return;
@@ -296,7 +289,9 @@ impl Streams {
             }
         }
         for id in concerned {
-            self.with_consumer(env, id, out, |consumer, cx| consumer.consider(&peer, entry, cx));
+            self.with_consumer(env, id, out, |consumer, cx| {
+                consumer.on_peer_changed(&peer, entry, cx)
+            });
         }
         let subscriptions: Vec<_> = self.shared.subscribers.of(&peer).collect();
         for at_one in subscriptions.chunk_by(|(one, _), (other, _)| one == other) {
@@ -323,7 +318,7 @@ impl Streams {
         out: &mut Outbox<Action>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
-            Some(Ok(opened)) if opened.frame.kind == CALLS => {
+            Some(Ok(opened)) if matches!(opened.frame.kind, CALLS | EVENTUAL_OPEN) => {
                 self.shared.channels.assign(channel, Route::Calls);
                 self.shared.call(Forwarded::Opened(opened));
             }
@@ -343,15 +338,15 @@ impl Streams {
                     (consumer.and_then(|c| c.reader(&peer)), frames::to_consumer)
                 }
                 Route::Calls => {
-                    let news = Forwarded::Channel(channel, News::Data(chunk));
-                    return self.shared.call(news);
+                    let event = Forwarded::Channel(channel, ChannelEvent::Data(chunk));
+                    return self.shared.call(event);
                 }
             };
             let Some(reader) = reader else { return };
             let frame = match reader.read(&mut chunk, limit) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(_) => return self.on_nonsense(env, route, out),
+                Err(_) => return self.on_malformed(env, route, out),
             };
             match route {
                 Route::Producer(id, subscription) => {
@@ -367,8 +362,8 @@ impl Streams {
         }
     }
 
-    /// Ends a channel with bytes that are no frames of this protocol; nobody else is disturbed.
-    fn on_nonsense(&mut self, env: Env<'_>, route: Route, out: &mut Outbox<Action>) {
+    /// Closes a channel that received malformed frames. Other channels are not affected.
+    fn on_malformed(&mut self, env: Env<'_>, route: Route, out: &mut Outbox<Action>) {
         match route {
             Route::Producer(id, subscription) => {
                 self.with_producer(env, id, out, |producer, cx| {
@@ -382,36 +377,36 @@ impl Streams {
         }
     }
 
-    /// STR-28: the closing producer that still has something for this consumer.
-    fn awaiting(&self, peer: &PeerId, wish: &Wish) -> Option<ProducerId> {
-        let stream = wish.stream();
+    /// STR-28: returns the closing producer that still has items for this consumer.
+    fn awaiting(&self, peer: &PeerId, request: &SubscribeRequest) -> Option<ProducerId> {
+        let stream = request.stream();
         let range = (stream, ProducerId(0))..=(stream, ProducerId(u64::MAX));
         let mut closing = self.closing.range(range).map(|(_, id)| *id);
-        closing.find(|id| self.producers[id].expects(peer, wish))
+        closing.find(|id| self.producers[id].expects(peer, request))
     }
 
-    /// STR-03: takes the first frame of a consumer.
+    /// STR-03: handles the subscription request in the first frame of a channel.
     fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
         let Opened { peer, channel, frame, reader } = opened;
-        let Ok(wish) = Wish::read(frame.kind, &frame.payload) else {
+        let Ok(request) = SubscribeRequest::read(frame.kind, &frame.payload) else {
             return self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out);
         };
-        let (stream, serving) = (wish.stream(), self.awaiting(&peer, &wish));
+        let (stream, serving) = (request.stream(), self.awaiting(&peer, &request));
         let serving = serving.or_else(|| self.serving.get(&stream).copied());
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let Some(entry) = cx.entry(&peer) else {
             return self.refuse(env, channel, CloseCode::UNKNOWN_PEER, out);
         };
-        let of = (Way::Out, stream, peer);
+        let of = (Direction::Out, stream, peer);
         let Some(producer) = serving.and_then(|id| self.producers.get_mut(&id)) else {
             cx.refused(of, By::Us, CloseCode::STREAM_NOT_FOUND);
             return self.refuse(env, channel, CloseCode::STREAM_NOT_FOUND, out);
         };
-        let refused = match (producer.admit(entry, &wish, &mut cx), &wish) {
-            (Ok(()), Wish::All(subscribe)) => {
+        let refused = match (producer.admit(entry, &request, &mut cx), &request) {
+            (Ok(()), SubscribeRequest::All(subscribe)) => {
                 producer.accept(entry.clone(), channel, reader, subscribe, &mut cx).err()
             }
-            (Ok(()), Wish::Part(share)) => {
+            (Ok(()), SubscribeRequest::Worker(share)) => {
                 producer.accept_worker(entry.clone(), channel, reader, share, &mut cx).err()
             }
             (Err(code), _) => Some(code),
@@ -423,7 +418,7 @@ impl Streams {
         };
         cx.refused(of, By::Us, code);
         out.push(Action::Count(Counter::Rejected(stream, code)));
-        // TKT-10: who is not in the zone does not learn that the stream exists.
+        // TKT-10: peers outside the zone must not learn that the stream exists.
         let hidden = env.catalog.local().is_some_and(|ours| ours.hides(&stream));
         let code = if hidden { CloseCode::STREAM_NOT_FOUND } else { code };
         self.refuse(env, channel, code, out);
@@ -457,7 +452,7 @@ impl Streams {
                 self.with_consumer(env, id, out, |c, cx| c.on_drained(&peer, bytes, cx));
             }
             Some(Route::Calls) => {
-                self.shared.call(Forwarded::Channel(channel, News::Drained(bytes)));
+                self.shared.call(Forwarded::Channel(channel, ChannelEvent::Drained(bytes)));
             }
             None => {}
         }
@@ -480,7 +475,7 @@ impl Streams {
                 self.with_consumer(env, id, out, |c, cx| c.on_channel_down(&peer, reason, cx));
             }
             Some(Route::Calls) => {
-                self.shared.call(Forwarded::Channel(channel, News::Down(reason)));
+                self.shared.call(Forwarded::Channel(channel, ChannelEvent::Down(reason)));
             }
             None => {}
         }
@@ -490,7 +485,7 @@ impl Streams {
         let now = env.now.mono;
         loop {
             let next = self.shared.timers.next();
-            if let Some(channel) = self.shared.channels.overdue(now, next) {
+            if let Some(channel) = self.shared.channels.pop_expired(now, next) {
                 self.refuse(env, channel, CloseCode::TIMEOUT, out);
                 continue;
             }
@@ -499,18 +494,27 @@ impl Streams {
                 Timer::Lag(id, subscription) => {
                     self.with_producer(env, id, out, |p, cx| p.check_lag(subscription, cx));
                 }
-                Timer::Absent(id, subscription) => {
-                    self.with_producer(env, id, out, |p, cx| p.give_up(subscription, cx));
+                Timer::DisconnectedConsumer(id, subscription) => {
+                    self.with_producer(env, id, out, |p, cx| p.stop_waiting(subscription, cx));
                 }
-                Timer::ConsumerMoved(id, subscription) => {
+                Timer::ConsumerMigration(id, subscription) => {
                     self.with_producer(env, id, out, |p, cx| {
                         p.end(subscription, End::Down(DownReason::Lost), cx)
                     });
                 }
-                Timer::ProducerMoved(id, peer) => {
-                    self.with_consumer(env, id, out, |c, cx| c.end_move(&peer, cx));
+                Timer::ProducerMigration(id, peer) => {
+                    self.with_consumer(env, id, out, |c, cx| c.on_migration_timeout(&peer, cx));
                 }
-                Timer::Crews(id) => self.with_producer(env, id, out, Producer::look_at_crews),
+                Timer::Reclaim => self.reclaim(env, out),
+                Timer::ReplayBuffer(id) => {
+                    self.with_producer(env, id, out, Producer::on_buffer_timer)
+                }
+                Timer::Window(id, peer) => {
+                    self.with_consumer(env, id, out, |c, cx| c.on_window_timer(&peer, cx));
+                }
+                Timer::ConsumerGroups(id) => {
+                    self.with_producer(env, id, out, Producer::on_groups_timer)
+                }
                 Timer::ConsumerTickets(id, subscription) => {
                     self.with_producer(env, id, out, |p, cx| p.check_tickets(subscription, cx));
                 }
@@ -582,7 +586,7 @@ impl Core for Streams {
             }
             Event::Shutdown => self.on_shutdown(env, out),
         }
-        self.work_off_own(env, out);
+        self.deliver_loopback(env, out);
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -1,14 +1,12 @@
-//! Tickets: opaque credentials in a peer's signed entry, and the validators that judge them.
+//! Tickets: opaque credentials in a peer's signed record, and the validators that check them.
 //!
-//! A ticket is a class and some bytes. Where a stream (later a function or a group) requires
-//! tickets, each of its [`TicketValidator`]s must accept one ticket of its class: several
-//! tickets of one class mean *any valid one*, several validators mean *all must pass*, and the
-//! earliest expiry counts. Cores evaluate validators inside a step, so a validator may neither
-//! block nor do I/O.
+//! A ticket consists of a class and some bytes. Where tickets are required, each
+//! [`TicketValidator`] must accept at least one ticket of its class, and the earliest resulting
+//! expiration applies. Validators run inside the event loop, so they must not block or perform I/O.
 
+mod check_cache;
+mod deadlines;
 mod expiration;
-mod leases;
-mod recent;
 mod refusal;
 mod validator;
 mod zone;
@@ -16,39 +14,41 @@ mod zone;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::leases::Leases;
+pub(crate) use self::deadlines::TicketDeadlines;
 pub use self::{
+    check_cache::Recent,
     expiration::Expiration,
-    recent::Recent,
     refusal::Refusal,
     validator::{InvalidTicket, TicketValidator, Verdict, judge_all, validate_all},
     zone::Zone,
 };
 use crate::ids::{TicketClass, UniqueId};
 
-/// An opaque credential. Public: it travels in the signed entry of its owner.
+/// An opaque credential. It is not secret, because it is gossiped in its owner's signed peer
+/// record.
+#[doc(alias("credential", "token"))]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ticket {
     /// The kind of ticket, which selects the validator.
     pub class: TicketClass,
-    /// The bytes that the validator of that class reads.
+    /// The contents of the ticket, which the class's validator interprets.
     pub data: Bytes,
 }
 
 impl Ticket {
-    /// A ticket of `class` with `data`.
+    /// Creates a ticket of `class` with the contents `data`.
     #[must_use]
     pub const fn new(class: TicketClass, data: Bytes) -> Self {
         Self { class, data }
     }
 
-    /// The ticket's own id: `class.derive(data)`.
+    /// Returns the ticket's id, which is `class.derive(data)`.
     #[must_use]
     pub fn id(&self) -> UniqueId {
         self.class.derive(&self.data)
     }
 
-    /// The bytes that the validator reads.
+    /// Returns the contents of the ticket.
     #[must_use]
     pub const fn data(&self) -> &Bytes {
         &self.data

@@ -1,8 +1,8 @@
-//! Time as an argument: instants, both clocks, and keyed timers.
+//! Time for sans-I/O cores: instants, wall time and keyed timers.
 //!
 //! Cores never read a clock. A driver reads both clocks once per step and passes them as [`Now`].
-//! Monotonic time drives every timeout and ordering decision; wall time is used for signed
-//! timestamps and ticket expiry only.
+//! Monotonic time drives every timeout and ordering decision. Wall time is used only for signed
+//! timestamps and ticket expiry.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::{
@@ -13,12 +13,13 @@ use core::{
 
 use serde::{Deserialize, Serialize};
 
-/// Monotonic nanoseconds since the node started. Printable, storable, replayable.
+/// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
+/// be constructed, stored and replayed.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
 impl Instant {
-    /// The moment at which the node started.
+    /// The time at which the node started.
     pub const ZERO: Self = Self(0);
 
     /// An instant `nanos` nanoseconds after the start.
@@ -52,7 +53,8 @@ impl Instant {
     }
 }
 
-/// The first of these deadlines. Loops ask after every step, and iterators would not compile to a few comparisons.
+/// Returns the earliest of the deadlines. This runs after every step, and compiles to fewer
+/// comparisons than an iterator chain.
 #[inline(always)]
 #[must_use]
 pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {
@@ -66,7 +68,7 @@ pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Insta
 
 impl Add<Duration> for Instant {
     type Output = Self;
-    /// Saturates at the end of time (584 years).
+    /// Adds a duration, saturating at about 584 years.
     #[inline]
     fn add(self, by: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
@@ -103,28 +105,29 @@ impl UnixMillis {
     }
 }
 
-/// Both clocks, read once per step by the driver.
+/// The current monotonic and wall time, read once per step by the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic time since the node started.
     pub mono: Instant,
-    /// Wall time.
+    /// The wall clock time.
     pub wall: UnixMillis,
 }
 
-/// Deadlines by key: set, cancel and pop in O(log n).
+/// A set of keyed timers that can be set, cancelled and popped in O(log n).
 ///
-/// A parent core keeps one of these over its children and re-arms only the child it just touched.
+/// A core keeps one for all its child objects, and updates only the timer of the child that it just
+/// touched.
 #[derive(Clone, Debug)]
 pub struct TimerQueue<K> {
     by_time: BTreeSet<(Instant, K)>,
     by_key: BTreeMap<K, Instant>,
-    /// The earliest deadline, which hosts ask for far more often than it changes.
+    /// The earliest deadline, cached because it is read far more often than it changes.
     first: Option<Instant>,
 }
 
 impl<K: Ord + Clone> TimerQueue<K> {
-    /// A queue without timers.
+    /// Creates an empty queue.
     #[must_use]
     pub const fn new() -> Self {
         Self { by_time: BTreeSet::new(), by_key: BTreeMap::new(), first: None }
@@ -212,7 +215,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Whatever is set, moved and cancelled, timers pop in order and exactly once.
+        /// After any sequence of setting, moving and cancelling, timers pop in order and exactly
+        /// once.
         #[test]
         fn timer_queue_agrees_with_a_sorted_list(
             ops in proptest::collection::vec((0u8..16, proptest::option::of(0u64..50)), 0..80)

@@ -1,7 +1,9 @@
-//! Spans of distributed traces, which travel beside items, calls and commands (`docs/spec/traces.md`).
+//! Distributed tracing: the span contexts sent along with items, calls and commands
+//! (`docs/spec/traces.md`).
 //!
-//! A span is never part of what it describes: it goes in a frame of its own, ahead on the same channel, and only to
-//! peers that name [`Abilities::SPANS`]. So logs, stores and all other peers see the same bytes with and without traces.
+//! A span is sent in its own frame, just before its payload on the same channel, and only to peers
+//! that advertise [`Abilities::SPANS`]. Logs, storage and all other peers therefore see the same
+//! bytes with and without tracing.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -15,7 +17,7 @@ use crate::{
     limits,
 };
 
-/// The most bytes of an encoded list of [`limits::SPANS_PER_FRAME`] spans.
+/// The maximum encoded size of a list of [`limits::SPANS_PER_FRAME`] spans.
 pub(crate) const LIST_BYTES: usize = 2 + limits::SPANS_PER_FRAME * (10 + 24);
 
 /// The identity of a sampled span, as in W3C Trace Context.
@@ -27,15 +29,16 @@ pub struct SpanContext {
     pub span: [u8; 8],
 }
 
-/// Spans, each with the number of its item or command.
+/// Span contexts, each with the sequence number of its item or command.
 pub type Spans = Vec<(u64, SpanContext)>;
 
-/// TRC-01: true if a peer is sent spans.
+/// TRC-01: returns true if the peer accepts tracing spans.
 pub(crate) fn wants_spans(peer: Option<&PeerEntry>) -> bool {
     peer.is_some_and(|peer| peer.abilities().has(Abilities::SPANS))
 }
 
-/// The latest [`limits::SPANS_KEPT`] spans, by a sequence (a subscription, a session) and a number within it.
+/// The latest [`limits::SPANS_KEPT`] spans, keyed by a sequence (a subscription or session) and a
+/// number within it.
 #[derive(Debug, Default)]
 pub struct SpanTable {
     spans: BTreeMap<(u64, u64), SpanContext>,
@@ -44,13 +47,13 @@ pub struct SpanTable {
 }
 
 impl SpanTable {
-    /// True if no span is kept.
+    /// Returns true if the table has no spans.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }
 
-    /// Keeps spans of one sequence; the oldest of all make room (TRC-05).
+    /// Stores spans of one sequence, evicting the oldest if the table is full (TRC-05).
     pub fn keep(&mut self, sequence: u64, spans: Spans) {
         for (number, span) in spans {
             if self.spans.insert((sequence, number), span).is_none() {
@@ -64,12 +67,13 @@ impl SpanTable {
         }
     }
 
-    /// Takes one span out.
+    /// Removes and returns one span.
     pub fn take(&mut self, sequence: u64, number: u64) -> Option<SpanContext> {
         self.spans.remove(&(sequence, number))
     }
 
-    /// The spans of `count` numbers from `first` on, numbered as if `first` were `base`.
+    /// Returns the spans of `count` numbers starting at `first`, renumbered so that `first` becomes
+    /// `base`.
     pub(crate) fn range(&self, (sequence, first): (u64, u64), count: u32, base: u64) -> Spans {
         let range = (sequence, first)..(sequence, first.saturating_add(count.into()));
         self.spans

@@ -1,32 +1,35 @@
-//! Why a stream, a function or a group is there, or is not: [`Node::why`](crate::node::Node::why).
+//! Diagnostics that explain why a stream, function or group is or is not connected:
+//! [`Node::why`](crate::node::Node::why).
 //!
-//! Each core says what it knows of the topics with a name; nothing is sent to anybody.
+//! The answer is built from local state only, without sending anything.
 
 use alloc::{string::String, vec::Vec};
 use core::fmt;
 
 use crate::{
-    discovery::refused::Refused,
+    discovery::rejection::Refused,
     ids::{FunctionId, GroupId, PeerId, StreamId},
     limits,
     paths::DialError,
     refusals::Refusal,
-    streams::difference::Difference,
+    streams::type_mismatch::Difference,
 };
 
-/// A question about the streams, functions and groups of one name.
+/// A diagnostic query about the streams, functions and groups with a given name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Question {
-    /// The name of a function, or of a stream, as given to `with_stream_id`, or of its datum type; or an id as text.
+    /// A function name, a stream name as given to `with_stream_id`, an item type name, or an id as
+    /// text.
     pub name: String,
-    /// Groups with this name that this node is in. Only the host knows their keys.
+    /// The ids of this node's groups with this name. The driver supplies them, since only it knows
+    /// their keys.
     pub groups: Vec<GroupId>,
-    /// The trace of the group key that this name would be, as entries have it
+    /// The fingerprint of the group key derived from this name
     /// ([`GroupKey::trace`](crate::groups::GroupKey::trace)).
     pub key: [u8; 11],
 }
 
-/// The answer: what each core knows.
+/// The answer to a [`Question`]: the connection state of each matching stream, function and group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Why {
@@ -34,25 +37,26 @@ pub struct Why {
     pub name: String,
     /// The streams, functions and groups of that name.
     pub topics: Vec<Topic>,
-    /// Peers that this node knows, reachable or not.
+    /// The number of peers that this node knows, reachable or not.
     pub known: usize,
-    /// Peers that cannot be connected at all, whatever the topic.
+    /// The peers that this node cannot connect to at all.
     pub unheard: Vec<Finding>,
 }
 
-/// A stream, a function or a group.
+/// The diagnosis of one stream, function or group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Topic {
-    /// The topic, and this node's part in it.
+    /// The id of the stream, function or group, and this node's role in it.
     pub what: What,
-    /// The findings about the peers that are concerned, at most [`limits::FINDINGS`] of them.
+    /// The state of each relevant peer, at most [`limits::FINDINGS`] of them.
     pub findings: Vec<Finding>,
-    /// Why a group is offline or degraded on this node. Set by the host.
+    /// Why a group is offline or degraded on this node. Set by the driver.
     pub problem: Option<String>,
 }
 
-/// This node's part in a topic.
+/// This node's role in a stream, function or group.
+#[doc(alias = "role")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum What {
@@ -66,50 +70,54 @@ pub enum What {
     Serves(FunctionId),
     /// This node calls the function.
     Calls(FunctionId),
-    /// This node has no part in it: others have a topic of this name.
+    /// This node has no stream, function or group of this name, though other nodes may.
     Nothing,
+    /// This node has a replica of the eventual collection.
+    Replicates(GroupId),
 }
 
-/// How one peer stands to a topic.
+/// The connection state of one peer for a stream, function or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The peer.
+    /// The peer that the finding is about.
     pub peer: PeerId,
-    /// The peer's state, or what is in the way.
+    /// The peer's state, or the reason why it is not connected.
     pub reason: Reason,
 }
 
-/// How a peer stands to a topic, or what is in the way.
+/// The state of a peer for a stream, function or group, or the reason why it is not connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {
     /// The peer is connected: items or commands can flow.
     Connected,
-    /// The peer is connected, and is one of several workers. It has so many items that it has not confirmed, and gets no more
-    /// until it does.
+    /// The peer is a connected worker with this many unacknowledged items. It gets no more until it
+    /// acknowledges some.
     Working(u64),
     /// The peer is a connected worker that stopped taking jobs. Its prefetched jobs went to other workers; it still has
     /// this many.
     Stalled(u64),
     /// The peer is a connected worker that cannot decode this many jobs, which wait for another worker.
     CannotDecode(u64),
-    /// The peer has the topic and is being connected.
+    /// The peer has the stream, function or group, and the connection is being set up.
     Connecting,
-    /// The peer has the topic; this node does not take part in it.
+    /// The peer has the stream, function or group, but this node has not opened it.
     HasIt,
-    /// The peer has a stream of a type with the same name, which is another type.
+    /// The peer has a stream whose item type has the same name but is a different type.
     OtherType(Difference),
-    /// The peer is in a group with the same key and another machine.
+    /// The peer is in a group with the same key but a different state machine.
     OtherMachine,
     /// The peer does not pass this node's `require`, or has no valid ticket.
     NotAllowed,
-    /// One end refused the other.
+    /// One side refused the other.
     Refused(Refusal),
     /// The peer cannot be reached.
     Unreachable(DialError),
-    /// The peer's entry is refused.
+    /// This node rejected the peer's discovery record.
     EntryRefused(Refused),
+    /// The peer is a member of the eventual collection, but not one of this replica's neighbours.
+    Indirect,
 }
 
 impl fmt::Display for Reason {
@@ -118,37 +126,42 @@ impl fmt::Display for Reason {
             Self::Connected => f.write_str("connected"),
             Self::Working(items) => write!(
                 f,
-                "is connected and has {items} items that it has not confirmed; it gets no more until it does"
+                "is connected and has {items} unacknowledged items; it gets no more until it \
+                 confirms some"
             ),
             Self::Stalled(items) => write!(
                 f,
-                "is connected but takes no jobs, and has {items} that it has not confirmed; its prefetched jobs were \
-                 recalled, and it gets new ones when it asks for the next"
+                "is connected but takes no jobs, and has {items} unacknowledged; its prefetched \
+                 jobs were recalled, and it gets new ones when it asks for the next"
             ),
             Self::CannotDecode(items) => write!(
                 f,
                 "is connected but cannot decode {items} jobs, which wait for another worker; upgrade it, or give the \
                  producer a dead-letter sink"
             ),
-            Self::Connecting => f.write_str("has it and is being connected"),
-            Self::HasIt => f.write_str("has it; this node does not take part in it"),
+            Self::Connecting => f.write_str("advertises it, and the connection is being set up"),
+            Self::Indirect => {
+                f.write_str("is a member, and exchanges writes through other members")
+            }
+            Self::HasIt => f.write_str("advertises it, but this node has not opened it"),
             Self::OtherType(difference) => write!(
                 f,
-                "has a stream of the same type name, but {difference} (`with_stream_id` names a \
-                 stream whatever its type)"
+                "has a stream of the same type name, but {difference} (use `with_stream_id` to name a stream independently of its type)"
             ),
-            Self::OtherMachine => f.write_str("is in a group of this key with another machine"),
+            Self::OtherMachine => {
+                f.write_str("is in a group with the same key but a different state machine")
+            }
             Self::NotAllowed => {
                 f.write_str("does not pass this node's `require`, or has no valid ticket")
             }
             Self::Refused(refusal) => write!(f, "{refusal}"),
             Self::Unreachable(error) => write!(f, "cannot be reached: {error}"),
             Self::EntryRefused(Refused::Drift) => f.write_str(
-                "is not heard: its clock is ahead of this node's, so what it says of itself is not \
-                 taken; set the clock that is wrong",
+                "is ignored because its clock is too far ahead of this node's; correct the clock \
+                 that is wrong",
             ),
             Self::EntryRefused(refused) => {
-                write!(f, "is not heard: what it says of itself is not taken: {refused}")
+                write!(f, "is ignored: {refused}")
             }
         }
     }
@@ -162,33 +175,37 @@ impl Why {
         self.reasons().any(|it| matches!(it, Connected | Working(_) | Stalled(_) | CannotDecode(_)))
     }
 
-    /// All reasons that were found, those of topics first.
+    /// Returns all reasons found, starting with those for streams, functions and groups.
     pub fn reasons(&self) -> impl Iterator<Item = &Reason> {
         let findings = self.topics.iter().flat_map(|topic| &topic.findings);
         findings.chain(&self.unheard).map(|finding| &finding.reason)
     }
 }
 
-/// A paragraph for people: a line for each topic and for each peer.
+/// Formats a human-readable report, with one line per stream, function or group and per peer.
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
         if self.topics.is_empty() {
-            return writeln!(f, "nothing is known of `{name}`: this node has ended");
+            return writeln!(f, "nothing is known about `{name}`: this node has shut down");
         }
         for Topic { what, findings, problem } in &self.topics {
             let nobody = match what {
                 What::Produces(_) => {
                     write!(f, "`{name}` is produced here")?;
-                    "nobody has asked for it"
+                    "there is no subscriber"
                 }
                 What::Consumes(_) => {
                     write!(f, "`{name}` is consumed here")?;
-                    "nobody produces it"
+                    "there is no producer"
                 }
                 What::Joined(_) => {
                     write!(f, "this node is in the group `{name}`")?;
-                    "nobody else is in it"
+                    "there is no other member"
+                }
+                What::Replicates(_) => {
+                    write!(f, "this node has the eventual collection `{name}`")?;
+                    "there is no other member"
                 }
                 What::Serves(_) => {
                     write!(f, "`{name}` is served here")?;
@@ -196,15 +213,15 @@ impl fmt::Display for Why {
                 }
                 What::Calls(_) => {
                     write!(f, "`{name}` is called here")?;
-                    "nobody serves it"
+                    "there is no handler"
                 }
                 What::Nothing => {
                     write!(f, "this node has no stream, function or group `{name}`")?;
-                    "nobody else has one"
+                    "none was found"
                 }
             };
             if findings.is_empty() {
-                writeln!(f, ", and {nobody} among the {} peers that are known", self.known)?;
+                writeln!(f, ", and {nobody} among the {} known peers", self.known)?;
             } else {
                 writeln!(f, ":")?;
             }
@@ -218,8 +235,9 @@ impl fmt::Display for Why {
         if self.known == 0 {
             writeln!(
                 f,
-                "no other node of this network is known: name one (`with_bootstrap`, \
-                 `discovery().dial`), or look for them (`with_local_discovery`)"
+                "no other node of this network is known: configure a seed (`with_bootstrap`, \
+                 `discovery().dial`), or enable `with_local_discovery`; mDNS and the DHT find only \
+                 nodes with the same `with_secret` setting"
             )?;
         }
         for Finding { peer, reason } in &self.unheard {
@@ -229,7 +247,7 @@ impl fmt::Display for Why {
     }
 }
 
-/// Findings up to the limit.
+/// Collects up to [`limits::FINDINGS`] findings, preferring those that show a problem.
 #[derive(Debug, Default)]
 pub(crate) struct Findings(Vec<Finding>);
 
@@ -237,8 +255,12 @@ impl Findings {
     pub(crate) fn push(&mut self, peer: PeerId, reason: Reason) {
         if self.0.len() < limits::FINDINGS {
             self.0.push(Finding { peer, reason });
+        } else if reason == Reason::Indirect {
+            // The least informative finding displaces no other.
+        } else if let Some(found) = self.0.iter_mut().find(|it| it.reason == Reason::Indirect) {
+            *found = Finding { peer, reason };
         } else if reason != Reason::Connected {
-            // The few peers with trouble matter more than the many without, of which one stays.
+            // Peers with a problem displace connected ones, but one connected peer is always kept.
             let mut well = self.0.iter_mut().filter(|found| found.reason == Reason::Connected);
             well.nth(1).into_iter().for_each(|found| *found = Finding { peer, reason });
         }

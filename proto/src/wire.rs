@@ -1,24 +1,26 @@
-//! The wire: frames, the codec inside them, and the codes with which channels and links end.
+//! The wire format: frames, their payload encoding, and the close codes of channels and
+//! connections.
 //!
 //! # Theory of operation
 //!
-//! A link is one authenticated byte transport to a peer (QUIC in the drivers we ship). On it both
-//! sides open *channels*, ordered byte streams. The first byte of a channel names its
-//! [`Protocol`]; after it come frames:
+//! A link is one authenticated connection to a peer (QUIC in the provided drivers). Both sides open
+//! *channels* on it, which are ordered byte streams. The first byte of a channel names its
+//! [`Protocol`], and frames follow:
 //!
 //! ```text
 //! +------+---------------+-----------------+
 //! | kind | length (u32,  | payload, length |      kind and length are checked against the
-//! | (u8) | big-endian)   | bytes           |      protocol's table before a byte is kept
+//! | (u8) | big-endian)   | bytes           |      protocol's limits before any buffering
 //! +------+---------------+-----------------+
 //! ```
 //!
-//! Chunks arrive cut anywhere. [`FrameReader`] puts frames together; it grows with the bytes that
-//! really came, never with the length that a peer announced (rule WIRE-03). Payloads are postcard
-//! and must be used up to the last byte (WIRE-04). What is signed or hashed is the bytes received,
-//! never a re-encoding, because postcard is not canonical (WIRE-05).
+//! Data arrives in chunks with arbitrary boundaries, and [`FrameReader`] reassembles the frames.
+//! Its buffer grows with the bytes received, never with the length that a peer declared (WIRE-03).
+//! Payloads are encoded with postcard and must have no trailing bytes (WIRE-04). Signatures and
+//! hashes cover the received bytes rather than a re-encoding, because postcard is not canonical
+//! (WIRE-05).
 //!
-//! The rules have their numbers in `docs/spec/wire.md`.
+//! The numbered rules are in `docs/spec/wire.md`.
 
 mod close;
 mod codec;
@@ -31,24 +33,25 @@ pub use self::{
 };
 use crate::ids::ChannelId;
 
-/// The version of everything in this module and above it. Two nodes talk if theirs are equal.
+/// The version of the wire protocol. Two nodes connect only if their versions are equal.
 pub const PROTOCOL_VERSION: u16 = 1;
 
-/// The protocol that a channel is for; its first byte.
+/// The protocol of a channel, sent as its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Protocol {
-    /// Hello, then discovery. Exactly one per link, opened by the dialler. Within a node the channels of
-    /// [`reach`](crate::reach) count as this protocol too; their first byte is 4.
+    /// The handshake, then discovery. The dialler opens exactly one per connection. Internally, the
+    /// channels of [`reach`](crate::reach) count as this protocol too, although their first byte is
+    /// 4.
     Control = 1,
-    /// One subscription, opened by the consumer.
+    /// One stream subscription, opened by the consumer.
     Stream = 2,
-    /// One class of traffic of one group.
+    /// One group's Raft, command or snapshot traffic.
     Group = 3,
 }
 
 impl Protocol {
-    /// The protocol with this first byte, if we speak it.
+    /// Returns the protocol with this first byte, if it is known.
     #[must_use]
     pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
@@ -59,11 +62,11 @@ impl Protocol {
         }
     }
 
-    /// The n-th id for a channel of this protocol that this node opens: each protocol has its own,
-    /// so that their cores allocate without asking each other.
+    /// Returns the `n`-th id for an outgoing channel of this protocol. The protocols have disjoint
+    /// ids, so their cores need not coordinate.
     #[must_use]
     pub const fn channel(self, n: u64) -> ChannelId {
-        // Streams open the most, so every second id is theirs.
+        // Streams open the most channels, so they get every second id.
         ChannelId::core(match self {
             Self::Control => n * 4,
             Self::Stream => n * 2 + 1,

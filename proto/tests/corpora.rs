@@ -1,16 +1,15 @@
-//! The corpora of the fuzz targets, replayed: `fuzz/corpus/<target>/`. How to fuzz:
-//! `docs/fuzzing.md`.
+//! Replays the fuzz corpora in `tools/fuzz/corpus/<target>/`. See `docs/internals/fuzzing.md`.
 
-#[path = "../../fuzz/src/lib.rs"]
+#[path = "../../tools/fuzz/src/lib.rs"]
 mod fuzz;
 
 use std::{fs, path::PathBuf};
 
 fn corpus(target: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "fuzz", "corpus", target].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", "corpus", target].iter().collect()
 }
 
-/// All inputs of a target, with their names, which a failure prints.
+/// Runs a fuzz target on every input in its corpus. A failure shows the input's file name.
 fn replay(target: &str, run: fuzz::Body) {
     let folder = corpus(target);
     let listing = fs::read_dir(&folder).expect("every target has a corpus");
@@ -40,7 +39,7 @@ fn every_seed_is_survived() {
     }
 }
 
-/// Not a test: writes the seeds where the fuzzer finds them.
+/// Writes the seed inputs into the corpus folders. This is a tool, not a test.
 #[test]
 #[ignore = "changes the corpora"]
 fn write_seeds() {

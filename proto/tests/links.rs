@@ -1,11 +1,11 @@
-//! The core of links beyond its transcripts (`testdata/links`): limits, every interleaving, and
-//! input that no honest peer sends.
+//! Tests of the links core that transcripts (`testdata/links`) cannot express: limits,
+//! interleavings and malicious input.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 
-#[path = "links/pair.rs"]
-mod pair;
+#[path = "links/dial_races.rs"]
+mod dial_races;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -29,7 +29,7 @@ use mosaik_proto::{
     wire::{self, CloseCode, PROTOCOL_VERSION},
 };
 
-/// `x`'s hello on a link that it dialled; returns what the core closed the link with.
+/// Sends a hello from `x` on an incoming link. Returns the close code if the core rejects it.
 fn refusal(payload: &[u8]) -> Option<CloseCode> {
     let mut bench = Bench::new();
     bench.run("up 1 x listener");
@@ -42,7 +42,7 @@ fn refusal(payload: &[u8]) -> Option<CloseCode> {
     })
 }
 
-/// WIRE-04: cut off at each byte, or with one more.
+/// WIRE-04: a hello that is truncated or has a trailing byte is rejected.
 #[test]
 fn wire_04_a_hello_is_read_to_its_last_byte() {
     let whole = hello(PROTOCOL_VERSION, network(), 0, &entry("x"));
@@ -53,8 +53,7 @@ fn wire_04_a_hello_is_read_to_its_last_byte() {
     assert_eq!(refusal(&[&whole[..], &[0]].concat()), Some(CloseCode::PROTOCOL_VIOLATION));
 }
 
-/// WIRE-05: an entry in an encoding that we would not choose is as authentic, and is passed on as
-/// it came.
+/// WIRE-05: an entry in a non-canonical encoding is valid, and is forwarded byte for byte.
 #[test]
 fn wire_05_what_is_signed_is_what_came() {
     let (payload, _): (Bytes, _) = wire::decode_first(&wire::encode(&entry("x"))).unwrap();
@@ -71,7 +70,7 @@ fn wire_05_what_is_signed_is_what_came() {
     assert_eq!(wire::encode(entry), wire::encode(&(&other, signature)));
 }
 
-/// WIRE-06: every other version is refused, and only for that.
+/// WIRE-06: any other protocol version is refused with `VERSION_MISMATCH`.
 #[test]
 fn wire_06_versions_are_equal() {
     for version in [0, PROTOCOL_VERSION + 1, u16::MAX] {
@@ -93,7 +92,7 @@ fn wire_07_codes_are_numbers() {
     assert_eq!(ended, ["path x none", "disconnected x link1 closed 4711"]);
 }
 
-/// WIRE-03: the header alone is enough.
+/// WIRE-03: an oversized frame is rejected from its header alone.
 #[test]
 fn wire_03_too_long_a_frame_closes_the_link_at_its_header() {
     for (kind, limit) in [(HELLO, limits::ENTRY_BYTES as u32 + 256), (READY, 0)] {
@@ -111,7 +110,7 @@ fn wire_03_too_long_a_frame_closes_the_link_at_its_header() {
     }
 }
 
-/// A core and its environment, for more peers than a bench has letters.
+/// A harness for the links core that supports more than 26 peers.
 struct Crowd {
     core: Links,
     catalog: Catalog,
@@ -163,7 +162,7 @@ fn closed(actions: &[Action]) -> Option<CloseCode> {
     })
 }
 
-/// LINK-18: siblings hear what their proofs on a link are bound to.
+/// LINK-18: the `Connected` action gives the other cores the link's TLS channel binding.
 #[test]
 fn link_18_the_binding_comes_with_the_link() {
     let mut crowd = Crowd::new();
@@ -177,7 +176,8 @@ fn link_18_the_binding_comes_with_the_link() {
     }
 }
 
-/// LINK-10: strangers that say nothing; they do not keep us from dialling.
+/// LINK-10: silent incoming connections fill the handshake limit, but do not prevent outgoing
+/// dials.
 #[test]
 fn link_10_handshakes_are_limited() {
     let mut crowd = Crowd::new();
@@ -190,7 +190,7 @@ fn link_10_handshakes_are_limited() {
     crowd.step(Event::Want { interest: Interest::Streams, peer, addrs: Vec::new() });
     assert!(matches!(crowd.step(Event::Timeout)[..], [Action::Dial { .. }]));
     assert_eq!(closed(&crowd.up(limit + 1, Side::Dialer)), None, "our own dial");
-    // One that goes makes room for one.
+    // Closing one connection makes room for exactly one more.
     crowd.step(Event::LinkDown { link: LinkId(7), reason: DownReason::Lost });
     assert!(crowd.admit(limit + 2).iter().any(|a| matches!(a, Action::Connected { .. })));
     assert_eq!(closed(&crowd.up(limit + 3, Side::Listener)), None);
@@ -215,14 +215,14 @@ fn link_10_channels_are_limited() {
     let up = |n| Event::ChannelUp { link: LinkId(0), channel: ChannelId::driver(10 + n) };
     let name =
         |n| Event::Data { channel: ChannelId::driver(10 + n), chunk: Bytes::from_static(&[2]) };
-    // Without a first byte few,
+    // Only a few channels may be open without having sent their protocol byte.
     let unnamed = limits::UNNAMED_CHANNELS_PER_LINK as u64;
     for n in 0..unnamed {
         assert_eq!(closed(&crowd.step(up(n))), None);
     }
     assert_eq!(closed(&crowd.step(up(unnamed))), Some(CloseCode::BUSY));
     assert!(crowd.step(name(unnamed)).is_empty(), "a refused channel is none");
-    // in all more; the control channel is one of them.
+    // The total limit is higher, and includes the control channel.
     (0..unnamed).for_each(|n| assert_eq!(crowd.step(name(n)).len(), 1));
     for n in unnamed..limits::CHANNELS_PER_LINK as u64 - 1 {
         assert_eq!(closed(&crowd.step(up(n))), None, "{n}");
@@ -234,7 +234,8 @@ fn link_10_channels_are_limited() {
     assert_eq!(closed(&crowd.step(up(100_001))), None);
 }
 
-/// LINK-15: lower limits refuse newcomers of each kind; what was let in stays.
+/// LINK-15: lowering the limits refuses new links, handshakes and channels, but keeps existing
+/// ones.
 #[test]
 fn link_15_limits_change_while_links_are_there() {
     let mut crowd = Crowd::new();
@@ -258,7 +259,7 @@ fn link_15_limits_change_while_links_are_there() {
     assert_eq!(closed(&crowd.up(109, Side::Listener)), None);
     assert_eq!(crowd.core.paths().len(), 8);
 
-    // Who came before has the time of then.
+    // Earlier handshakes keep their original timeout.
     crowd.now = crowd.now + Duration::from_secs(2);
     let late = crowd.step(Event::Timeout);
     let refused = |action: &Action| match action {
@@ -273,7 +274,8 @@ fn link_15_limits_change_while_links_are_there() {
     assert_eq!(closed(&crowd.step(up(5))), None);
 }
 
-/// LINK-15: a hello above the node's own limit is not read; it is no violation.
+/// LINK-15: a hello above the node's configured limit is refused unread, and is not a protocol
+/// violation.
 #[test]
 fn link_15_large_hellos_may_be_refused() {
     for (bytes, expected) in [(1_024, None), (1_025, Some(CloseCode::NOT_ADMITTED))] {
@@ -290,7 +292,7 @@ fn link_15_large_hellos_may_be_refused() {
     }
 }
 
-/// Every refusal is counted once, under the code that the peer is told.
+/// Every refusal is counted once, under the code that is sent to the peer.
 #[test]
 fn link_15_refusals_are_counted_by_code() {
     let counted = |actions: &[Action]| {
@@ -314,15 +316,15 @@ fn link_15_refusals_are_counted_by_code() {
     let chunk = Bytes::from_static(&[9]);
     let nonsense = crowd.step(Event::Data { channel, chunk });
     assert_eq!(counted(&nonsense), (Some(CloseCode::PROTOCOL_VIOLATION), None));
-    // Of an admitted link it is a violation, and no refusal.
+    // On an admitted link, the same close counts as a violation instead of a refusal.
     let (link, code) = (LinkId(0), CloseCode::PROTOCOL_VIOLATION);
     let found = crowd.step(Event::CloseLink { link, code });
     assert!(matches!(found[0], Action::Count(Counter::Violation)));
     assert_eq!((counted(&found), closed(&found)), ((None, None), Some(code)));
 }
 
-/// LINK-17: thousands of peers that nobody can reach cost one dial each at a time, no timers, and
-/// do not keep us from coming back to a peer that we had a link with.
+/// LINK-17: thousands of unreachable peers cause a bounded number of dials and no timers, and do
+/// not delay reconnecting to a known peer.
 #[test]
 fn link_17_invented_peers_do_not_delay_those_we_know() {
     let mut crowd = Crowd::new();
@@ -340,13 +342,13 @@ fn link_17_invented_peers_do_not_delay_those_we_know() {
     crowd.now = crowd.core.deadline().expect("its next dial");
     let again = crowd.step(Event::Timeout);
     assert!(matches!(again[..], [Action::Dial { peer, .. }] if peer == known), "{again:?}");
-    // The same for one that the application names.
+    // Nor do they delay a peer that the application asks for.
     let named = stranger(20_000).id();
     let addrs = vec![([127, 0, 0, 1], 9).into()];
     crowd.step(Event::Want { interest, peer: named, addrs });
     let asked = crowd.step(Event::Timeout);
     assert!(matches!(asked[..], [Action::Dial { peer, .. }] if peer == named), "{asked:?}");
-    // One that ends lets the next begin, in order.
+    // Each finished dial lets the next one start, in order.
     let Action::Dial { peer, .. } = first[0] else { panic!() };
     let next = crowd.step(Event::DialFailed { peer, reason: DialError::Timeout });
     let dials = next.iter().filter(|action| matches!(action, Action::Dial { .. })).count();
@@ -375,8 +377,8 @@ fn link_10_dials_wait_their_turn() {
     assert_eq!((dialled, crowd.core.deadline()), (all, None));
 }
 
-/// LINK-13: anything in any order, from honest drivers with dishonest peers; the bench watches
-/// the invariants.
+/// LINK-13: random event sequences from a correct driver and malicious peers never break the
+/// invariants.
 #[test]
 fn link_13_nothing_that_peers_do_breaks_an_invariant() {
     for seed in 0..300u32 {
@@ -407,7 +409,7 @@ fn link_13_nothing_that_peers_do_breaks_an_invariant() {
                 (12, Some((link, _))) => format!("retire {link}"),
                 (_, Some((link, _))) => format!("frame {link} {} payload=00", 16 + rng.below(9)),
             };
-            // The transport is honest: what it closed or lost stays down.
+            // A correct transport reports no events for a closed link.
             if link.is_none_or(|(link, _)| bench.is_up(link)) || !command.contains(' ') {
                 bench.run(&command);
             }

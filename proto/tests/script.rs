@@ -1,4 +1,4 @@
-//! Transcripts of cores, from `testdata/`. How to read them: `common/script.rs`.
+//! Runs the transcript tests in `testdata/`. `common/script.rs` describes their format.
 
 mod common;
 

@@ -1,13 +1,13 @@
-//! The core of streams beyond its transcripts (`testdata/streams`): sharing, bounds, every moment
-//! of a lost link, and input that no honest peer sends.
+//! Tests of the streams core that transcripts (`testdata/streams`) cannot express: buffer sharing,
+//! bounds, link loss at any point, and malicious input.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 
-#[path = "streams/crews.rs"]
-mod crews;
-#[path = "streams/pair.rs"]
-mod pair;
+#[path = "streams/consumer_groups.rs"]
+mod consumer_groups;
+#[path = "streams/link_loss.rs"]
+mod link_loss;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +31,15 @@ use mosaik_proto::{
     wire::{self, CloseCode},
 };
 
+/// Returns a harness that has run these commands.
+fn after(commands: &[&str]) -> Bench {
+    let mut bench = Bench::new();
+    for command in commands {
+        bench.run(command);
+    }
+    bench
+}
+
 fn data(channel: u64, chunk: Bytes) -> Event {
     Event::Data { channel: ChannelId(channel), chunk }
 }
@@ -42,7 +51,8 @@ fn closed(actions: &[Action]) -> Option<CloseCode> {
     })
 }
 
-/// `ITEMS` frames by channel: first, count, batch.
+/// Returns the channel, first sequence number, count and batch of each `ITEMS` frame in these
+/// actions.
 fn sent(actions: &[Action]) -> Vec<(ChannelId, u64, u32, Bytes)> {
     let writes = actions.iter().filter_map(|action| match action {
         Action::Write { channel, head, body } if head.as_slice()[0] == ITEMS => {
@@ -55,11 +65,10 @@ fn sent(actions: &[Action]) -> Vec<(ChannelId, u64, u32, Bytes)> {
     writes.collect()
 }
 
-/// STR-14: however many they are, they are sent the same memory.
+/// STR-14: all subscribers are sent the same buffer, without copies.
 #[test]
 fn str_14_all_subscribers_share_one_body() {
-    let mut bench = Bench::new();
-    bench.run("producer 1 s");
+    let mut bench = after(&["producer 1 s"]);
     for n in 0..20u8 {
         let peer = char::from(b'n' + n % 10);
         bench.run(&format!("peer {peer}"));
@@ -72,7 +81,7 @@ fn str_14_all_subscribers_share_one_body() {
     let sent = sent(&actions);
     assert_eq!(sent.len(), 20);
     assert!(sent.iter().all(|(.., body)| body.as_ptr() == data.as_ptr() && *body == data));
-    // And whoever is sent a part only, is sent a part of it.
+    // A subscriber that gets part of a batch gets a slice of that buffer.
     bench.run("peer b");
     bench.run("accept b 101");
     bench.run("subscribe 101 s window=1/100000");
@@ -83,7 +92,7 @@ fn str_14_all_subscribers_share_one_body() {
     assert_eq!((part.3.as_ptr(), part.3.len()), (data.as_ptr(), 1_002));
 }
 
-/// STR-14: batches that are not what their frame says.
+/// STR-14: a batch that does not match its frame's item count is rejected.
 #[test]
 fn str_14_a_batch_is_whole_items() {
     let whole = batch(2, 5);
@@ -97,22 +106,17 @@ fn str_14_a_batch_is_whole_items() {
         (2, &[&whole[..], &[0]].concat(), false),
     ];
     for (count, batch, good) in cases {
-        let mut bench = Bench::new();
-        for command in ["consumer 1 s", "peer b streams=s", "link b 1", "welcome 2 1/0"] {
-            bench.run(command);
-        }
+        let mut bench = after(&["consumer 1 s", "peer b streams=s", "link b 1", "welcome 2 1/0"]);
         let actions = bench.step(data(2, frame(ITEMS, &items(0, count, batch))));
         let expected = (!good).then_some(CloseCode::PROTOCOL_VIOLATION);
         assert_eq!(closed(&actions), expected, "{count} in {batch:?}");
     }
 }
 
-/// WIRE-04, STR-03: cut off at each byte, or with one more.
+/// WIRE-04, STR-03: a `SUBSCRIBE` that is truncated or has a trailing byte is rejected.
 #[test]
 fn wire_04_a_subscribe_is_read_to_its_last_byte() {
-    let mut bench = Bench::new();
-    bench.run("producer 1 s");
-    bench.run("peer b");
+    let mut bench = after(&["producer 1 s", "peer b"]);
     let whole = subscribe("s", (8, 100), (8, 100), Some((3, 4)), Replay::Tail);
     let longer = [&whole[..], &[0]].concat();
     let cut = (0..whole.len()).map(|length| &whole[..length]);
@@ -125,11 +129,10 @@ fn wire_04_a_subscribe_is_read_to_its_last_byte() {
     assert_eq!(closed(&bench.step(data(1001, frame(SUBSCRIBE, &whole)))), None);
 }
 
-/// STR-17: one channel breaks the protocol; its neighbours of the same peer go on.
+/// STR-17: a protocol violation closes only its own channel, not the peer's other channels.
 #[test]
 fn str_17_a_violation_ends_one_channel() {
-    let mut bench = Bench::new();
-    for command in [
+    let mut bench = after(&[
         "producer 1 s",
         "producer 2 t",
         "peer b",
@@ -139,9 +142,7 @@ fn str_17_a_violation_ends_one_channel() {
         "subscribe 3 t",
         "accept b 5",
         "subscribe 5 s",
-    ] {
-        bench.run(command);
-    }
+    ]);
     assert_eq!(
         bench.run("credit 1 0/0"),
         ["count violation s", "close ch1 PROTOCOL_VIOLATION", "prod1 sub1 gone: Violation"]
@@ -151,18 +152,15 @@ fn str_17_a_violation_ends_one_channel() {
     assert_eq!(sent(&bench.step_offer(2, 1, 10)).len(), 1);
 }
 
-/// STR-07: nobody takes anything, and nothing grows.
+/// STR-07: a producer's buffer stays bounded when its consumer reads nothing.
 #[test]
 fn str_07_a_producer_that_cannot_send_is_offered_half_its_log() {
-    let mut bench = Bench::new();
-    for command in [
+    let mut bench = after(&[
         "producer 1 s tail=100/100000 patient",
         "peer b",
         "accept b 1",
         "subscribe 1 s window=10/1000",
-    ] {
-        bench.run(command);
-    }
+    ]);
     let mut offered = 0;
     while bench.room(1).0 > 0 {
         bench.run("offer 1 1 10");
@@ -181,12 +179,10 @@ fn str_07_a_producer_that_cannot_send_is_offered_half_its_log() {
     assert_eq!(offered, 90 + 540, "500 bytes, and what began below them");
 }
 
-/// STR-07, STR-09: what is kept without anybody is the tail.
+/// STR-07, STR-09: without subscribers, a producer keeps only its replay buffer.
 #[test]
 fn str_07_the_tail_is_bounded() {
-    let mut bench = Bench::new();
-    bench.run("producer 1 s tail=100/100000");
-    bench.run("peer b");
+    let mut bench = after(&["producer 1 s tail=100/100000", "peer b"]);
     for _ in 0..1_000 {
         bench.run("offer 1 1 10");
     }
@@ -197,15 +193,13 @@ fn str_07_the_tail_is_bounded() {
     assert_eq!(items, 100);
 }
 
-/// STR-05, STR-06: whatever a consumer grants, the producer stays within it; what falls or is
-/// beyond all bounds ends the channel.
+/// STR-05, STR-06: a producer never exceeds the granted credit. A grant that decreases or is out of
+/// range closes the channel.
 #[test]
 fn str_05_grants_are_kept_whatever_they_are() {
     for seed in 0..200u8 {
         let mut rng = Rng::new([seed; 32]);
-        let mut bench = Bench::new();
-        bench.run("producer 1 s patient");
-        bench.run("peer b");
+        let mut bench = after(&["producer 1 s patient", "peer b"]);
         let window = (1 + rng.below(20), 1 + rng.below(500));
         bench.run("accept b 1");
         bench.run(&format!("subscribe 1 s window={}/{}", window.0, window.1));
@@ -229,7 +223,8 @@ fn str_05_grants_are_kept_whatever_they_are() {
                 assert!(used.1 <= granted.1 || alone, "seed {seed}: bytes");
             }
         }
-        // The first ends this channel, the others one that begins with 8/1000.
+        // The first grant closes this channel. Each of the others closes a new one with a window of
+        // 8/1000.
         for hostile in [(0, 0), (u64::MAX, 1_000), (8, u64::MAX), (7, 1_000), (8, 999)] {
             let actions = bench.step(data(1, frame(CREDIT, &wire::encode(&hostile))));
             assert_eq!(closed(&actions), Some(CloseCode::PROTOCOL_VIOLATION), "seed {seed}");
@@ -239,12 +234,10 @@ fn str_05_grants_are_kept_whatever_they_are() {
     }
 }
 
-/// Nothing is left of subscribers that come and go; `max_consumers` stays exact.
+/// Closed subscriptions leave no state behind, and `max_consumers` stays exact.
 #[test]
 fn str_04_nothing_is_left_of_a_subscription() {
-    let mut bench = Bench::new();
-    bench.run("producer 1 s max=2 tickets");
-    bench.run("peer b ticket=100000");
+    let mut bench = after(&["producer 1 s max=2 tickets", "peer b ticket=100000"]);
     for n in 0..10_000u64 {
         bench.run(&format!("accept b {}", 2 * n + 1));
         bench.run(&format!("subscribe {} s window=1/1", 2 * n + 1));
@@ -259,21 +252,20 @@ fn str_04_nothing_is_left_of_a_subscription() {
     }
 }
 
-/// STR-02: a predicate may ask for the round-trip time, which is known with the link.
+/// STR-02: a consumer connects before it evaluates its predicate, which may need the link's
+/// round-trip time.
 #[test]
 fn str_02_one_link_serves_all_consumers_of_a_peer() {
-    let mut bench = Bench::new();
-    bench.run("consumer 1 s");
-    bench.run("consumer 2 t");
+    let mut bench = after(&["consumer 1 s", "consumer 2 t"]);
     assert_eq!(bench.run("peer b streams=s,t")[0], "want b");
     let opened = bench.run("link b 1").iter().filter(|line| line.starts_with("open")).count();
     assert_eq!(opened, 2);
-    // The want ends with the last of them.
+    // The link is released when the last consumer closes.
     assert!(!bench.run("close consumer 1").contains(&"unwant b".to_owned()));
     assert!(bench.run("close consumer 2").contains(&"unwant b".to_owned()));
 }
 
-/// STR-10: the waits double, with jitter, and stay in their bounds.
+/// STR-10: retry delays double, with jitter, and stay within their bounds.
 #[test]
 fn str_10_waits_double_and_differ() {
     let mut first = BTreeSet::new();
@@ -299,7 +291,7 @@ fn str_10_waits_double_and_differ() {
     assert!(first.len() > 10, "{first:?}");
 }
 
-/// What belongs to nobody (any more) changes nothing.
+/// Events for unknown or closed channels, producers and consumers are ignored.
 #[test]
 fn link_13_events_for_what_is_gone_are_ignored() {
     let mut bench = Bench::new();
@@ -325,10 +317,7 @@ fn link_13_events_for_what_is_gone_are_ignored() {
 /// STR-01, STR-03: two producers of different streams are never mixed up.
 #[test]
 fn str_01_a_stream_is_named_by_its_id() {
-    let mut bench = Bench::new();
-    bench.run("producer 1 s");
-    bench.run("producer 2 t");
-    bench.run("peer b");
+    let mut bench = after(&["producer 1 s", "producer 2 t", "peer b"]);
     let mut subscribed = BTreeMap::new();
     for (channel, stream) in [(1, "s"), (3, "t"), (5, "u")] {
         bench.run(&format!("accept b {channel}"));
@@ -340,16 +329,14 @@ fn str_01_a_stream_is_named_by_its_id() {
     assert_eq!(subscribed["u"].as_deref(), Some("close ch5 STREAM_NOT_FOUND"));
 }
 
-/// A peer that changes costs work at the producers that it consumes from, however many others there are.
+/// A change to a peer's entry is evaluated only by the producers that it subscribes to.
 #[test]
 fn a_changed_peer_is_looked_at_by_its_own_producers_only() {
     let looks = Arc::new(AtomicUsize::new(0));
     let window = (8, 1_000);
     let subscription =
         |to: &str| frame(SUBSCRIBE, &subscribe(to, window, window, None, Replay::Live));
-    let mut bench = Bench::new();
-    bench.run("peer b");
-    bench.run("peer c");
+    let mut bench = after(&["peer b", "peer c"]);
     for n in 1..=50 {
         let (stream, looks) = (format!("s{n}"), Arc::clone(&looks));
         let mut config = ProducerConfig::new(StreamId::from(stream.as_str()));

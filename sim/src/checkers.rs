@@ -1,23 +1,23 @@
-//! Invariants of nodes, one file each. Every checker looks from outside: at events and actions
-//! only.
+//! Invariant checkers, one per file. They observe only the events and actions of nodes.
 //!
-//! | checker | when | what |
+//! | checker | when | invariant |
 //! |---|---|---|
-//! | [`versions`] | every step | entries are what their owner signed, never go back, and farewells are final |
-//! | [`order`] | every step | items in order, none twice, none missing without a word |
-//! | [`credit`] | every step | nobody receives more than it gave credit for |
-//! | [`ends`] | every step | gaps are the same at both ends, nobody is cut off or robbed for nothing |
-//! | [`presence`] | every step | nobody lets go of a peer it has a link to |
-//! | [`bounds`] | every step | debt of channels, windows of producers, actions of a step |
-//! | [`catalog`] | after quiet | everybody sees exactly those who are there |
-//! | [`links`] | after quiet | one link per pair |
-//! | [`determinism`] | two runs | one seed, one trace |
+//! | [`versions`] | every step | peer entries are authentic, versions never decrease, and leave messages are final |
+//! | [`order`] | every step | items arrive in order, without duplicates or unreported gaps |
+//! | [`credit`] | every step | no consumer receives more than its flow-control credit |
+//! | [`ends`] | every step | both ends report the same gaps; no consumer is disconnected or loses items without cause |
+//! | [`presence`] | every step | no node removes a peer that it is connected to |
+//! | [`bounds`] | every step | send queues, producer windows and actions per step are bounded |
+//! | [`catalog`] | after faults end | every catalog lists exactly the running peers |
+//! | [`links`] | after faults end | each pair of hosts has at most one connection |
+//! | [`determinism`] | two runs | the same seed produces the same trace |
 
 pub mod bounds;
 pub mod catalog;
 pub mod credit;
 pub mod determinism;
 pub mod ends;
+pub mod eventual;
 pub mod groups;
 pub mod links;
 pub mod order;
@@ -54,7 +54,7 @@ pub struct Place {
 /// The checkers that look at every step.
 #[derive(Debug, Default)]
 pub struct Checkers {
-    /// Checks entries and farewells.
+    /// Checks peer entries and leave messages.
     pub versions: versions::Versions,
     /// Checks the order and completeness of items.
     pub order: order::Order,
@@ -62,26 +62,28 @@ pub struct Checkers {
     pub credit: credit::Credit,
     /// Compares both ends of subscriptions.
     pub ends: ends::Ends,
-    /// Checks that no linked peer is given up.
+    /// Checks that no connected peer is removed from a catalog.
     pub presence: presence::Presence,
     /// Checks logs, lineages and clients of groups.
     pub groups: groups::Groups,
     /// Checks the bounds of queues.
     pub bounds: bounds::Bounds,
-    /// Farewells that wait until the groups of their process have been left.
+    /// Leave messages that take effect once their process has left all of its groups.
     farewells: BTreeMap<Process, Tombstone>,
+    /// The processes with an open eventual collection, which also delays their leave message.
+    pub(crate) replicas: BTreeSet<Process>,
     refused: u64,
-    /// Subscriptions that follow a host which lies.
+    /// Subscriptions to a hostile host, whose items are not checked for order.
     strange: BTreeSet<Place>,
     /// True if some hosts break the protocol on purpose: nodes may then report them for it.
     pub hostile: bool,
 }
 
 impl Checkers {
-    /// Looks at an event that a process is about to handle.
+    /// Checks an event that a process is about to handle.
     ///
     /// # Errors
-    /// What must never happen, and did.
+    /// Returns a description of the violated invariant.
     pub fn event(&mut self, process: Process, event: &Event) -> Result<(), String> {
         self.versions.event(process, event);
         match event {
@@ -92,6 +94,9 @@ impl Checkers {
             Event::OpenConsumer { consumer, config } => {
                 self.credit.opened((process, *consumer), config.window_items, config.window_bytes);
                 self.ends.consumer(process, *consumer, config.stream);
+            }
+            Event::LinkUp { rtt, .. } | Event::LinkRtt { rtt, .. } => {
+                self.credit.measured(process, *rtt)
             }
             Event::OpenProducer { producer, config } => {
                 self.ends.producer(process, *producer, config);
@@ -108,15 +113,20 @@ impl Checkers {
         self.bounds.event(process, event)
     }
 
-    /// A process is asked to end. Its farewell counts once its groups have been left (NODE-02):
-    /// until then, others that took it for dead may see it again.
+    /// Records the start of a graceful shutdown. The leave message takes effect only after the
+    /// process has left its groups (NODE-02); until then, peers that removed it may add it again.
     pub(crate) fn shutdown(&mut self, process: Process, tombstone: &Tombstone) {
         self.farewells.insert(process, tombstone.clone());
         self.say_farewell(process);
     }
 
+    pub(crate) fn replica_closed(&mut self, process: Process) {
+        self.replicas.remove(&process);
+        self.say_farewell(process);
+    }
+
     fn say_farewell(&mut self, process: Process) {
-        if self.groups.has_part(process) {
+        if self.groups.has_part(process) || self.replicas.contains(&process) {
             return;
         }
         if let Some(tombstone) = self.farewells.remove(&process) {
@@ -124,10 +134,10 @@ impl Checkers {
         }
     }
 
-    /// Looks at an action of a process.
+    /// Checks an action of a process.
     ///
     /// # Errors
-    /// What must never happen, and did.
+    /// Returns a description of the violated invariant.
     pub fn action(
         &mut self,
         now: Instant,
@@ -157,10 +167,12 @@ impl Checkers {
             | Action::CountLinks(LinkCounter::Violation)
                 if !self.hostile =>
             {
-                return Err(format!("{process:?} takes an honest peer for one that lies"));
+                return Err(format!("{process:?} reported a protocol violation by an honest peer"));
             }
             Action::CountGroups(GroupCounter::Violation(_)) if !self.hostile => {
-                return Err(format!("{process:?} takes an honest member for one that lies"));
+                return Err(format!(
+                    "{process:?} reported a protocol violation by an honest group member"
+                ));
             }
             Action::Group { output, .. } => {
                 self.groups.action(now, process, action)?;
@@ -179,7 +191,10 @@ impl Checkers {
         let items =
             if self.strange.contains(&place) { order::sizes(data)? } else { order::read(data)? };
         if items.len() != *count as usize {
-            return Err(format!("{place:?}: {} items said to be {count}", items.len()));
+            return Err(format!(
+                "{place:?}: batch contains {} items but declares {count}",
+                items.len()
+            ));
         }
         self.credit.delivered(place, &items)?;
         if self.strange.contains(&place) {
@@ -199,12 +214,13 @@ impl Checkers {
         self.refused
     }
 
-    /// A process has ended.
+    /// Discards the state of a process that has exited.
     pub fn ended(&mut self, process: Process) {
         self.bounds.ended(process);
         self.presence.ended(process);
         self.groups.ended(process);
         self.farewells.remove(&process);
+        self.replicas.remove(&process);
     }
 
     fn stream(&mut self, process: Process, change: &Change) -> Result<(), String> {
@@ -251,7 +267,7 @@ impl Checkers {
     }
 }
 
-/// The first bytes of a peer's id, as it stands in items.
+/// Returns the first eight bytes of a peer id, which identify the producer in item stamps.
 #[must_use]
 pub fn short(peer: &PeerId) -> u64 {
     let mut bytes = [0; 8];

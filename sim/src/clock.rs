@@ -1,8 +1,11 @@
-//! The two clocks of a host: they drift, and the wall clock jumps.
+//! A host's simulated monotonic and wall clocks. Both can drift, and the wall clock can jump.
 
 use std::time::Duration;
 
-use mosaik_proto::time::{Instant, Now, UnixMillis};
+use mosaik_proto::{
+    rng::Rng,
+    time::{Instant, Now, UnixMillis},
+};
 
 /// Wall time at the start of every world: 2026-01-01T00:00:00Z.
 pub const EPOCH: UnixMillis = UnixMillis(1_767_225_600_000);
@@ -14,25 +17,30 @@ const MILLION: i128 = 1_000_000;
 pub struct Clock {
     /// When the process started, in the world's time.
     started: Instant,
-    /// How much faster than the world both clocks run, in millionths.
+    /// How much faster than simulation time both clocks run, in parts per million.
     drift_ppm: i32,
     /// How far the wall clock is ahead of the world, drift aside, in milliseconds.
     ahead_ms: i64,
 }
 
 impl Clock {
-    /// Clocks that run `drift_ppm` millionths too fast, the wall clock `ahead_ms` ahead.
+    /// Creates clocks that run `drift_ppm` ppm fast, with the wall clock `ahead_ms` ahead.
     #[must_use]
     pub const fn new(drift_ppm: i32, ahead_ms: i64) -> Self {
         Self { started: Instant::ZERO, drift_ppm, ahead_ms }
     }
 
-    /// A process starts: monotonic time begins again at zero.
+    /// Draws clocks that drift by up to 200 ppm, with the wall clock off by up to 5 s.
+    pub(crate) fn random(rng: &mut Rng) -> Self {
+        Self::new(rng.below(401) as i32 - 200, rng.below(10_000) as i64 - 5_000)
+    }
+
+    /// Restarts monotonic time at zero for a new process.
     pub const fn start(&mut self, now: Instant) {
         self.started = now;
     }
 
-    /// The wall clock jumps.
+    /// Shifts the wall clock by `by_ms` milliseconds.
     pub const fn jump(&mut self, by_ms: i64) {
         self.ahead_ms += by_ms;
     }

@@ -1,43 +1,45 @@
-//! Shared collections against those of the standard library.
+//! Model-based testing of replicated collections against the standard library's collections.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! [Members](Member) of one collection are real handles of `mosaik-collections`, on nodes that fail. Players write
-//! through them at random, bad input too ([`write()`]), and watchers look at every state that they show ([`watch()`]).
-//! All of them tell [`Event`]s, which make a [`History`]:
+//! Each [`Member`] is a real `mosaik-collections` handle on a node that is subject to faults.
+//! Writers issue random writes, including invalid ones ([`write()`]), and watchers read every state
+//! ([`watch()`]). Both report [`Event`]s to a [`History`]:
 //!
 //! ```text
-//! write(member) ── Began: this command, somewhere behind version 7 ──► ┐
-//!               ── Ended: in force as version 9, and took 5 out ─────► ├ History ── check ──► the order, or why
-//! watch(member) ── Saw: version 9, and in it 3 4 6 ──────────────────► ┤                      there is none
-//! follow(member) ─ Saw: the same, made of changes alone ─────────────► ┘
+//! write(member) ── Began: a command, sent after version 7 ──────► ┐
+//!               ── Ended: committed as version 9, returned 5 ───► ├ History ── check ──► a valid order,
+//! watch(member) ── Saw: version 9 contains 3 4 6 ───────────────► ┤                      or a failure
+//! follow(member) ─ Saw: the same, rebuilt from the change feed ─► ┘
 //! ```
 //!
-//! Each version is one command. [`History::check`] takes the commands in the order of their versions through a
-//! [`Model`] over the standard library's types, and compares every answer and every state that anybody saw. A command
-//! whose outcome nobody heard may be in force: the check looks for one that explains each version that nobody claims.
+//! Each version corresponds to one command. [`History::check`] replays the commands in version
+//! order on a sequential [`Model`], and compares every result and every observed state. A command
+//! with an unknown outcome may have committed, so the check searches those commands for one that
+//! explains each unclaimed version.
 //!
-//! Two worlds use this: `level2::Collections`, in virtual time, and the [`soak`] of real processes.
+//! This module is used by `level2::Collections` in virtual time and by [`soak`] with real
+//! processes.
 
-mod draw;
-mod follow;
+mod change_feed;
+mod changes;
 mod history;
 mod leases;
 mod member;
 mod model;
-mod op;
-mod play;
+mod operations;
+mod random_writes;
 pub mod soak;
-mod told;
-mod transact;
-mod writing;
+mod transactions;
+mod workload;
+mod write_results;
 
 pub use self::{
-    follow::{Bookmark, follow},
+    change_feed::{Bookmark, follow},
     history::{Checked, End, Event, History},
     leases::{Leases, Settled},
     member::{Maps, Member},
     model::{CAPACITY, Kind, Model},
-    op::{Action, Answer, Check, Entry, Lease, Op},
-    play::{Site, watch, write},
+    operations::{Action, Answer, Check, Entry, Lease, Op},
+    workload::{Site, watch, write},
 };

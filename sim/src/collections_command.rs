@@ -3,79 +3,45 @@
 use std::time::Duration;
 
 use clap::Args;
-use mosaik_sim::{
-    catch,
-    collections::{Checked, Kind},
-    level2::Collections,
-};
+use mosaik_sim::{catch, collections::Kind, level2::Collections};
 
-use crate::each;
+use crate::seeds::Seeds;
 
-/// Shared collections against those of the standard library: three writers and three readers of one, the real handles,
-/// under faults. The kind of collection changes with the seed.
+/// Check replicated collections against a sequential model, with three writers and three readers
+/// under faults. The kind of collection depends on the seed.
 #[derive(Args, Debug)]
 pub(crate) struct Sweep {
-    /// How many seeds.
-    #[arg(long, default_value_t = 100)]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    first: u64,
+    #[command(flatten)]
+    seeds: Seeds,
     /// Use this kind of collection for all seeds, such as `leases` or `store`.
     #[arg(long, value_parser = kind)]
     kind: Option<Kind>,
-    /// Seconds of faults.
+    /// The duration of the fault phase, in seconds.
     #[arg(long = "for", default_value_t = 12)]
     seconds: u64,
-    /// Also print a line for every seed that went well.
-    #[arg(long)]
-    verbose: bool,
 }
 
 impl Sweep {
     /// Runs the seeds on all processors, prints in their order, and returns the exit code.
     pub(crate) fn run(&self, trace: bool) -> u8 {
-        let results = each(self.first, self.seeds, |seed| {
+        let results = self.seeds.run(|seed| {
             let faults = Duration::from_secs(self.seconds);
             let run = Collections::new(seed);
             let run = Collections { faults, trace, kind: self.kind.unwrap_or(run.kind), ..run };
-            (run.kind, run.swarm(), catch(|| run.run()))
+            let arguments = format!("collections --kind {:?} --for {}", run.kind, self.seconds);
+            (catch(|| run.run()), run.swarm(), arguments)
         });
-        let (mut worst, mut well, mut slowest) = (0, 0, Duration::ZERO);
-        let mut sum = Checked::default();
-        for (seed, (kind, swarm, result)) in &results {
-            match result {
-                Ok(report) => {
-                    well += 1;
-                    slowest = slowest.max(report.online);
-                    sum.versions += report.checked.versions;
-                    sum.acknowledged += report.checked.acknowledged;
-                    sum.unheard += report.checked.unheard;
-                    sum.seen += report.checked.seen;
-                    if self.verbose {
-                        println!("seed {seed}: {report}");
-                    }
-                }
-                Err(failure) => {
-                    worst = worst.max(failure.exit_code());
-                    println!("seed {seed}, {kind:?}: {failure} [{swarm}]");
-                    println!(
-                        "    replay: cargo run --release -p mosaik-sim -- --trace collections --seeds 1 --first {seed} --kind {kind:?} --for {}",
-                        self.seconds
-                    );
-                }
-            }
-        }
-        let Checked { versions, acknowledged, unheard, seen } = sum;
+        let (kinds, slowest) = (Kind::ALL.len(), results.slowest(|it| it.online));
+        println!("{results}");
+        println!("{kinds} kinds of collections; online at most {slowest:?} after faults ended");
         println!(
-            "{well} of {} seeds of {} kinds of collections well; online at most {slowest:?} after calm",
-            self.seeds,
-            Kind::ALL.len()
+            "{} writes committed, {} of them acknowledged; {} with unknown outcome; {} versions seen",
+            results.sum(|it| it.checked.versions),
+            results.sum(|it| it.checked.acknowledged),
+            results.sum(|it| it.checked.unheard),
+            results.sum(|it| it.checked.seen)
         );
-        println!(
-            "{versions} writes in force, {acknowledged} of them acknowledged; {unheard} writes unheard of; {seen} versions seen"
-        );
-        worst
+        results.exit_code()
     }
 }
 

@@ -1,14 +1,15 @@
-//! A disk that holds the store of one group, and everything that can happen to it.
+//! A simulated log store for one group, with disk faults.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! What `mosaik_driver::storage` does with a thread and files is data here. A host [opens](Disk::open)
-//! its store, [submits](Disk::submit) [`Task`]s, and takes [`Report`]s when they are due
-//! ([`deadline`](Disk::deadline), [`advance`](Disk::advance)). The rules are those of
-//! `docs/spec/store.md`: writes that wait while the disk is busy share one sync (STORE-17); a crash
-//! leaves everything that was synced, and of the rest a prefix of whole writes (STORE-01); after an
-//! error the store is opened again until it works, and writes again what no sync covered (STORE-07); a
-//! snapshot counts from the write that refers to it on (STORE-12).
+//! This models `mosaik_driver::storage` without threads or files. A host [opens](Disk::open) the
+//! store, [submits](Disk::submit) [`Task`]s, and collects [`Report`]s when they are due
+//! ([`deadline`](Disk::deadline), [`advance`](Disk::advance)). It follows `docs/spec/store.md`:
+//!
+//! - Writes that queue up while the disk is busy share one sync (STORE-17).
+//! - A crash preserves all synced writes and a prefix of the others (STORE-01).
+//! - After an error, the store reopens until it succeeds and repeats unsynced writes (STORE-07).
+//! - A snapshot takes effect with the write that refers to it (STORE-12).
 //!
 //! ```text
 //!            submit                     disk is free              sync is done
@@ -18,22 +19,22 @@
 //!                                                                              in another order
 //! ```
 //!
-//! | what happens to it | call |
+//! | fault | call |
 //! |---|---|
-//! | it is slow, or does not answer for a while | [`Habits`] |
-//! | writes are reported in another order than theirs | [`Habits::shuffled`] |
-//! | the process is killed, the host loses power | [`Disk::crash`] |
-//! | no space, an I/O error, until it is mended | [`Disk::fail`], [`Disk::mend`] |
-//! | a bit changes at rest: the next load is refused | [`Disk::flip`] |
-//! | somebody restores a copy | [`Disk::copy`], [`Disk::roll_back`] |
-//! | somebody deletes the directory | [`Disk::delete`] |
+//! | latency and stalls | [`Habits`] |
+//! | completions reported out of order | [`Habits::shuffled`] |
+//! | process crash or power loss | [`Disk::crash`] |
+//! | disk full or I/O errors, until repaired | [`Disk::fail`], [`Disk::mend`] |
+//! | bit rot, which fails the next load | [`Disk::flip`] |
+//! | restore from an older copy | [`Disk::copy`], [`Disk::roll_back`] |
+//! | deleted directory | [`Disk::delete`] |
 //!
-//! The same calls, in the same order, with the same generator, give the same reports.
+//! The disk is deterministic: the same calls and random generator produce the same reports.
 
 mod contents;
+mod events;
 #[cfg(test)]
 mod tests;
-mod vocabulary;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -52,19 +53,19 @@ use mosaik_proto::{
 use self::contents::Change;
 pub use self::{
     contents::Contents,
-    vocabulary::{Busy, DiskError, Loaded, Report, Task},
+    events::{Busy, DiskError, Loaded, Report, Task},
 };
 
-/// The behaviour of a disk while nothing is broken.
+/// The latency and completion order of a working disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
-    /// The time of a sync, or of any other operation: at least, at most.
+    /// The minimum and maximum latency of a sync or any other operation.
     pub delay: (Duration, Duration),
     /// The number of operations in a million that take longer by [`stall`](Self::stall).
     pub stalls: u32,
     /// The time for which a disk that stalls does not answer.
     pub stall: Duration,
-    /// Reports of writes come in any order, each up to one more [`delay`](Self::delay) late.
+    /// If true, write completions are reordered by an extra random [`delay`](Self::delay).
     pub shuffled: bool,
 }
 
@@ -86,7 +87,7 @@ pub struct Tally {
     pub written: u64,
     /// Syncs that made writes durable.
     pub syncs: u64,
-    /// Writes that a crash took.
+    /// Writes that were lost in a crash.
     pub lost: u64,
     /// Writes that were refused.
     pub refused: u64,
@@ -94,12 +95,12 @@ pub struct Tally {
     pub stalls: u64,
 }
 
-/// The part of a store that a bit belongs to.
+/// The part of a store in which a bit is corrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Entries, votes, seat, boot numbers.
+    /// The log entries, votes, replica id and boot numbers.
     Log,
-    /// The snapshot: it is also noticed when it is read.
+    /// The snapshot. Its corruption is also detected when it is read.
     Snapshot,
 }
 
@@ -122,7 +123,7 @@ pub struct Disk {
     is_open: bool,
     /// Contents that survive a crash; `None` if there is no store.
     synced: Option<Contents>,
-    /// Changes that were written, and are perhaps on disk.
+    /// Changes that were written but not yet synced.
     tail: VecDeque<Change>,
     begun: Option<(Snapshot, BytesMut)>,
     staged: Option<(Snapshot, Bytes)>,
@@ -135,8 +136,7 @@ pub struct Disk {
     broken: Option<DiskError>,
     /// The error that the store reported, and how long it waits before it is opened again.
     trouble: Option<(DiskError, Duration)>,
-    /// Set if the store is damaged, or was asked for what it cannot do: it answers this until it is
-    /// wiped.
+    /// A permanent error from corruption or an invalid write, returned until the store is wiped.
     poisoned: Option<DiskError>,
     flipped: Option<Part>,
     deleted: bool,
@@ -175,7 +175,7 @@ impl Disk {
     /// # Panics
     /// If the store is open.
     pub fn open(&mut self, now: Instant) {
-        assert!(!self.is_open, "a directory has one user at a time");
+        assert!(!self.is_open, "the store is already open");
         self.is_open = true;
         if take(&mut self.deleted) {
             (self.synced, self.flipped) = (None, None);
@@ -189,15 +189,15 @@ impl Disk {
         self.is_open
     }
 
-    /// Hands over a task.
+    /// Queues a task.
     ///
     /// # Errors
-    /// [`Busy`] with the task.
+    /// Returns the task in [`Busy`] if the queue is full.
     ///
     /// # Panics
-    /// If the store is not open.
+    /// Panics if the store is not open.
     pub fn submit(&mut self, now: Instant, task: Task) -> Result<(), Busy> {
-        assert!(self.is_open, "nobody opened it");
+        assert!(self.is_open, "the store is not open");
         let bytes = bytes(&task);
         let over = self.queued > 0 && self.queued + bytes > limits::STORE_QUEUE_BYTES;
         if over || self.queue.len() >= limits::STORE_TASKS {
@@ -209,7 +209,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The moment at which something is due.
+    /// Returns the time at which the next operation or report is due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let work = self.work.as_ref().map(|(at, _)| *at);
@@ -217,7 +217,7 @@ impl Disk {
         [work, report].into_iter().flatten().min()
     }
 
-    /// Does what is due, and adds the reports.
+    /// Completes the operations that are due and appends their reports to `out`.
     pub fn advance(&mut self, now: Instant, out: &mut Vec<Report>) {
         while let Some((at, work)) = self.work.take_if(|(at, _)| *at <= now) {
             match work {
@@ -232,10 +232,10 @@ impl Disk {
         }
     }
 
-    /// Ends the process in good order: what waits is written, unless the disk fails.
+    /// Closes the store gracefully. Queued writes are synced unless the disk is failing.
     pub fn close(&mut self) {
         if self.broken.is_some() {
-            // Writes that could not be made were promised to nobody.
+            // Unsynced writes were never acknowledged, so they may be lost.
             return self.crash();
         }
         while let Some(at) = self.work.as_ref().map(|(at, _)| *at) {
@@ -250,7 +250,7 @@ impl Disk {
     /// Kills the process, or cuts the host's power. Of what was not synced a random prefix
     /// survives.
     pub fn crash(&mut self) {
-        // The operation under way is done, or it is not.
+        // The operation in progress completes with a probability of one half.
         match self.work.take_if(|_| self.rng.chance(500_000)) {
             Some((_, Work::Load)) => drop(self.read()),
             Some((_, Work::Other(Task::Compact(last)))) => drop(self.compact(last)),
@@ -282,25 +282,24 @@ impl Disk {
         self.broken = Some(error);
     }
 
-    /// Mends the device. Its store works as well when it is opened the next time.
+    /// Repairs the device. The store recovers the next time that it is reopened.
     pub const fn mend(&mut self) {
         self.broken = None;
     }
 
-    /// Changes a bit. This is noticed when the store is opened the next time.
+    /// Corrupts a bit. The corruption is detected the next time that the store is opened.
     pub const fn flip(&mut self, part: Part) {
         if self.synced.is_some() {
             self.flipped = Some(part);
         }
     }
 
-    /// Deletes the directory. A process that uses it goes on, and the next one finds nothing.
+    /// Deletes the directory. A running process is unaffected; the next one finds an empty store.
     pub const fn delete(&mut self) {
         self.deleted = true;
     }
 
-    /// True if the contents can be read: the disk works, no bit has changed and nobody deleted
-    /// them.
+    /// Returns true if the device works and the store is neither corrupt nor deleted.
     #[must_use]
     pub const fn is_sound(&self) -> bool {
         self.broken.is_none() && self.flipped.is_none() && !self.deleted
@@ -317,7 +316,7 @@ impl Disk {
     /// # Panics
     /// If the store is open.
     pub fn roll_back(&mut self, copy: Option<Contents>) {
-        assert!(!self.is_open, "a directory has one user at a time");
+        assert!(!self.is_open, "cannot restore a store that is open");
         (self.synced, self.flipped, self.deleted) = (copy, None, false);
     }
 
@@ -340,7 +339,7 @@ impl Disk {
         delay
     }
 
-    /// Begins with a task that waits, unless the disk is busy.
+    /// Starts the next queued tasks, unless the disk is busy.
     fn begin(&mut self, now: Instant) {
         if self.work.is_some() {
             return;
@@ -377,7 +376,7 @@ impl Disk {
         }
     }
 
-    /// Puts a write behind those that are written and not synced.
+    /// Appends a write to the unsynced changes.
     fn write(&mut self, write: Write) {
         if self.poisoned.is_some() {
             return;
@@ -414,8 +413,8 @@ impl Disk {
         }
     }
 
-    /// STORE-07: has the store opened again after a while. Nobody knows how much of the tail is on
-    /// disk: a crash shows it, and all of it is written again.
+    /// STORE-07: retries after a backoff. Any prefix of the unsynced changes may be on disk, so all
+    /// of them are written again.
     fn try_again(&mut self, at: Instant, error: DiskError, work: Work) {
         self.tally.refused += 1;
         let (told, pause) = self.trouble.map_or((None, Duration::ZERO), |(e, p)| (Some(e), p));
@@ -429,7 +428,7 @@ impl Disk {
         self.work = Some((at + pause, work));
     }
 
-    /// Makes this many changes of the tail durable.
+    /// Makes the first `changes` unsynced changes durable.
     fn keep(&mut self, changes: usize) {
         let Some(synced) = &mut self.synced else { return };
         for change in self.tail.drain(..changes) {

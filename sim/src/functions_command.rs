@@ -9,25 +9,18 @@ use mosaik_sim::{
     scenario::cuts::Kind,
 };
 
-use crate::each;
+use crate::seeds::{Seeds, each};
 
-/// Functions over many seeds: handlers that are slow, silent, full, withdrawn and killed under the faults of the seed, then
-/// calm. Each call ends once, none with a key runs twice, and none runs whose caller was told that it did not. Then a few
-/// calls that are interrupted after every message.
+/// Simulate RPC under faults, with handlers that are slow, unresponsive, overloaded, withdrawn or
+/// killed. Checks that each call completes once, that keyed calls run at most once, and that calls
+/// reported as not run did not run. Then interrupts a few calls after each of their messages.
 #[derive(Args, Debug)]
 pub(crate) struct Sweep {
-    /// How many seeds.
-    #[arg(long, default_value_t = 100)]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    first: u64,
-    /// Seconds of faults.
+    #[command(flatten)]
+    seeds: Seeds,
+    /// The duration of the fault phase, in seconds.
     #[arg(long = "for", default_value_t = 12)]
     seconds: u64,
-    /// Also print a line for every seed that went well.
-    #[arg(long)]
-    verbose: bool,
 }
 
 impl Sweep {
@@ -37,41 +30,19 @@ impl Sweep {
     }
 
     fn worlds(&self, trace: bool) -> u8 {
-        let results = each(self.first, self.seeds, |seed| {
+        let results = self.seeds.run(|seed| {
             let faults = Duration::from_secs(self.seconds);
             let run = Functions { faults, trace, ..Functions::new(seed) };
-            (run.swarm(), catch(|| run.run()))
+            (catch(|| run.run()), run.swarm(), format!("functions --for {}", self.seconds))
         });
-        let (mut worst, mut well, mut slowest) = (0, 0, Duration::ZERO);
-        let mut sum = CallCounts::default();
-        for (seed, (swarm, result)) in &results {
-            match result {
-                Ok(report) => {
-                    well += 1;
-                    slowest = slowest.max(report.recovered);
-                    sum += report.calls;
-                    if self.verbose {
-                        println!("seed {seed}: {report}");
-                    }
-                }
-                Err(failure) => {
-                    worst = worst.max(failure.exit_code());
-                    println!("seed {seed}: {failure} [{swarm}]");
-                    println!(
-                        "    replay: cargo run --release -p mosaik-sim -- --trace functions --seeds 1 --first {seed} --for {}",
-                        self.seconds
-                    );
-                }
-            }
-        }
-        println!(
-            "functions: {well} of {} seeds well; answers again at most {slowest:?} after calm; {sum}",
-            self.seeds
-        );
-        worst
+        let (slowest, mut calls) = (results.slowest(|it| it.recovered), CallCounts::default());
+        results.passed.iter().for_each(|report| calls += report.calls);
+        println!("functions: {results}");
+        println!("recovered at most {slowest:?} after faults ended; {calls}");
+        results.exit_code()
     }
 
-    /// Interrupts calls after the first message of an end, after the second, and so on to the last.
+    /// Interrupts a set of calls after each message in turn, for every kind of interruption.
     fn cuts(&self) -> u8 {
         let ways = Kind::ALL.into_iter().flat_map(|kind| {
             [(true, true), (true, false), (false, true), (false, false)]
@@ -80,8 +51,13 @@ impl Sweep {
         let ways: Vec<_> = ways.collect();
         let results = each(0, ways.len() as u64, |way| {
             let (kind, of_handler, keyed) = ways[way as usize];
-            let cuts =
-                (1..).map(|message| CallCut { seed: self.first, kind, message, of_handler, keyed });
+            let cuts = (1..).map(|message| CallCut {
+                seed: self.seeds.first,
+                kind,
+                message,
+                of_handler,
+                keyed,
+            });
             let mut count = 0;
             for cut in cuts {
                 match catch(|| cut.run()) {

@@ -1,4 +1,4 @@
-//! A host: its key and entry, its clocks, its process with the node, and the applications on top.
+//! A simulated host: its key, clocks, node process and applications.
 
 mod apps;
 mod group;
@@ -19,7 +19,7 @@ use mosaik_proto::{
 
 pub(crate) use self::apps::{ConsumerApp, ProducerApp};
 pub use self::apps::{ConsumerSpec, ProducerSpec};
-pub(crate) use self::group::{Command, Frozen, GroupApp, Job, Machine, Waiting, Wish, fault};
+pub(crate) use self::group::{ClientOp, Command, Frozen, GroupApp, Job, Machine, Waiting, fault};
 pub use self::group::{GroupSpec, Op};
 use crate::{
     clock::Clock,
@@ -41,15 +41,15 @@ pub struct NodeSpec {
     pub clock: Clock,
     /// Tags in the node's entry.
     pub tags: Vec<Tag>,
-    /// How many starts of its process come before its upgrade: until then its entry names no abilities, as
-    /// that of the first release, and nobody tells it what that release could not read.
+    /// The number of starts for which the node emulates the first release, which advertises no
+    /// optional protocol features. Later starts run the current version.
     pub former: u32,
-    /// Its discovery; `bootstrap` is added.
+    /// The discovery configuration. The `bootstrap` hosts are added to it.
     pub discovery: discovery::Config,
 }
 
 impl NodeSpec {
-    /// A node of a network that starts at once and knows nobody.
+    /// Creates the specification of a node that starts immediately and has no seeds.
     #[must_use]
     pub fn new(network: NetworkId) -> Self {
         Self {
@@ -78,14 +78,14 @@ pub(crate) struct Running {
     /// The subscriptions of all producers and consumers, as published.
     pub(crate) subscriptions: BTreeMap<(Owner, SubscriptionId), (PeerId, State)>,
     pub(crate) replies: BTreeMap<RequestId, Result<(), CommandError>>,
-    /// Bytes that channels drained and that the node has not heard of.
+    /// Bytes sent on each channel that have not yet been reported to the node.
     pub(crate) drained: BTreeMap<ChannelId, u32>,
     /// The node's deadline as the world knows it, and the number of the timer armed for it.
     pub(crate) armed: Option<Instant>,
     pub(crate) timer: u64,
-    /// The moment of the last timeout, and how many came at it in a row.
+    /// The time of the last timeout and how often it fired in a row, to detect busy loops.
     pub(crate) spins: (Instant, u32),
-    /// The moment until which the loop is frozen; what comes meanwhile waits.
+    /// The time until which the event loop is paused. Events are queued in `inbox` meanwhile.
     pub(crate) frozen_until: Instant,
     pub(crate) inbox: Vec<Event>,
     pub(crate) leaving: bool,
@@ -104,7 +104,7 @@ pub(crate) struct Host {
     /// Abilities that the first processes advertise, one entry per start. Later ones are up to date.
     pub(crate) versions: Vec<Abilities>,
     pub(crate) running: Option<Running>,
-    /// A hostile program that runs instead of a node, for ever.
+    /// A protocol fuzzer that runs instead of a node and never stops.
     pub(crate) hostile: Option<Hostile>,
     pub(crate) producers: Vec<ProducerSpec>,
     pub(crate) consumers: Vec<ConsumerSpec>,
@@ -114,9 +114,9 @@ pub(crate) struct Host {
     /// The last commit point of each group. It also outlives a wiped or restored store, so that the
     /// core has to validate it (GRP-64).
     pub(crate) commit_points: BTreeMap<GroupId, CommitPoint>,
-    /// Copies of stores from some time before.
+    /// Earlier copies of stores, which a fault may restore.
     pub(crate) copies: BTreeMap<GroupId, Option<Contents>>,
-    /// The seats of stores in whose place such a copy was put.
+    /// The replica ids of stores that were restored from an earlier copy.
     pub(crate) rolled_back: BTreeMap<GroupId, SeatId>,
     /// The number of writes of its groups after which the process dies; if true, before the last
     /// reaches the disk.

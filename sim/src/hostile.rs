@@ -1,10 +1,9 @@
-//! A host that breaks the protocol on purpose.
+//! A simulated host that deliberately violates the protocol.
 //!
-//! The host has a valid key, links to honest nodes and speaks the hello correctly. After that it
-//! sends anything that the seed draws: frames that it saw, flipped, cut, joined, repeated; entries
-//! of others that it forged, entries from the future, of keys that it made up; grants and positions
-//! that are wrong; floods of channels. An entry that it signs with a key of its own, within the
-//! limits of time, is legal, and honest nodes may believe it; nothing else is.
+//! The host has a valid key and completes the handshake correctly. It then sends random traffic:
+//! corrupted or replayed frames, forged or future-dated entries, entries for invented keys, invalid
+//! credit and positions, and floods of channels. Honest nodes may accept an entry that it signs
+//! with one of its own keys and a valid date, but nothing else.
 
 mod frames;
 
@@ -26,8 +25,8 @@ use self::frames::{CREDIT, HELLO, ITEMS_OF_STREAM, READY, SUBSCRIBE};
 
 /// The number of frames of others that the host remembers.
 const SEEN: usize = 64;
-/// The most keys that the host makes up: enough to bring honest nodes beyond their full mesh.
-const GHOSTS: usize = 48;
+/// The maximum number of invented peers. It is enough to exceed the full-mesh size.
+const FAKE_PEERS: usize = 48;
 /// The most links that the host has at once.
 const LINKS: usize = 12;
 
@@ -73,9 +72,9 @@ pub(crate) struct Hostile {
     seen: Vec<Bytes>,
     /// Entries that the host signed, which honest nodes may believe.
     pub(crate) signed: Vec<PeerEntry>,
-    /// Entries from the future. They are refused, unless somebody says that it is as late as that (DISC-04).
+    /// Future-dated entries. Nodes reject them unless a peer reports a matching clock (DISC-04).
     ahead: Vec<PeerEntry>,
-    /// True once this host may have said so: its noise can be a clock of any date.
+    /// True once this host's random frames may have included a clock report.
     told_clock: bool,
     out: Vec<Action>,
 }
@@ -149,7 +148,7 @@ impl Hostile {
         }
     }
 
-    /// The first bytes of a control channel are answered as they should be.
+    /// Remembers received bytes for replay, and answers the handshake correctly.
     fn on_data(&mut self, channel: ChannelId, chunk: Bytes) {
         if self.seen.len() >= SEEN {
             let at = self.rng.below(SEEN as u64) as usize;
@@ -221,7 +220,7 @@ impl Hostile {
         }
     }
 
-    /// An entry or a farewell: legal, forged, old, or from the future.
+    /// Generates a peer entry or leave message that is valid, forged, stale or future-dated.
     fn item(&mut self, victim: PeerId, wall: UnixMillis) -> Vec<u8> {
         let none = PeerEntryVersion::default();
         match self.rng.below(7) {
@@ -229,7 +228,7 @@ impl Hostile {
                 self.entry.raise(wall, none);
                 self.sign(self.entry.clone(), false)
             }
-            1 if self.ghosts.len() < GHOSTS => {
+            1 if self.ghosts.len() < FAKE_PEERS => {
                 let key = SecretKey::from(self.rng.fork(&format!("{}", self.serial)).bytes());
                 self.serial += 1;
                 let mut ghost = LocalEntry::new(self.spec.network, key, wall);
@@ -280,7 +279,7 @@ impl Hostile {
         self.control(control, frames::frame(frames::SUSPECT, &payload));
     }
 
-    /// A frame that was seen, with damage; or bytes that are no frame at all.
+    /// Generates a corrupted copy of a received frame, or random bytes.
     fn noise(&mut self) -> Bytes {
         let mut bytes = match self.pick() {
             Some(seen) if self.rng.chance(800_000) => seen.to_vec(),
@@ -354,8 +353,7 @@ impl Hostile {
         self.write(channel, frame);
     }
 
-    /// The frames of a producer: an answer, then items whose numbers may jump or, at times, go
-    /// back.
+    /// Generates a producer's next frame: an accept, then items whose numbers may skip or repeat.
     fn as_producer(&mut self, channel: ChannelId) -> Bytes {
         let rng = &mut self.rng;
         let lies = rng.chance(150_000);

@@ -1,26 +1,25 @@
-//! Level 2: the real event loop, pumps and handles, in virtual time.
+//! Level 2 of the simulator: runs the real event loop, I/O tasks and handles in virtual time.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! A [`World`] is a single-threaded executor. Of the tasks that are ready it polls the one that the
-//! seed picks; only when none is ready does time move, to the next thing in a queue: a packet, a
-//! timer, a fault. [`SimRuntime`] and [`SimTransport`] are to `mosaik-driver` what a real runtime and
-//! QUIC are, so what runs is the driver itself: its loop, its pumps, its handles, and whatever is
-//! built on them. The network, the clocks, the faults and the checkers are those of level 1
-//! ([`net`], [`Clock`], [`Fault`], [`checkers`](crate::checkers)), where a
-//! channel is two directions that end one by one, and bytes are credited when they are read.
+//! A [`World`] is a single-threaded executor that uses the seed to choose which ready task to poll.
+//! When no task is ready, time advances to the next packet, timer or fault. [`SimRuntime`] and
+//! [`SimTransport`] replace the async runtime and QUIC, so `mosaik-driver` and everything built on
+//! it run unmodified. The network, clocks, faults and checkers are those of level 1 ([`net`],
+//! [`Clock`], [`Fault`], [`checkers`](crate::checkers)), except that each direction of a channel
+//! closes separately and flow-control credit is returned when bytes are read.
 //!
-//! Programs run on hosts: [`World::spawn_node`] takes the program of a host, an `async` function of
-//! a [`Host`], and runs it anew whenever the host is started again. A program that returns exits as
-//! a process does; one that crashes is dropped with everything that it started.
+//! [`World::spawn_node`] adds a host and its program, an `async` function of a [`Host`] that runs
+//! again after every restart. When the program returns or the host crashes, all of its tasks are
+//! dropped.
 //!
-//! Nothing reaches outside: nodes have the world's clocks, entropy from the seed, and address books
-//! of the world. A run is a function of (commit, seed, program), as long as the program itself asks
-//! nobody else: no `std::time`, no threads, no unordered maps.
+//! Nodes get their clocks, entropy and address sources from the simulation. A run depends only on
+//! the commit, the seed and the program, provided that the program avoids `std::time`, threads and
+//! unordered maps.
 //!
-//! Checked at every step, whatever the program does: entries are what their owner signed and do not
-//! go back, queues have their bounds, and no task of a driver outlives its network by more than two
-//! seconds. With [`Options::stamped`] also the order and the credit of every item.
+//! Every step checks that peer entries are authentic and their versions never decrease, that queues
+//! are bounded, and that no driver task outlives its network by more than two seconds. With
+//! [`Options::stamped`], item order and flow control are checked too.
 //!
 //! # Example
 //!
@@ -60,18 +59,19 @@ mod groups;
 mod harness;
 mod host;
 mod item;
-mod kernel;
 mod lifecycle;
 mod nat;
+mod observer;
 mod packets;
-mod port;
-mod program;
-mod ready;
+mod ready_queue;
 mod runtime;
 mod scenario;
+mod setup;
+mod shared_state;
 mod socket;
-mod tap;
+mod stream_program;
 mod transport;
+mod transport_state;
 mod workers;
 mod world;
 
@@ -85,7 +85,7 @@ pub use self::{
     host::{Host, Network, NetworkBuilder, Sim},
     item::Item,
     lifecycle::{Lifecycle, LifecycleReport, Step},
-    packets::Paths,
+    packets::{Bottleneck, Paths},
     runtime::{SimRuntime, SimTimer},
     scenario::{Report, Scenario},
     transport::{SimLink, SimTransport},
@@ -93,14 +93,14 @@ pub use self::{
     world::World,
 };
 use crate::{clock::Clock, net};
-pub use crate::{net::HostId, verdict::Failure, world::Fault};
+pub use crate::{failure::Failure, net::HostId, world::Fault};
 
 /// The options of a world.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The options of the network.
     pub net: net::Options,
-    /// The clocks of the first hosts; the others' are right.
+    /// The clocks of the first hosts. Any further hosts have accurate clocks.
     pub clocks: Vec<Clock>,
     /// Every item carries a [`Stamp`](crate::checkers::order::Stamp), so order and credit are checked.
     pub stamped: bool,

@@ -1,11 +1,10 @@
-//! A seeded world in which mosaik nodes meet every fault: network, crashes, clocks.
+//! A deterministic simulator that tests mosaik nodes under network, process, disk and clock faults.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! A [`World`] steps [`Node`](mosaik_proto::node::Node)s directly: no tasks, no sockets, no clock of
-//! this machine. It takes the earliest thing from a time-ordered queue, does it, and schedules what
-//! follows. Nothing else acts, so a run is a function of (commit, seed, options), and a second of
-//! it takes milliseconds.
+//! A [`World`] is a discrete-event simulation that steps [`Node`](mosaik_proto::node::Node)s
+//! directly, without tasks, sockets or the system clock. A run depends only on the commit, the seed
+//! and the options, and a simulated second takes milliseconds.
 //!
 //! ```text
 //!            ┌─────────────────────────── World ────────────────────────────┐
@@ -19,34 +18,34 @@
 //!            └──────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! | part | what it is |
+//! | part | purpose |
 //! |---|---|
-//! | [`net`] | links as QUIC gives them: handshakes, ordered channels, loss, cuts, idle timeouts, bytes on the wire |
-//! | [`Clock`] | a monotonic clock that drifts and a wall clock that also jumps, per host |
-//! | hosts | key and signed entry, address book, fake producers and consumers ([`ProducerSpec`], [`ConsumerSpec`]) |
-//! | [`HostileSpec`] | a host with a valid key that says anything |
-//! | [`Fault`] | everything that can be done to hosts and paths |
-//! | [`Swarm`] | which kinds of faults a seed has at all, and a schedule of them |
-//! | [`checkers`] | what must hold, at every step or after quiet; they see events and actions only |
-//! | [`disk`] | the store of one group as data: synced and not, slow, failing, damaged, rolled back |
-//! | [`linearize`] | did clients see one copy of the data, used by one of them at a time? |
-//! | [`soak`] | no simulation: real processes that are killed and cut off, real clients, and a judge |
-//! | [`Trace`] | one line per event and action, hashed |
-//! | [`Timeline`] | a run as a picture, in one HTML file |
-//! | [`scenario`] | ready-made runs |
+//! | [`net`] | a model of QUIC: handshakes, ordered channels, loss, partitions, idle timeouts, bandwidth |
+//! | [`Clock`] | each host's clocks, with drift and wall-clock jumps |
+//! | hosts | key and signed entry, address source, synthetic producers and consumers ([`ProducerSpec`], [`ConsumerSpec`]) |
+//! | [`HostileSpec`] | a host with a valid key that violates the protocol |
+//! | [`Fault`] | the faults that can be injected into hosts and network paths |
+//! | [`Swarm`] | selects the kinds of faults for a seed and schedules them |
+//! | [`checkers`] | invariants, checked against events and actions at every step or after faults end |
+//! | [`disk`] | a simulated log store that can be slow, fail, be corrupted or be rolled back |
+//! | [`linearize`] | a linearizability checker |
+//! | [`soak`] | soak tests that kill and partition real processes |
+//! | [`Trace`] | a hashed log with one line per event and action |
+//! | [`Timeline`] | renders a run as a single HTML file |
+//! | [`scenario`] | predefined runs |
 //!
-//! **Two phases.** Under faults everything that must *never* happen is checked at every step
-//! ([`Failure::Safety`]). Then all faults end ([`Fault::Calm`]), and everything that must happen
-//! *in time* is checked ([`Failure::Liveness`]): all who run see exactly each other, there is one
-//! link per pair, consumers are connected, and fresh items arrive.
+//! **Two phases.** While faults are injected, safety is checked at every step
+//! ([`Failure::Safety`]). Then all faults end ([`Fault::Calm`]) and liveness is checked
+//! ([`Failure::Liveness`]): catalogs converge, each pair of hosts has one connection, consumers
+//! reconnect, and new items arrive.
 //!
-//! **Randomness** comes from labelled forks of [`mosaik_proto::rng::Rng`], so that a draw more in
-//! one place does not shift the others. There are no unordered maps.
+//! **Randomness** comes from labelled forks of [`mosaik_proto::rng::Rng`], so an extra draw in one
+//! component does not affect the others. No unordered maps are used.
 //!
-//! **Two levels.** Everything above is level 1. [`level2`] runs the real event loop, pumps and
-//! handles, and programs of yours, in the same network under the same faults.
+//! **Two levels.** Everything above is level 1. [`level2`] runs the real event loop, I/O tasks and
+//! handles, and your own programs, with the same network and faults.
 //!
-//! **What the model leaves out** is listed in `docs/simulator.md`.
+//! **The limits of the model** are listed in `docs/internals/simulator.md`.
 //!
 //! # Example
 //!
@@ -76,6 +75,8 @@ pub mod checkers;
 mod clock;
 pub mod collections;
 pub mod disk;
+mod failure;
+mod fault_triggers;
 mod host;
 mod hostile;
 pub mod level2;
@@ -89,18 +90,16 @@ pub mod soak;
 mod swarm;
 mod timeline;
 mod trace;
-mod traps;
-mod verdict;
 mod world;
 
 pub use self::{
     clock::{Clock, EPOCH},
+    failure::{Failure, catch},
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},
     hostile::HostileSpec,
     net::HostId,
     swarm::Swarm,
     timeline::Timeline,
     trace::Trace,
-    verdict::{Failure, catch},
-    world::{Answer, DiskFault, Fault, Options, World},
+    world::{Answer, DiskFault, Fault, Image, Options, World},
 };

@@ -8,60 +8,36 @@ use mosaik_sim::{
     level2::{Lifecycle, Step},
 };
 
-use crate::each;
+use crate::seeds::Seeds;
 
 /// Starts, changes, restores and recovers a cluster with default settings while clients write.
 #[derive(Args, Debug)]
+#[command(mut_arg("seeds", |seeds| seeds.default_value("60")))]
 pub(crate) struct Sweep {
-    /// How many seeds.
-    #[arg(long, default_value_t = 60)]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    first: u64,
+    #[command(flatten)]
+    seeds: Seeds,
     /// The round-trip time in milliseconds. By default the seed draws it.
     #[arg(long, value_name = "MS")]
     round_trip: Option<u16>,
     /// Run only this many minutes of 5 % packet loss, which must cause no election.
     #[arg(long, value_name = "MINUTES")]
     loss_for: Option<u16>,
-    /// Also print a line for every seed that passed.
-    #[arg(long)]
-    verbose: bool,
 }
 
 impl Sweep {
     /// Runs the seeds on all processors, prints in their order, and returns the exit code.
     pub(crate) fn run(&self, trace: bool) -> u8 {
-        let results = each(self.first, self.seeds, |seed| {
+        let loss = self.loss_for.map(|time| format!(" --loss-for {time}")).unwrap_or_default();
+        let results = self.seeds.run(|seed| {
             let run = self.scenario(seed, trace);
-            (catch(|| run.run()), run)
+            let arguments = format!("lifecycle --round-trip {}{loss}", run.round_trip.as_millis());
+            (catch(|| run.run()), format!("{:?}", run.steps), arguments)
         });
-        let (mut worst, mut passed, mut writes) = (0, 0, 0);
+        println!("{results}; {} acknowledged writes", results.sum(|it| it.acknowledged));
         let mut outages = BTreeMap::<Step, Vec<Duration>>::new();
-        for (seed, (result, Lifecycle { steps, round_trip, .. })) in results {
-            match result {
-                Ok(report) => {
-                    (passed, writes) = (passed + 1, writes + report.acknowledged);
-                    if self.verbose {
-                        println!("seed {seed} {steps:?}: outages {:.2?}", report.outages);
-                    }
-                    for (step, time) in report.outages {
-                        outages.entry(step).or_default().push(time);
-                    }
-                }
-                Err(failure) => {
-                    worst = worst.max(failure.exit_code());
-                    println!("seed {seed} {steps:?}: {failure}");
-                    println!(
-                        "    replay: cargo run --release -p mosaik-sim -- --trace lifecycle --seeds 1 --first {seed} --round-trip {}{}",
-                        round_trip.as_millis(),
-                        self.loss_for.map(|time| format!(" --loss-for {time}")).unwrap_or_default()
-                    );
-                }
-            }
+        for (step, time) in results.passed.iter().flat_map(|report| &report.outages) {
+            outages.entry(*step).or_default().push(*time);
         }
-        println!("{passed} of {} seeds passed, with {writes} acknowledged writes", self.seeds);
         for (step, mut times) in outages {
             times.sort_unstable();
             let (count, median, max) =
@@ -70,7 +46,7 @@ impl Sweep {
                 "{step:?}: first write after {median:.2?} (median of {count}), at most {max:.2?}"
             );
         }
-        worst
+        results.exit_code()
     }
 
     fn scenario(&self, seed: u64, trace: bool) -> Lifecycle {

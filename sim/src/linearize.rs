@@ -1,34 +1,32 @@
-//! Decides whether clients saw one copy of the data, used by one of them at a time.
+//! A linearizability checker.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! A [`History`] holds what clients asked for and what they were answered, with the moments at which
-//! they asked and heard. It is *linearizable* if there is one order of all operations that a
-//! sequential [`Model`] answers alike, and that keeps the order of any two of which one was
-//! answered before the other began.
+//! A [`History`] holds the clients' requests and responses with their times. It is *linearizable*
+//! if some total order of its operations gives the same responses on a sequential [`Model`] and
+//! respects the real-time order of operations that do not overlap.
 //!
-//! An operation without an answer (the client crashed, or its time was up) is *unknown*: it may
-//! take effect at any moment after it began, also long after everybody gave up, or never. An
-//! operation that was refused for certain is taken [back](History::refused).
+//! An operation without a response, after a crash or timeout, is *unknown*: it may take effect at
+//! any time after it began, or never. An operation that was definitely rejected is
+//! [removed](History::refused).
 //!
-//! [`check`] searches depth first for such an order (Wing and Gong 1993, Lowe 2017): it appends any
-//! operation that began before the first answer that is still missing, and comes back from where it
-//! cannot go on. A pair of (operations placed, state) is never tried twice. Three rules keep it
-//! fast:
+//! [`check`] searches for an order depth first (Wing and Gong 1993, Lowe 2017). It appends any
+//! operation that began before the earliest outstanding response, and backtracks at dead ends. Each
+//! pair of linearized operations and state is visited once. Three rules prune the search:
 //!
-//! - A read that fits is placed at once: that is never wrong.
-//! - Of answered operations that are equal, the one that was answered first goes first.
-//! - Unknown operations are tried last. One that changes nothing need not be placed; of equal ones the
-//!   first is as good as any; and one whose effect the next operation hides could as well be left out.
+//! - A read that matches the current state is linearized immediately, which is always safe.
+//! - Among identical completed operations, the one that returned first goes first.
+//! - Unknown operations are tried last. They are skipped if they change nothing or if the next
+//!   operation hides their effect, and only the first of several identical ones is tried.
 //!
-//! Sets of operations are remembered by a sum of 128 random bits each, so two may be taken for one
-//! with a probability of about 2^-80 for the longest histories that the bounds allow.
+//! A set of operations is hashed as the sum of 128 random bits per operation. The probability of a
+//! collision is about 2^-80 for the longest histories that the limits allow.
 //!
-//! Independent objects are checked one by one ([`check_each`]): a history is linearizable if the part
-//! of each key is. The search is exponential at worst; [`Bounds`] end it without a verdict.
+//! [`check_each`] checks independent keys separately, since linearizability is compositional. The
+//! search is exponential in the worst case, and gives up when it exceeds its [`Bounds`].
 //!
-//! A history that cannot be ordered is cut behind the first answer that no order explains, and a
-//! [`Violation`] says what was known there.
+//! For a history that is not linearizable, a [`Violation`] describes the prefix that ends with the
+//! first inconsistent response.
 
 mod append_log;
 mod counter;
@@ -48,15 +46,15 @@ pub use self::{
     report::Violation,
 };
 
-/// Steps of the search through one history, about ten seconds.
+/// The default limit on search steps per history, which takes about ten seconds.
 pub const STEPS: u64 = 20_000_000;
-/// Situations of one history that the search remembers, some hundred MiB.
+/// The default limit on visited states per history, which takes a few hundred MiB.
 pub const SITUATIONS: usize = 4_000_000;
 
-/// Answers in the part of a history that is looked at first; each next one holds four times as many.
+/// The number of responses in the first prefix checked. Each later prefix is four times as long.
 const FIRST_PART: usize = 256;
 
-/// An object as one client alone would see it.
+/// The sequential specification of an object.
 pub trait Model: fmt::Debug {
     /// Content of the object.
     type State: Clone + Eq + Hash + fmt::Debug;
@@ -79,13 +77,13 @@ pub trait Model: fmt::Debug {
 /// One operation of one client.
 #[derive(Debug)]
 pub struct Operation<M: Model> {
-    /// The client that asked.
+    /// The client that sent the request.
     pub client: u64,
     /// The request.
     pub op: M::Op,
     /// The moment of the request.
     pub begun: u64,
-    /// The moment of the answer, and the answer; `None` if nobody knows whether it took effect.
+    /// The time and value of the response, or `None` if the outcome is unknown.
     pub ended: Option<(u64, M::Ret)>,
 }
 
@@ -114,20 +112,20 @@ impl<M: Model> Default for History<M> {
 }
 
 impl<M: Model> History<M> {
-    /// A client asks. Without a later call for this operation, its outcome is unknown.
+    /// Records the start of an operation. Its outcome is unknown until it is ended or refused.
     pub fn begun(&mut self, client: u64, op: M::Op, at: u64) -> OperationId {
         self.operations.push(Some(Operation { client, op, begun: at, ended: None }));
         OperationId(self.operations.len() - 1)
     }
 
-    /// The operation is answered.
+    /// Records the response to an operation.
     pub fn ended(&mut self, id: OperationId, ret: M::Ret, at: u64) {
         if let Some(operation) = &mut self.operations[id.0] {
             operation.ended = Some((at, ret));
         }
     }
 
-    /// The operation certainly did not take effect and never will.
+    /// Removes an operation that did not take effect and never will.
     pub fn refused(&mut self, id: OperationId) {
         self.operations[id.0] = None;
     }
@@ -148,7 +146,7 @@ impl<M: Model> History<M> {
 pub struct Bounds {
     /// Steps of one search.
     pub steps: u64,
-    /// Situations that one search remembers.
+    /// The maximum number of visited states that one search stores.
     pub situations: usize,
 }
 
@@ -163,11 +161,11 @@ impl Default for Bounds {
 pub struct Effort {
     /// Operations that were answered.
     pub answered: usize,
-    /// Operations whose outcome nobody knows.
+    /// The number of operations whose outcome is unknown.
     pub unknown: usize,
     /// Steps of the search.
     pub steps: u64,
-    /// Situations remembered at most.
+    /// The peak number of visited states that were stored.
     pub situations: usize,
 }
 
@@ -183,28 +181,28 @@ impl Effort {
 /// Why a history was not accepted.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Complaint {
-    /// No order explains the history.
+    /// The history is not linearizable.
     #[error("{0}")]
     Violation(Box<Violation>),
-    /// The bounds were too low to tell.
-    #[error("undecided after {} steps and {} situations", .0.steps, .0.situations)]
+    /// The search exceeded its limits before reaching a result.
+    #[error("linearizability check gave up after {} steps and {} states", .0.steps, .0.situations)]
     Undecided(Effort),
 }
 
-/// The complaint about the history of one key.
+/// The error for the history of one key.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("key {key:?}: {complaint}")]
 pub struct KeyComplaint<K: fmt::Debug> {
     /// The key.
     pub key: K,
-    /// The complaint about its history.
+    /// Why the key's history was not accepted.
     pub complaint: Complaint,
 }
 
-/// Checks one history.
+/// Checks that a history is linearizable.
 ///
 /// # Errors
-/// If the history is not linearizable, or that could not be told.
+/// Fails if it is not, or if the search exceeds `bounds`.
 pub fn check<M: Model>(
     model: &M,
     history: &History<M>,
@@ -213,7 +211,7 @@ pub fn check<M: Model>(
     let operations: Vec<_> = history.operations().cloned().collect();
     let answers = report::answers(&operations);
     let (mut length, mut steps) = (FIRST_PART, 0);
-    // Parts grow step by step, so that a violation is found in the part that holds it.
+    // Check growing prefixes, so that an early violation is found quickly.
     loop {
         let whole = length >= answers.len();
         let part = if whole { Vec::new() } else { report::cut(&operations, &answers[..length]) };
@@ -234,10 +232,10 @@ pub fn check<M: Model>(
     }
 }
 
-/// Checks the history of each key; they do not depend on each other.
+/// Checks the history of each key independently.
 ///
 /// # Errors
-/// The first history that is not linearizable, or could not be told.
+/// Returns the first key whose history is not linearizable or exceeds `bounds`.
 pub fn check_each<K: Ord + Clone + fmt::Debug, M: Model>(
     model: &M,
     histories: &BTreeMap<K, History<M>>,

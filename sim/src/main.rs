@@ -1,23 +1,21 @@
-//! The command line of the simulator. What is printed on stdout depends on the arguments alone, but
-//! for `soak`, which runs real processes.
+//! The simulator's CLI. Its stdout depends only on the arguments, except for `soak`, which runs
+//! real processes.
 
 mod collections_command;
+mod eventual_command;
 mod functions_command;
 mod lifecycle_command;
 #[cfg(mosaik_mutants)]
 mod mutants_command;
+mod seeds;
 mod soak_command;
 
-use std::{
-    process::ExitCode,
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::{process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
 use mosaik_sim::{
     Failure, catch,
-    checkers::{groups::Figures, order::Counts},
+    checkers::groups::Figures,
     level2::{Groups as GroupWorld, Scenario},
     scenario::{
         Discovery, Faults, Streams,
@@ -25,18 +23,19 @@ use mosaik_sim::{
     },
 };
 
-/// A seeded world in which mosaik nodes meet every fault.
+use crate::seeds::Seeds;
+
+/// A deterministic fault-injection simulator for mosaik.
 ///
-/// Exit codes: 0 all is well, 1 a core panicked, 2 something happened that must never happen,
-/// 3 something that must happen did not.
+/// Exit codes: 0 success, 1 panic, 2 safety violation, 3 liveness violation.
 #[derive(Parser, Debug)]
 #[command(name = "mosaik-sim")]
 struct Cli {
     /// Print every event and action to stderr.
     #[arg(long, global = true)]
     trace: bool,
-    /// Without a command: 1 runs the fault world of the cores, 2 that of the drivers, where the real
-    /// event loop and handles run in virtual time.
+    /// Without a command: 1 simulates the protocol cores, 2 also runs the real event loop and
+    /// handles in virtual time.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     level: u8,
     /// Without a command: how many seeds.
@@ -45,13 +44,13 @@ struct Cli {
     /// Without a command: the first seed.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// At level 2: hosts of the world of streams; that of groups has three.
+    /// At level 2: the number of hosts in the stream simulation. The group simulation has three.
     #[arg(long, default_value_t = 5)]
     nodes: usize,
     /// At level 2: seconds of faults.
     #[arg(long = "for", default_value_t = 20)]
     seconds: u64,
-    /// Without a command: also print a line for every seed that went well.
+    /// Without a command: also print a line for every seed that passed.
     #[arg(long)]
     verbose: bool,
     #[command(subcommand)]
@@ -60,11 +59,11 @@ struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Shared collections over many seeds, each against a sequential model.
+    /// Check replicated collections against a sequential model, over many seeds.
     Collections(collections_command::Sweep),
-    /// Measure how fast everybody knows everybody, and what it costs.
+    /// Measure the convergence time and bandwidth of discovery.
     Discovery {
-        /// Nodes; all know the first.
+        /// The number of nodes. All use the first node as their seed.
         #[arg(long, default_value_t = 100)]
         nodes: usize,
         /// The seed of the world.
@@ -80,15 +79,13 @@ enum Command {
         #[arg(long)]
         wan: bool,
     },
-    /// Run the fault world over many seeds: faults, then calm, then all must be well.
+    /// Simulate an eventual map under faults over many seeds, and check that it converges.
+    Eventual(eventual_command::Sweep),
+    /// Simulate discovery and streams under faults over many seeds, and check recovery.
     Faults {
-        /// How many seeds.
-        #[arg(long, default_value_t = 100)]
-        seeds: u64,
-        /// The first seed.
-        #[arg(long, default_value_t = 1)]
-        first: u64,
-        /// Nodes.
+        #[command(flatten)]
+        seeds: Seeds,
+        /// The number of nodes.
         #[arg(long, default_value_t = 6)]
         nodes: usize,
         /// Seconds after which the world must have converged; faults take the first fifth.
@@ -97,56 +94,46 @@ enum Command {
         /// Items missed between two subscriptions are failures too.
         #[arg(long)]
         strict: bool,
-        /// Some windows of consumers hold less than one item.
+        /// Give some consumers a window smaller than one item.
         #[arg(long)]
         tight: bool,
-        /// Also print a line for every seed that went well.
-        #[arg(long)]
-        verbose: bool,
     },
-    /// Functions over many seeds, and interrupted after each of their messages.
+    /// Simulate RPC under faults over many seeds, and interrupt calls after each message.
     Functions(functions_command::Sweep),
-    /// Groups over many seeds: faults of paths, processes, disks and machines, then calm; nothing that a
-    /// client was told is in force may be lost.
+    /// Simulate Raft groups under network, process and disk faults, and check that no acknowledged
+    /// command is lost.
     Groups {
-        /// How many seeds.
-        #[arg(long, default_value_t = 100)]
-        seeds: u64,
-        /// The first seed.
-        #[arg(long, default_value_t = 1)]
-        first: u64,
+        #[command(flatten)]
+        seeds: Seeds,
         /// Only this seed.
         #[arg(long)]
         seed: Option<u64>,
-        /// Seconds of faults.
+        /// The duration of the fault phase, in seconds.
         #[arg(long = "for", default_value_t = 25)]
         seconds: u64,
-        /// Losses with an excuse are failures too.
+        /// Also fail on data loss that the specification permits.
         #[arg(long)]
         strict: bool,
-        /// Older copies of stores come back, where the group can do without the store.
+        /// Also restore stores from older copies, when the group can tolerate it.
         #[arg(long)]
         copies: bool,
-        /// Also print a line for every seed that went well.
-        #[arg(long)]
-        verbose: bool,
     },
     /// A cluster's life cycle over many seeds: no acknowledged write may be lost.
     Lifecycle(lifecycle_command::Sweep),
-    /// Put known bugs back, one by one, and count the seeds until a checker complains.
+    /// Inject known bugs one at a time, and count the seeds needed to detect each.
     #[cfg(mosaik_mutants)]
     Mutants(mutants_command::Mutants),
-    /// Durable members in processes of their own, killed and cut off while clients use them.
+    /// Run durable members as real processes, and kill and partition them under client load.
     Soak(soak_command::Soak),
-    /// One world of streams with faults of links and consumers.
+    /// Simulate streams for one seed, with connection faults and slow consumers.
     Streams {
         /// The seed of the world.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Nodes.
+        /// The number of nodes.
         #[arg(long, default_value_t = 5)]
         nodes: usize,
-        /// Seconds of faults.
+        /// The duration of the fault phase, in seconds.
         #[arg(long = "for", default_value_t = 20)]
         seconds: u64,
     },
@@ -155,18 +142,17 @@ enum Command {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     let started = std::time::Instant::now();
+    let seeds = Seeds { seeds: cli.seeds, first: cli.first, verbose: cli.verbose };
     let code = match cli.command {
-        None if cli.level == 2 => drivers(&cli),
-        None => {
-            sweep(&Faults { trace: cli.trace, ..Faults::new(cli.first) }, cli.seeds, cli.verbose)
-        }
+        None if cli.level == 2 => level2_streams(&cli, seeds).max(level2_groups(&cli, seeds)),
+        None => faults(&Faults { trace: cli.trace, ..Faults::new(cli.first) }, seeds),
         Some(Command::Discovery { nodes, seed, loss, seconds, wan }) => {
             let loss_ppm = (loss * 10_000.0).clamp(0.0, 1_000_000.0) as u32;
             let measure = Duration::from_secs(seconds);
             let run = Discovery { nodes, seed, loss_ppm, measure, wan, trace: cli.trace };
             report(&catch(|| run.run()))
         }
-        Some(Command::Faults { seeds, first, nodes, until, strict, tight, verbose }) => {
+        Some(Command::Faults { seeds, nodes, until, strict, tight }) => {
             let run = Faults {
                 nodes,
                 faults: Duration::from_secs(until) / 5,
@@ -174,21 +160,23 @@ fn main() -> ExitCode {
                 strict,
                 tight,
                 trace: cli.trace,
-                ..Faults::new(first)
+                ..Faults::new(seeds.first)
             };
-            sweep(&run, seeds, verbose)
+            faults(&run, seeds)
         }
-        Some(Command::Groups { seeds, first, seed, seconds, strict, copies, verbose }) => {
+        Some(Command::Groups { seeds, seed, seconds, strict, copies }) => {
+            let seeds = seed.map_or(seeds, |first| Seeds { seeds: 1, first, verbose: true });
             let base = Groups {
                 faults: Duration::from_secs(seconds),
                 strict,
                 copies,
                 trace: cli.trace,
-                ..Groups::new(seed.unwrap_or(first))
+                ..Groups::new(seeds.first)
             };
-            groups(&base, if seed.is_some() { 1 } else { seeds }, verbose || seed.is_some())
+            groups(&base, seeds)
         }
         Some(Command::Collections(sweep)) => sweep.run(cli.trace),
+        Some(Command::Eventual(sweep)) => sweep.run(cli.trace),
         Some(Command::Functions(sweep)) => sweep.run(cli.trace),
         Some(Command::Lifecycle(sweep)) => sweep.run(cli.trace),
         Some(Command::Soak(soak)) => soak.run(),
@@ -223,204 +211,96 @@ fn report(result: &Result<impl std::fmt::Display, Failure>) -> u8 {
     }
 }
 
-/// Runs seeds on all processors; results are in the order of the seeds.
-fn each<T: Send>(first: u64, seeds: u64, run: impl Fn(u64) -> T + Sync) -> Vec<(u64, T)> {
-    let next = AtomicU64::new(first);
-    let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let mut results = std::thread::scope(|scope| {
-        let work = || {
-            let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
-                .take_while(|seed| *seed < first + seeds);
-            seeds.map(|seed| (seed, run(seed))).collect::<Vec<_>>()
-        };
-        let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().filter_map(|thread| thread.join().ok()).flatten().collect::<Vec<_>>()
-    });
-    results.sort_by_key(|(seed, _)| *seed);
-    results
-}
-
-/// Runs seeds of the drivers' two fault worlds: that of streams, and that of groups.
-fn drivers(cli: &Cli) -> u8 {
-    driver_streams(cli).max(driver_groups(cli))
-}
-
-/// Runs seeds of the drivers' group world; prints in the order of the seeds.
-fn driver_groups(cli: &Cli) -> u8 {
-    let results = each(cli.first, cli.seeds, |seed| {
+/// Runs the level 2 group simulation, and returns the exit code.
+fn level2_groups(cli: &Cli, seeds: Seeds) -> u8 {
+    let results = seeds.run(|seed| {
         let faults = Duration::from_secs(cli.seconds);
         let run = GroupWorld { faults, trace: cli.trace, ..GroupWorld::new(seed) };
-        (run.swarm(), catch(|| run.run()))
+        (catch(|| run.run()), run.swarm(), format!("--level 2 --for {}", cli.seconds))
     });
-    let (mut worst, mut well, mut acknowledged, mut slowest) = (0, 0, 0, Duration::ZERO);
-    for (seed, (swarm, result)) in &results {
-        match result {
-            Ok(report) => {
-                (well, acknowledged) = (well + 1, acknowledged + report.acknowledged);
-                slowest = slowest.max(report.online);
-                if cli.verbose {
-                    println!("groups, seed {seed}: {report}");
-                }
-            }
-            Err(failure) => {
-                worst = worst.max(failure.exit_code());
-                println!("groups, seed {seed}: {failure} [{swarm}]");
-                println!(
-                    "    replay: cargo run --release -p mosaik-sim -- --trace --level 2 --for {} --seeds 1 --first {seed}",
-                    cli.seconds
-                );
-            }
-        }
-    }
-    println!(
-        "groups: {well} of {} seeds well; online at most {slowest:?} after calm; {acknowledged} commands acknowledged, none lost",
-        cli.seeds
-    );
-    worst
+    let (slowest, acknowledged) =
+        (results.slowest(|it| it.online), results.sum(|it| it.acknowledged));
+    println!("groups: {results}");
+    println!("online at most {slowest:?} after faults ended; {acknowledged} commands acknowledged");
+    results.exit_code()
 }
 
-/// Runs seeds of the drivers' stream world; prints in the order of the seeds.
-fn driver_streams(cli: &Cli) -> u8 {
-    let results = each(cli.first, cli.seeds, |seed| {
-        let nodes = cli.nodes;
-        let faults = Duration::from_secs(cli.seconds);
-        let run = Scenario { nodes, faults, trace: cli.trace, ..Scenario::new(seed) };
-        (run.swarm(), catch(|| run.run()))
+/// Runs the level 2 stream simulation, and returns the exit code.
+fn level2_streams(cli: &Cli, seeds: Seeds) -> u8 {
+    let Cli { nodes, seconds, trace, .. } = *cli;
+    let results = seeds.run(|seed| {
+        let faults = Duration::from_secs(seconds);
+        let run = Scenario { nodes, faults, trace, ..Scenario::new(seed) };
+        (catch(|| run.run()), run.swarm(), format!("--level 2 --nodes {nodes} --for {seconds}"))
     });
-    let (mut codes, mut polls, mut taken, mut slowest) = ([0u64; 4], 0, 0, Duration::ZERO);
-    for (seed, (swarm, result)) in &results {
-        match result {
-            Ok(report) => {
-                codes[0] += 1;
-                (polls, taken) = (polls + report.polls, taken + report.taken);
-                slowest = slowest.max(report.converged);
-                if cli.verbose {
-                    println!("seed {seed}: {report}");
-                }
-            }
-            Err(failure) => {
-                codes[usize::from(failure.exit_code())] += 1;
-                println!("seed {seed}: {failure} [{swarm}]");
-                println!(
-                    "    replay: cargo run --release -p mosaik-sim -- --trace --level 2 --nodes {} --for {} --seeds 1 --first {seed}",
-                    cli.nodes, cli.seconds
-                );
-            }
-        }
-    }
-    let [well, crashes, safety, liveness] = codes;
+    let slowest = results.slowest(|it| it.converged);
+    let (taken, polls) = (results.sum(|it| it.taken), results.sum(|it| it.polls));
+    println!("{results}");
     println!(
-        "{} seeds: {well} well, {crashes} crash, {safety} safety, {liveness} liveness",
-        cli.seeds
+        "slowest convergence after faults ended {slowest:?}; {taken} items consumed, {polls} \
+         task polls"
     );
-    println!(
-        "slowest convergence after calm {slowest:?}; {taken} items taken, {polls} polls of tasks"
-    );
-    (1..4).find(|code| codes[usize::from(*code)] > 0).unwrap_or_default()
+    results.exit_code()
 }
 
-/// Runs seeds on all processors; prints in the order of the seeds.
-fn sweep(base: &Faults, seeds: u64, verbose: bool) -> u8 {
-    let results = each(base.seed, seeds, |seed| {
+/// Runs the level 1 simulation of discovery and streams, and returns the exit code.
+fn faults(base: &Faults, seeds: Seeds) -> u8 {
+    let flags = flag(base.strict, " --strict").to_owned() + flag(base.tight, " --tight");
+    let arguments =
+        format!("faults --nodes {} --until {}{flags}", base.nodes, base.until.as_secs());
+    let results = seeds.run(|seed| {
         let run = Faults { seed, ..base.clone() };
-        (run.swarm(), catch(|| run.run()))
+        (catch(|| run.run()), run.swarm(), arguments.clone())
     });
-    let (mut codes, mut lines, mut slowest) = ([0u64; 4], 0, Duration::ZERO);
-    let mut items = Counts::default();
-    for (seed, (swarm, result)) in &results {
-        match result {
-            Ok(report) => {
-                codes[0] += 1;
-                items.items += report.items.items;
-                items.reported += report.items.reported;
-                items.between += report.items.between;
-                lines += report.lines;
-                slowest = slowest.max(report.converged);
-                if verbose {
-                    println!("seed {seed}: {report}");
-                }
-            }
-            Err(failure) => {
-                codes[usize::from(failure.exit_code())] += 1;
-                println!("seed {seed}: {failure} [{swarm}]");
-                println!("    replay: {}", replay(base, *seed));
-            }
-        }
-    }
-    let [well, crashes, safety, liveness] = codes;
-    println!("{seeds} seeds: {well} well, {crashes} crash, {safety} safety, {liveness} liveness");
-    println!("slowest convergence after calm {slowest:?}; {lines} lines of trace");
-    let Counts { items, reported, between, .. } = items;
+    let (slowest, lines) = (results.slowest(|it| it.converged), results.sum(|it| it.lines));
+    println!("{results}");
+    println!("slowest convergence after faults ended {slowest:?}; {lines} lines of trace");
     println!(
-        "{items} items in order, {reported} reported missing, {between} between subscriptions"
+        "{} items in order, {} reported missing, {} between subscriptions",
+        results.sum(|it| it.items.items),
+        results.sum(|it| it.items.reported),
+        results.sum(|it| it.items.between)
     );
-    (1..4).find(|code| codes[usize::from(*code)] > 0).unwrap_or_default()
+    results.exit_code()
 }
 
-/// Runs seeds of groups on all processors; prints in the order of the seeds.
-fn groups(base: &Groups, seeds: u64, verbose: bool) -> u8 {
-    let results = each(base.seed, seeds, |seed| {
+/// Runs the level 1 group simulation, and returns the exit code.
+fn groups(base: &Groups, seeds: Seeds) -> u8 {
+    let flags = flag(base.strict, " --strict").to_owned() + flag(base.copies, " --copies");
+    let results = seeds.run(|seed| {
         let run = Groups { seed, ..base.clone() };
-        (run.swarm(), catch(|| run.run()))
+        (catch(|| run.run()), run.swarm(), format!("groups --for {}{flags}", base.faults.as_secs()))
     });
-    let (mut codes, mut faults, mut slowest) = ([0u64; 4], FaultCounts::default(), Duration::ZERO);
-    let (mut figures, mut time, mut operator) = (Figures::default(), Duration::ZERO, 0);
-    // Commands lost without an excuse; then (commands, seeds) for each excuse.
-    let (mut lost, mut given_up, mut superseded) = (0, (0, 0), (0, 0));
-    for (seed, (swarm, result)) in &results {
-        match result {
-            Ok(report) => {
-                codes[0] += 1;
-                faults.add(&report.faults);
-                figures.add(&report.figures);
-                time += report.time;
-                slowest = slowest.max(report.served);
-                operator += u64::from(report.operator);
-                let excused = [
-                    (&mut given_up, report.losses.given_up),
-                    (&mut superseded, report.losses.superseded),
-                ];
-                for (sum, commands) in excused {
-                    *sum = (sum.0 + commands, sum.1 + u64::from(commands > 0));
-                }
-                if verbose {
-                    println!("seed {seed}: {report}");
-                }
-            }
-            Err(failure) => {
-                codes[usize::from(failure.exit_code())] += 1;
-                if let Failure::Lost { commands, .. } = failure {
-                    lost += commands;
-                }
-                println!("seed {seed}: {failure} [{swarm}]");
-                println!(
-                    "    replay: cargo run --release -p mosaik-sim -- --trace groups --seed {seed} --for {}{}{}",
-                    base.faults.as_secs(),
-                    if base.strict { " --strict" } else { "" },
-                    if base.copies { " --copies" } else { "" },
-                );
-            }
-        }
+    let (mut faults, mut figures) = (FaultCounts::default(), Figures::default());
+    for report in &results.passed {
+        faults.add(&report.faults);
+        figures.add(&report.figures);
     }
-    let [well, crashes, safety, liveness] = codes;
-    println!("{seeds} seeds: {well} well, {crashes} crash, {safety} safety, {liveness} liveness");
-    println!("{:.1} simulated hours, {figures}", time.as_secs_f64() / 3600.0);
+    let (slowest, operator) =
+        (results.slowest(|it| it.served), results.sum(|it| u64::from(it.operator)));
+    // Commands that were lost in violation of the specification.
+    let lost = results.failed.iter().map(|failure| match failure {
+        Failure::Lost { commands, .. } => *commands,
+        _ => 0,
+    });
+    println!("{results}");
+    println!("{:.1} simulated hours, {figures}", results.sum(|it| it.time).as_secs_f64() / 3600.0);
     println!("faults: {faults}");
-    println!("slowest to serve after calm {slowest:?}; operators were needed {operator} times");
-    println!("lost = {lost}");
     println!(
-        "excused: {} commands of {} seeds were superseded (one voter, no disk), {} of {} were given up by an operator",
-        superseded.0, superseded.1, given_up.0, given_up.1
+        "slowest recovery after faults ended {slowest:?}; operators were needed {operator} times"
     );
-    (1..4).find(|code| codes[usize::from(*code)] > 0).unwrap_or_default()
+    println!("lost = {}", lost.sum::<u64>());
+    println!(
+        "permitted losses: {} commands of {} seeds were superseded (one voter, no disk), {} \
+         of {} were discarded by an operator",
+        results.sum(|it| it.losses.superseded),
+        results.sum(|it| u64::from(it.losses.superseded > 0)),
+        results.sum(|it| it.losses.given_up),
+        results.sum(|it| u64::from(it.losses.given_up > 0))
+    );
+    results.exit_code()
 }
 
-fn replay(base: &Faults, seed: u64) -> String {
-    format!(
-        "cargo run --release -p mosaik-sim -- --trace faults --seeds 1 --first {seed} --nodes {} --until {}{}{}",
-        base.nodes,
-        base.until.as_secs(),
-        if base.strict { " --strict" } else { "" },
-        if base.tight { " --tight" } else { "" }
-    )
+const fn flag(is_set: bool, flag: &'static str) -> &'static str {
+    if is_set { flag } else { "" }
 }

@@ -1,12 +1,12 @@
-//! `mosaik-sim mutants`, in the build of `cargo xtask mutants` alone.
+//! The `mutants` command, which exists only in the build that `cargo xtask mutants` makes.
 
 use mosaik_proto::mutant::{Mutant, select};
 use mosaik_sim::scenario::mutants::{Caught, hunt};
 
-/// Which bugs, and how many seeds.
+/// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Mutants {
-    /// Seeds after which a bug counts as not seen.
+    /// The number of seeds after which a bug counts as undetected.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
     /// Only bugs whose name contains this.
@@ -17,7 +17,7 @@ pub(crate) struct Mutants {
 impl Mutants {
     /// Prints a line per bug. Returns 0 if each was seen and no seed fails without a bug, else 1.
     pub(crate) fn run(&self) -> u8 {
-        // Panics of cores are results of the hunt, so they print nothing.
+        // A panic is one way of detecting a bug, so do not print it.
         std::panic::set_hook(Box::new(|_| {}));
         println!("{:<22} {:<15} {:>8}  complaint", "mutant", "caught by", "seeds");
         let (mut survivors, mut most) = (0, 20);
@@ -45,7 +45,7 @@ impl Mutants {
         if let Some(caught) = &clean {
             println!("without a mutant seed {} fails, {caught}", caught.seed);
         } else {
-            println!("without a mutant: {most} seeds of all programs are well");
+            println!("without a mutant: {most} seeds of all programs passed");
         }
         u8::from(survivors > 0 || clean.is_some())
     }

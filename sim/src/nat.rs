@@ -3,13 +3,13 @@
 /// The way in which a gateway maps ports and filters packets (RFC 4787).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nat {
-    /// One outer port for all destinations, and everybody is let in: the 1:1 NAT of clouds.
+    /// Full cone: one external port and no filtering, like the 1:1 NAT of cloud providers.
     Full,
-    /// One outer port; hosts that were sent to are let in.
+    /// Address-restricted cone: accepts packets from IP addresses that the host has sent to.
     Address,
-    /// One outer port; only the very addresses that were sent to are let in: most home routers.
+    /// Port-restricted cone: accepts packets only from contacted ports, like most home routers.
     Port,
-    /// Another outer port for each destination.
+    /// Symmetric: uses a different external port for each destination.
     Symmetric,
 }
 

@@ -1,16 +1,16 @@
-//! The network: links as QUIC gives them, over paths that lose, delay and cut.
+//! A simulated network that models QUIC connections over paths with loss, delay and partitions.
 //!
-//! A *path* is an ordered pair of hosts. It has a latency drawn once per pair, jitter per burst,
-//! and may be cut. A *link* joins two processes; its *channels* are reliable and ordered each, but
-//! not among themselves, and share the uplink of their sender. Loss is a delay here: what QUIC
-//! would send again arrives one probe timeout later, and costs its bytes twice.
+//! A *path* is an ordered pair of hosts. It has a fixed random latency and per-burst jitter, and
+//! can be cut. A *link* is a connection between two processes. Its *channels* are independent
+//! reliable, ordered streams that share the sender's uplink. Loss is modelled as delay: a lost
+//! packet arrives one probe timeout later and counts twice towards the traffic.
 //!
-//! The network holds no time: every call gets `now` and leaves effects, which are packets to
-//! hand back later and events for the nodes.
+//! The network has no clock. Each call takes `now` and emits effects: packets to deliver later, and
+//! events for the nodes.
 
+mod close;
 mod dial;
-mod ends;
-mod halves;
+mod half_close;
 mod link;
 mod path;
 
@@ -68,14 +68,14 @@ pub struct Options {
     pub uplink: u64,
     /// Bytes of one channel that may be under way and not yet acknowledged.
     pub window: usize,
-    /// A link end that hears nothing for this long is down.
+    /// The idle timeout of a connection.
     pub idle: Duration,
-    /// Each end of a link sends something at least this often, and so hears as often.
+    /// The keep-alive interval of a connection.
     pub keep_alive: Duration,
     /// A dial that is not answered for this long has failed.
     pub dial_timeout: Duration,
-    /// The two directions of a channel end one by one, and what arrives is credited when it is read,
-    /// as transports see it. Otherwise a channel ends as a whole, as nodes see it.
+    /// If true, each direction of a channel closes separately and credit is returned on read, as in
+    /// a transport. Otherwise a channel closes as a whole, as nodes see it.
     pub halves: bool,
 }
 
@@ -103,6 +103,16 @@ impl Options {
     pub fn wan() -> Self {
         Self { latency: Duration::from_millis(10)..=Duration::from_millis(50), ..Self::default() }
     }
+
+    /// Draws a wide-area network with a probability of `wan_ppm` ppm, and a local one otherwise.
+    pub(crate) fn random(rng: &mut Rng, wan_ppm: u32) -> Self {
+        if rng.chance(wan_ppm) { Self::wan() } else { Self::default() }
+    }
+
+    /// Draws the flow-control window and the uplink rate.
+    pub(crate) fn with_random_capacity(self, rng: &mut Rng) -> Self {
+        Self { window: 1 << (17 + rng.below(4)), uplink: 1 << (23 + rng.below(5)), ..self }
+    }
 }
 
 /// Bytes and packets that a host has sent, as they would look on the wire (IP and UDP included).
@@ -110,7 +120,7 @@ impl Options {
 pub struct Traffic {
     /// All bytes, keep-alives excepted.
     pub wire: u64,
-    /// The part that was written to channels, sent once.
+    /// The bytes written to channels, excluding retransmissions.
     pub payload: u64,
     /// Packets with payload, repeated ones included.
     pub packets: u64,
@@ -130,7 +140,7 @@ pub(crate) enum Effect {
 type LinkKey = u64;
 type DialKey = u64;
 
-/// One end of a link: 0 dialled, 1 was dialled.
+/// Identifies an end of a connection: 0 is the dialler and 1 is the listener.
 type End = usize;
 
 /// A packet or timer on its way, given back to [`Net::arrive`] at its time.
@@ -152,7 +162,7 @@ pub(crate) enum Packet {
     Ack { link: LinkKey, from: End, channel: u64, bytes: usize },
     /// A link is closed.
     Close { link: LinkKey, to: End, code: CloseCode },
-    /// An end may have heard nothing for the idle time.
+    /// The idle timer of a connection endpoint fires.
     Idle { link: LinkKey, end: End, token: u64 },
     /// An end learns that the other has forgotten the link.
     Reset { link: LinkKey, to: End },
@@ -177,7 +187,7 @@ struct NetHost {
     boot: Option<u32>,
     next_link: u64,
     next_channel: u64,
-    /// Until when the uplink is taken.
+    /// The time until which the uplink is busy.
     busy: Instant,
     traffic: Traffic,
 }
@@ -250,7 +260,7 @@ impl Net {
         self.hosts[process.host.0].boot = Some(process.boot);
     }
 
-    /// The process of a host is gone without a word; the other ends will find out by themselves.
+    /// Removes a host's process without notifying its peers, which detect the loss themselves.
     pub(crate) fn die(&mut self, now: Instant, host: HostId) {
         self.hosts[host.0].boot = None;
         self.dials.retain(|_, dial| dial.from.host != host);
@@ -271,7 +281,7 @@ impl Net {
         self.links.values().filter(|link| link.is_up()).map(|link| link.hosts())
     }
 
-    /// The links of a host that it has not lost.
+    /// Returns the connections that a host still considers open.
     pub(crate) fn links_of(&self, host: HostId) -> Vec<LinkId> {
         let all = (host, LinkId(0))..=(host, LinkId(u64::MAX));
         self.by_link.range(all).map(|((_, link), _)| *link).collect()

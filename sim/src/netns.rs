@@ -11,15 +11,15 @@ use std::{
 
 pub use self::internet::Internet;
 
-/// A few hosts on one wire. They share everything but the network; dropping this removes them.
+/// Network namespaces on one bridged LAN. Dropping this value removes them.
 #[derive(Debug)]
 pub struct Hosts(Namespaces);
 
 impl Hosts {
-    /// Makes `count` hosts.
+    /// Creates `count` hosts.
     ///
     /// # Errors
-    /// The reason why there can be none here.
+    /// Fails if network namespaces cannot be created, for example without root.
     pub fn new(count: u8) -> Result<Self, String> {
         let mut hosts = Self(Namespaces::new());
         let wire = hosts.0.add("wire")?;
@@ -44,16 +44,16 @@ impl Hosts {
         Ipv4Addr::new(10, 77, 0, index + 1)
     }
 
-    /// Runs a program on a host; the process is the program itself.
+    /// Returns a command that executes `program` in a host's namespace, with no wrapper process.
     #[must_use]
     pub fn command(&self, index: u8, program: impl AsRef<OsStr>) -> Command {
         Namespaces::command(&self.0.names[usize::from(index) + 1], program)
     }
 
-    /// Makes everything that one host sends to another disappear from now on.
+    /// Drops all packets from one host to another, using a blackhole route.
     ///
     /// # Errors
-    /// The complaint of `ip`.
+    /// Returns the error output of `ip`.
     pub fn swallow(&self, from: u8, to: u8) -> Result<(), String> {
         self.route("add", from, to)
     }
@@ -61,7 +61,7 @@ impl Hosts {
     /// Undoes [`swallow`](Self::swallow).
     ///
     /// # Errors
-    /// The complaint of `ip`.
+    /// The error output of `ip`.
     pub fn pass(&self, from: u8, to: u8) -> Result<(), String> {
         self.route("del", from, to)
     }
@@ -105,7 +105,7 @@ impl Drop for Namespaces {
     fn drop(&mut self) {
         for name in &self.names {
             if let Err(error) = ip(["netns", "del", name]) {
-                eprintln!("{name} remains: {error}");
+                eprintln!("failed to remove network namespace {name}: {error}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Events to come, in the order of time; equal times in the order of scheduling.
+//! The event queue, ordered by time and then by insertion.
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 

@@ -2,6 +2,7 @@
 
 pub mod cuts;
 mod discovery;
+mod eventual;
 mod faults;
 pub mod groups;
 pub mod mutants;
@@ -14,6 +15,7 @@ use mosaik_proto::{Digest, NetworkId, ids::Tag, rng::Rng};
 
 pub use self::{
     discovery::{Discovery, DiscoveryReport},
+    eventual::{Eventual, EventualReport},
     faults::{FaultReport, Faults},
     streams::{StreamReport, Streams},
 };
@@ -25,7 +27,7 @@ pub fn network() -> NetworkId {
     Digest::hash(b"simulated")
 }
 
-/// Adds `nodes` hosts that start within `spread` and know the first; each with `tags` tags.
+/// Adds `nodes` hosts with `tags` tags each. They start within `spread` and use the first as seed.
 pub fn cluster(world: &mut World, rng: &mut Rng, nodes: usize, spread: Duration, tags: usize) {
     let first = HostId(world.hosts().count());
     for node in 0..nodes {
@@ -39,7 +41,7 @@ pub fn cluster(world: &mut World, rng: &mut Rng, nodes: usize, spread: Duration,
     }
 }
 
-/// The generator of a scenario, apart from the world's own.
+/// Returns the random generator of a scenario, which is independent of the world's.
 #[must_use]
 pub fn generator(seed: u64) -> Rng {
     let mut bytes = [1; 32];

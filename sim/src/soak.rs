@@ -1,43 +1,43 @@
-//! Real processes that are killed and cut off while clients use them, and a judge.
+//! A soak test that kills and partitions real processes under client load.
 //!
-//! # Theory of operation
+//! # How it works
 //!
-//! A run starts members of one group, each a process of its own with a directory of its own, and
-//! clients that write and read through all of them. While they do, members are killed with SIGKILL
-//! and started again on what their disks hold, and, on hosts made of network namespaces
-//! ([`Hosts`]), routes become black holes and come back. Then everybody is left in peace, and the run
-//! is judged:
+//! A run starts each member of a group as a process with its own directory, and clients that read
+//! and write through all of them. Members are killed with SIGKILL and restarted from their disks.
+//! With network namespaces ([`Hosts`]), they are also partitioned by blackhole routes. After the
+//! faults end, the run is checked:
 //!
-//! - Every key's history is linearizable ([`linearize`](crate::linearize)); commands whose outcome a
-//!   client does not know may be in force or not.
-//! - Members hold the same in the end. Every acknowledged command was applied once on each, no refused
-//!   one was, and none twice ([`Store`]).
-//! - While a majority is there the group serves within [`Options::stall`] after whatever happened.
+//! - Every key's history is linearizable ([`linearize`](crate::linearize)). Commands with an
+//!   unknown outcome may or may not have committed.
+//! - All members have the same state. Every acknowledged command was applied, no rejected command
+//!   was, and none was applied twice ([`Store`]).
+//! - While a majority is up, the group is available within [`Options::stall`] of every fault.
 //!
 //! ```text
 //!                  ┌──────────── Fleet ────────────┐
 //! clients ─ Ask ─► │ member 0 ─ stdin ──► process  │ ◄── kill -9, start        chaos
-//!         ◄ Answer │ member 1 ◄─ stdout ─ process  │ ◄── black holes, routes
+//!         ◄ Answer │ member 1 ◄─ stdout ─ process  │ ◄── blackhole routes
 //!    │             │ member 2 …                    │        │
 //!    ▼             └───────────────────────────────┘        ▼
-//!  histories, fates of commands ─────────► judge ◄────── Pulse: who was there, who acknowledged when
+//!  histories, command outcomes ─────────► checks ◄────── availability over time
 //! ```
 //!
-//! This crate knows no runtime, so the caller supplies the program of a member: anything that
-//! speaks the [`protocol`] over its standard input and output. The facade's example `soak_member`
-//! is one; the command `soak` builds and uses it.
+//! This crate depends on no async runtime, so the caller supplies the member program, which must
+//! implement the [`protocol`] on its standard input and output. The `soak` command builds and uses
+//! the `soak_member` example.
 //!
-//! The schedule is a function of the seed; how the operating system runs the processes is not.
+//! The seed determines the fault schedule, but not how the operating system schedules the
+//! processes.
 
+mod availability;
 mod chaos;
 mod clients;
 mod command;
-mod damage;
-mod fleet;
-mod judge;
+mod corruption;
+mod final_checks;
 mod member;
+mod processes;
 pub mod protocol;
-mod pulse;
 mod store;
 
 use std::{
@@ -54,13 +54,13 @@ use std::{
 
 use mosaik_proto::rng::Rng;
 
-use self::{clients::Record, fleet::Fleet};
-pub use self::{judge::Judged, pulse::Stalls, store::Store};
-use crate::{linearize::Effort, netns::Hosts, verdict::Failure};
+pub use self::{availability::Stalls, final_checks::Judged, store::Store};
+use self::{clients::Record, processes::Fleet};
+use crate::{failure::Failure, linearize::Effort, netns::Hosts};
 
 /// How long a client waits for an answer before the outcome counts as unknown.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// Clients at most: each is a thread.
+/// The maximum number of clients. Each runs on its own thread.
 pub const CLIENTS: usize = 1_000;
 
 /// Directions in which members are cut off.
@@ -81,7 +81,7 @@ pub struct Options {
     pub clients: usize,
     /// Keys that the clients use.
     pub keys: u64,
-    /// How long members are killed and cut off.
+    /// The duration of the fault phase.
     pub time: Duration,
     /// The longest pause of a client between two operations.
     pub pause: Duration,
@@ -98,10 +98,9 @@ pub struct Options {
     pub damage: bool,
     /// The seed of the schedule.
     pub seed: u64,
-    /// How long a group with a majority may take to serve.
+    /// The longest time for which the group may be unavailable while a majority is up.
     pub stall: Duration,
-    /// How long members may take to come up, to come back, and to agree in the end: longer than a
-    /// command may live.
+    /// The timeout for members to start, rejoin and converge. It must exceed the command timeout.
     pub settle: Duration,
     /// The directory for the stores and logs of members.
     pub dir: PathBuf,
@@ -130,7 +129,7 @@ impl Options {
     }
 }
 
-/// Place at which a member runs.
+/// The index, directory and host with which a member is started.
 #[derive(Clone, Debug)]
 pub struct Place<'a> {
     /// Number of the member, from 0; the same number keeps the same key.
@@ -159,9 +158,9 @@ pub struct Summary {
     pub cuts: u64,
     /// Members that lost their directory or a bit of it.
     pub damages: u64,
-    /// Times without service.
+    /// Statistics on the periods of unavailability.
     pub stalls: Stalls,
-    /// Size of what was judged.
+    /// The size and cost of the final checks.
     pub judged: Judged,
     /// The worst failure, if any.
     pub failure: Option<Failure>,
@@ -172,9 +171,9 @@ pub struct Summary {
 pub struct Tally {
     /// Commands that were acknowledged.
     pub acknowledged: u64,
-    /// Commands whose outcome nobody knows.
+    /// Commands whose outcome is unknown.
     pub unknown: u64,
-    /// Commands that never were in force.
+    /// Commands that were rejected and never committed.
     pub refused: u64,
     /// Reads that were served.
     pub reads: u64,
@@ -222,19 +221,19 @@ fn rng(seed: u64) -> Rng {
     Rng::new(bytes).fork("soak")
 }
 
-/// Runs members, clients and faults, and judges the outcome. With `hosts`, each member has one.
+/// Runs the soak test and checks the results. With `hosts`, each member runs on its own host.
 ///
 /// # Errors
-/// If members could not be started. Faults of theirs are in the summary.
+/// Fails if the members cannot be started. Later failures are reported in the summary.
 ///
 /// # Panics
-/// If members are to be cut off and there are no hosts.
+/// Panics if [`Options::cut`] is set and `hosts` is `None`.
 pub fn run(
     options: &Options,
     hosts: Option<&Hosts>,
     launch: &Launch<'_>,
 ) -> Result<Summary, String> {
-    assert!(options.cut.is_none() || hosts.is_some(), "cuts need hosts");
+    assert!(options.cut.is_none() || hosts.is_some(), "partitions require network namespaces");
     let clock = Clock(Instant::now());
     let fleet = Fleet::new(options, hosts, launch, clock);
     fleet.start_all()?;
@@ -254,8 +253,8 @@ pub fn run(
     });
     let time = begin.elapsed();
     let mut failure = chaos.failure;
-    let judged = judge::judge(options, &fleet, &record, &mut failure);
-    let stalls = lock(&fleet.pulse).stalls();
+    let judged = final_checks::judge(options, &fleet, &record, &mut failure);
+    let stalls = lock(&fleet.availability).stalls();
     if failure.is_none() && stalls.longest > options.stall {
         failure = Some(Failure::Liveness(format!("no service for {:.2?}", stalls.longest)));
     }

@@ -24,21 +24,21 @@ enum Ways {
     TwoWay,
 }
 
-/// Durable members in processes of their own, killed with SIGKILL and started again at random, and cut
-/// off by black holes if asked to, while clients write and read. Ends with a verdict.
+/// Run durable members as real processes under client load, kill and restart them at random,
+/// optionally partition them, and check the results.
 #[derive(Args, Debug)]
 pub(crate) struct Soak {
-    /// Three writers and two readers of a collection of every kind instead, judged by a sequential model. Of the other
-    /// options only --minutes, --seed and --dir count.
+    /// Test collections instead, with three writers and two readers of every kind. Only --minutes,
+    /// --seed and --dir apply.
     #[arg(long)]
     collections: bool,
     /// Minutes of faults.
     #[arg(long, default_value_t = 5.0)]
     minutes: f64,
-    /// Members.
+    /// The number of group members.
     #[arg(long, default_value_t = 3)]
     members: usize,
-    /// Clients.
+    /// The number of clients.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=1000))]
     clients: u16,
     /// Keys that the clients use.
@@ -50,17 +50,17 @@ pub(crate) struct Soak {
     /// The seed of a schedule to repeat; how the operating system runs the processes may differ.
     #[arg(long)]
     seed: Option<u64>,
-    /// Also cut members off: each is on a host made of a network namespace. Needs root and `ip`.
+    /// Also partition members, each in its own network namespace. Needs root and `ip`.
     #[arg(long, value_enum)]
     cut: Option<Ways>,
-    /// Also delete the directory of a killed member, or flip a bit in it: it must come back empty, be filled
-    /// again and vote again.
+    /// Also delete or corrupt the directory of a killed member, which must then resync and vote
+    /// again.
     #[arg(long)]
     damage: bool,
     /// The program of a member; without it the example `soak_member` is built.
     #[arg(long)]
     member: Option<PathBuf>,
-    /// Directory for the stores and logs of members; removed if all is well.
+    /// Directory for the stores and logs of members; removed if the run passes.
     #[arg(long)]
     dir: Option<PathBuf>,
 }
@@ -71,7 +71,7 @@ impl Soak {
         match if self.collections { self.collections() } else { self.begin() } {
             Ok(code) => code,
             Err(error) => {
-                println!("the run could not be made: {error}");
+                println!("failed to run the soak test: {error}");
                 1
             }
         }
@@ -108,10 +108,7 @@ impl Soak {
             Some(_) => {
                 match Hosts::new(u8::try_from(self.members).map_err(|_| "too many members")?) {
                     Ok(hosts) => Some(hosts),
-                    Err(reason) => {
-                        println!("skipped, no network namespaces here: {reason}");
-                        return Ok(0);
-                    }
+                    Err(reason) => return Err(format!("--cut needs network namespaces: {reason}")),
                 }
             }
         };
@@ -156,6 +153,7 @@ fn member(program: &Path, name: &str, members: usize, place: &Place<'_>) -> Comm
     };
     let secret = format!("{name} {}", place.index);
     command.args(["--network", name, "--secret", &secret, "--bind", &bind]);
+    command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
     command.args(["--founders", &members.to_string(), "--dir"]).arg(&place.dir);
     command
 }
@@ -163,12 +161,14 @@ fn member(program: &Path, name: &str, members: usize, place: &Place<'_>) -> Comm
 /// Builds an example in the profile of this program, and returns its path.
 fn build(example: &str) -> Result<PathBuf, String> {
     let own = env::current_exe().map_err(|error| error.to_string())?;
-    let folder = own.parent().ok_or("no folder")?;
+    let folder = own.parent().ok_or("the executable has no parent directory")?;
     let program = folder.join("examples").join(example);
     let program = program.with_extension(env::consts::EXE_EXTENSION);
     let (Some(cargo), Some(manifest)) = (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"))
     else {
-        return Err("cargo does not run this program: name one with --member".to_owned());
+        return Err(
+            "cannot build the member program outside of `cargo run`; pass --member".to_owned()
+        );
     };
     let mut command = Command::new(cargo);
     let root = Path::new(&manifest).join("../Cargo.toml");

@@ -16,21 +16,21 @@ use crate::{
 pub struct Swarm {
     /// Packets are lost, 1 to 20 %.
     pub loss: bool,
-    /// The hosts fall into two parts that hear nothing of each other.
+    /// The hosts are partitioned into two sides.
     pub partitions: bool,
-    /// A host is heard but hears nothing, or the reverse.
+    /// One-way partitions: a host can send but not receive, or the reverse.
     pub one_way: bool,
     /// Processes die and start again with the same key.
     pub crashes: bool,
-    /// Processes end in good order and start again.
+    /// Processes shut down gracefully and restart.
     pub departures: bool,
-    /// Links break.
+    /// Connections are reset.
     pub resets: bool,
-    /// Paths stand still for less than the idle time.
+    /// Paths are partitioned for less than the idle timeout.
     pub stalls: bool,
-    /// Loops stand still.
+    /// Event loops are paused.
     pub freezes: bool,
-    /// Clocks run up to 200 millionths too fast or slow.
+    /// Clocks drift by up to 200 ppm.
     pub drift: bool,
     /// Wall clocks jump by up to 20 s, also just before a restart.
     pub jumps: bool,
@@ -66,13 +66,13 @@ impl Swarm {
         }
     }
 
-    /// Each kind with probability one half.
+    /// Enables each kind of fault with a probability of one half.
     #[must_use]
     pub fn draw(rng: &mut Rng) -> Self {
         Self::of(rng.next_u64() as u32)
     }
 
-    /// Schedules faults between `from` and `to`, and calm at `to`.
+    /// Schedules faults between `from` and `to`, and [`Fault::Calm`] at `to`.
     pub fn schedule(self, world: &mut World, rng: &mut Rng, from: Instant, to: Instant) {
         let hosts: Vec<_> = world.hosts().collect();
         for (at, fault) in self.plan(rng, &hosts, from, to) {
@@ -80,7 +80,7 @@ impl Swarm {
         }
     }
 
-    /// Faults between `from` and `to`, and calm at `to`, in the order of scheduling.
+    /// Generates faults between `from` and `to`, followed by [`Fault::Calm`] at `to`.
     pub(crate) fn plan(
         self,
         rng: &mut Rng,

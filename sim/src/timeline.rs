@@ -1,4 +1,4 @@
-//! The timeline of a run: what each host was and did, for people to look at.
+//! Records the state and activity of each host over time, for visualization.
 
 mod html;
 
@@ -19,13 +19,13 @@ use mosaik_proto::{
 
 use crate::net::HostId;
 
-/// Entries that are kept. Beyond them only faults and changes of state are, up to as many again.
+/// The entry limit. Faults and state changes are kept until twice this limit.
 const ENTRIES: usize = 20_000;
 /// The last lines of the trace that are kept.
 const TAIL: usize = 300;
 /// Characters of an entry or a line that are kept.
 const TEXT: usize = 600;
-/// Milliseconds whose work is one bar.
+/// The interval covered by one bar of the throughput chart, in milliseconds.
 const BAR_MS: u64 = 100;
 
 thread_local! {
@@ -53,7 +53,7 @@ pub struct Timeline {
     end: Instant,
 }
 
-/// The story of one host.
+/// The timeline of one host.
 #[derive(Debug, Default)]
 struct Lane {
     /// Each phase with its beginning and its description.
@@ -153,7 +153,7 @@ impl Timeline {
         }
     }
 
-    /// Takes a note of the world. A fault is noted as it prints with `{:?}`, so new kinds need nothing here.
+    /// Records a trace note. Faults are parsed from their `Debug` text, so new ones need no code.
     pub(crate) fn note(&mut self, at: Instant, note: &str) {
         let mut pieces = note.split("HostId(");
         let (mut text, mut hosts) = (pieces.next().unwrap_or_default().to_owned(), Vec::new());
@@ -192,7 +192,7 @@ impl Timeline {
 
     fn status(&mut self, at: Instant, host: HostId, status: &Status) {
         let history =
-            status.lineage.map(|it| format!(" in term {} of history {it:?}", status.term.0));
+            status.lineage.map(|it| format!(" in term {} of lineage {it:?}", status.term.0));
         let history = history.unwrap_or_default();
         let (phase, text) = match (&status.blocked, status.leader) {
             (Some(why), _) => (Phase::Blocked, format!("is blocked{history}: {why}")),

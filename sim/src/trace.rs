@@ -4,7 +4,7 @@ use std::{fmt, fmt::Write as _};
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Digest,
+    Digest, eventual,
     groups::{self, Applying, Input, Output, Status},
     node::{Action, Event},
     reach,
@@ -127,6 +127,9 @@ impl fmt::Display for EventLine<'_> {
             Event::Drained { channel, bytes } => write!(f, "Drained {channel:?} {bytes} B"),
             Event::Offer { producer, items, data, .. } => {
                 write!(f, "Offer {producer:?} {items} items {} B", data.len())
+            }
+            Event::Eventual { input: eventual::Input::Write(writes), .. } => {
+                write!(f, "Eventual Write {}", writes.len())
             }
             Event::Group { input, .. } => match input {
                 Input::Execute { first, count, data } => {

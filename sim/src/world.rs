@@ -1,11 +1,12 @@
-//! The world: a queue of events to come, and the hosts to which they happen.
+//! The level 1 simulation: a queue of scheduled events, and the hosts that handle them.
 
+mod eventual;
 mod execute;
 mod faults;
 mod groups;
 mod hostile;
 mod process;
-mod views;
+mod queries;
 
 use std::{collections::BTreeMap, fmt, mem, net::SocketAddr, time::Duration};
 
@@ -22,23 +23,24 @@ use mosaik_proto::{
     time::Instant,
 };
 
+pub use self::eventual::Image;
 use self::execute::Book;
 pub use self::faults::{DiskFault, Fault};
 pub use self::groups::Answer;
 use crate::{
     checkers::Checkers,
+    failure::Failure,
+    fault_triggers::Traps,
     host::{ConsumerSpec, Host, NodeSpec, ProducerSpec, Running},
     net::{self, Effect, HostId, Net, Packet, Process},
     queue::Queue,
     trace::Trace,
-    traps::Traps,
-    verdict::Failure,
 };
 
-/// Steps at one moment before the world counts as stuck.
+/// The number of steps without time advancing after which a livelock is reported.
 const STEPS_AT_ONCE: u64 = 2_000_000;
 
-/// Steps within one second of the world before it counts as flooded.
+/// The number of steps per simulated second above which a message storm is reported.
 const STEPS_PER_SECOND: u64 = 3_000_000;
 
 /// The options of a world.
@@ -50,7 +52,7 @@ pub struct Options {
     pub trace: bool,
 }
 
-/// Events to come.
+/// A scheduled event.
 #[derive(Debug)]
 enum Task {
     Packet(Packet),
@@ -63,6 +65,7 @@ enum Task {
     Disk(Process, GroupId),
     Machine(Process, GroupId),
     Clients(Process, GroupId),
+    Sync(Process, u64),
     Hostile(Process),
     Fault(Fault),
 }
@@ -75,14 +78,15 @@ pub struct World {
     hosts: Vec<Host>,
     net: Net,
     book: Book,
+    replicas: eventual::Replicas,
     trace: Trace,
     checkers: Checkers,
     out: Outbox<Output>,
     traps: Traps<Fault>,
     failure: Option<Failure>,
-    /// The last value that a client of a group wrote, or the last name of a command.
+    /// The counter from which unique register values and command ids are drawn.
     values: u64,
-    /// Answers to requests that were made to groups by hand.
+    /// The results of requests that a test made directly, by request id.
     answers: BTreeMap<u64, Answer>,
     steps: u64,
     steps_at_once: u64,
@@ -103,6 +107,7 @@ impl World {
             hosts: Vec::new(),
             net: Net::new(&rng.fork("net"), options.net),
             book: Book::default(),
+            replicas: eventual::Replicas::default(),
             trace: Trace::new(options.trace),
             checkers: Checkers::default(),
             out: Outbox::new(),
@@ -192,7 +197,7 @@ impl World {
         self.traps.set(path, count, faults);
     }
 
-    /// True if every trap of [`after_messages`](Self::after_messages) was sprung.
+    /// Returns true if all faults set with [`after_messages`](Self::after_messages) were triggered.
     #[must_use]
     pub const fn is_sprung(&self) -> bool {
         self.traps.are_sprung()
@@ -207,21 +212,23 @@ impl World {
     /// Does the next thing in the queue. `Ok(false)` if there is none.
     ///
     /// # Errors
-    /// The first complaint of a checker, now or before.
+    /// The first invariant violation, now or before.
     pub fn step(&mut self) -> Result<bool, Failure> {
         self.result()?;
         let Some((at, task)) = self.queue.pop() else { return Ok(false) };
         self.steps += 1;
         self.steps_at_once = if at > self.now { 0 } else { self.steps_at_once + 1 };
         if self.steps_at_once > STEPS_AT_ONCE {
-            self.fail(Failure::safety(format_args!("the world does not get past {at:?}")));
+            self.fail(Failure::safety(format_args!("livelock: time does not advance past {at:?}")));
         }
         self.now = self.now.max(at);
         let second = self.now.since(Instant::ZERO).as_secs();
         self.second =
             if second == self.second.0 { (second, self.second.1 + 1) } else { (second, 0) };
         if self.second.1 > STEPS_PER_SECOND {
-            self.fail(Failure::safety(format_args!("a flood: {STEPS_PER_SECOND} steps a second")));
+            self.fail(Failure::safety(format_args!(
+                "message storm: more than {STEPS_PER_SECOND} steps in one second"
+            )));
         }
         match task {
             Task::Packet(packet) => {
@@ -239,6 +246,7 @@ impl World {
             Task::Disk(process, group) => self.on_disk(process, group),
             Task::Machine(process, group) => self.on_machine(process, group),
             Task::Clients(process, group) => self.on_clients(process, group),
+            Task::Sync(process, ticket) => self.on_sync(process, ticket),
             Task::Hostile(process) => self.on_hostile(process),
             Task::Fault(fault) => self.inject(fault),
         }
@@ -248,7 +256,7 @@ impl World {
     /// Runs until the world's time is `until`.
     ///
     /// # Errors
-    /// The first complaint of a checker.
+    /// The first invariant violation.
     pub fn run_until(&mut self, until: Instant) -> Result<(), Failure> {
         while self.queue.next_at().is_some_and(|at| at <= until) {
             self.step()?;
@@ -260,16 +268,15 @@ impl World {
     /// Runs for this long.
     ///
     /// # Errors
-    /// The first complaint of a checker.
+    /// The first invariant violation.
     pub fn run_for(&mut self, time: Duration) -> Result<(), Failure> {
         self.run_until(self.now + time)
     }
 
-    /// Runs until `holds`, looking every 10 ms, or fails at `limit`.
+    /// Runs until `holds` succeeds, checking every 10 ms.
     ///
     /// # Errors
-    /// The first complaint of a checker; [`Failure::Liveness`] with the last unmet condition at the
-    /// limit.
+    /// Returns a checker's failure, or [`Failure::Liveness`] with the last error at `limit`.
     pub fn run_until_holds(
         &mut self,
         limit: Instant,
@@ -310,7 +317,7 @@ impl World {
                 self.queue.push(self.now, Task::Feed(process, Event::LocalEntry(entry)));
             }
             Ok(false) => {}
-            Err(error) => panic!("the edit of {host} is within the limits: {error}"),
+            Err(error) => panic!("the edited entry of {host} exceeds its limits: {error}"),
         }
     }
 
@@ -341,6 +348,10 @@ impl World {
             if let Output::Groups(Report::Committed { group, point }) = output {
                 self.hosts[process.host.0].commit_points.insert(group, point);
             }
+            if let Output::Eventual { report, .. } = output {
+                self.on_replica_report(process, report);
+                continue;
+            }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);
             let checked = self.checkers.action(self.now, process, &action);
@@ -357,7 +368,7 @@ impl World {
         self.absorb();
     }
 
-    /// Arms the timer of a process anew if its deadline has moved.
+    /// Rearms the timer of a process if its deadline has changed.
     fn arm(&mut self, process: Process) {
         let host = &mut self.hosts[process.host.0];
         let Some(running) = &mut host.running else { return };
@@ -389,8 +400,7 @@ impl World {
         }
     }
 
-    /// An event as the loop of a driver hands it on: what was drained as late as drivers may, and nothing about the last
-    /// few bytes.
+    /// Coalesces `Drained` events as far as a real driver may. Other events pass through.
     fn reported(&mut self, process: Process, event: Event) -> Option<Event> {
         let Event::Drained { channel, bytes } = event else { return Some(event) };
         let Some(running) = self.running(process) else { return Some(event) };

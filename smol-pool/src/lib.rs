@@ -1,12 +1,12 @@
 //! The thread pool that nodes of `mosaik-driver-smol` run on by default.
 //!
-//! One thread leads: it alone waits for work and for I/O. The others help when the leader has been
-//! busy for a while, and go when they find nothing. If all of them waited at the executor, each
-//! task would wake one of them, mostly for nothing: an item that goes back and forth would cost
-//! half as much processor time again.
+//! Only one thread, the leader, waits for tasks and I/O. It wakes helper threads when it has been
+//! busy for a while, and they park again when they find no work. If all threads waited on the
+//! executor, each task would wake one of them, mostly needlessly, and a request-response exchange
+//! would use 50% more CPU time.
 //!
-//! A task that blocks must not stop all nodes of the process. So while there are tasks, the first
-//! helper checks now and then whether the leader gets on, and works in its place until it does.
+//! A task that blocks must not stall all nodes of the process. So the first helper periodically
+//! checks that the leader makes progress, and takes over its work until it does.
 
 #![forbid(unsafe_code)]
 
@@ -30,54 +30,54 @@ use mosaik_driver::quic::udp::Readiness;
 
 use crate::reactor::{Reactor, lock};
 
-/// The variable that sets the number of threads, read once.
-const VARIABLE: &str = "MOSAIK_SMOL_THREADS";
-/// Fewest threads by default: one of them watches the leader.
+/// The environment variable that sets the number of threads. It is read once.
+const ENV_VAR: &str = "MOSAIK_SMOL_THREADS";
+/// The minimum default number of threads: the leader, and a helper that monitors it.
 const THREADS_MIN: usize = 2;
-/// Most threads by default; beyond this they mostly wake each other.
+/// The maximum default number of threads. More would mostly wake each other.
 const THREADS_MAX: usize = 4;
-/// Tasks in a row after which another thread is called to help. One item on its way from program to
-/// program takes fewer.
-const CALL_AFTER: usize = 12;
-/// Work in one go after which another thread is called as well: bulk is a few long tasks.
-const CALL_AFTER_BUSY: Duration = Duration::from_micros(100);
-/// Tasks in a row after which the leader looks for I/O.
-const LOOK_AFTER: usize = 128;
-/// How long a helper looks for more tasks before it goes: a few times the cost of calling it again.
+/// The number of consecutive tasks after which a helper is woken. Delivering one item takes fewer.
+const WAKE_AFTER_TASKS: usize = 12;
+/// The busy time after which a helper is also woken, because bulk transfers are a few long tasks.
+const WAKE_AFTER_BUSY: Duration = Duration::from_micros(100);
+/// The number of consecutive tasks after which the leader polls for I/O.
+const POLL_IO_AFTER_TASKS: usize = 128;
+/// How long a helper spins for more tasks before it parks: a few times the cost of waking it again.
 const LINGER: Duration = Duration::from_micros(40);
-/// How often the first helper checks whether the leader gets on.
-const WATCH: Duration = Duration::from_millis(200);
-/// Longest wait of a stand-in for packets. Tasks wake the leader only.
-const STAND_IN_WAIT: Duration = Duration::from_millis(1);
+/// How often the first helper checks that the leader makes progress.
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a helper that replaces a blocked leader waits for I/O. New tasks wake only the leader.
+const TAKEOVER_WAIT: Duration = Duration::from_millis(1);
 
 static POOL: LazyLock<Pool> = LazyLock::new(|| {
-    let told = env::var(VARIABLE).ok().and_then(|number| number.parse().ok());
+    let configured = env::var(ENV_VAR).ok().and_then(|number| number.parse().ok());
     let processors = || thread::available_parallelism().map_or(1, usize::from);
-    let threads = told.unwrap_or_else(|| processors().clamp(THREADS_MIN, THREADS_MAX)).max(1);
+    let threads = configured.unwrap_or_else(|| processors().clamp(THREADS_MIN, THREADS_MAX)).max(1);
     for number in 0..threads {
-        let run = move || if number == 0 { POOL.lead() } else { POOL.help(number == 1) };
+        let run =
+            move || if number == 0 { POOL.run_leader() } else { POOL.run_helper(number == 1) };
         let named = thread::Builder::new().name(format!("mosaik-smol-{number}"));
-        named.spawn(run).expect("a thread");
+        named.spawn(run).expect("failed to spawn a pool thread");
     }
-    let (executor, resting, helping, called, call, steps) = Default::default();
-    let reactor = Arc::new(Reactor::new().expect("three file descriptors"));
-    Pool { executor, reactor, resting, helping, called, call, steps }
+    let (executor, parked, helping, woken, wakeup, steps) = Default::default();
+    let reactor = Arc::new(Reactor::new().expect("failed to create the pool's reactor"));
+    Pool { executor, reactor, parked, helping, woken, wakeup, steps }
 });
 
-/// The executor of all nodes that were started without one; its threads live as long as the
-/// process.
+/// Returns the executor of all nodes that were started without their own. Its threads live as long
+/// as the process.
 ///
 /// # Panics
-/// If the system gives no thread or no file descriptor.
+/// If the threads or the reactor's file descriptors cannot be created.
 #[must_use]
 pub fn executor() -> &'static Executor<'static> {
     &POOL.executor
 }
 
-/// Has the pool wait for the packets of a socket that does not block.
+/// Registers a non-blocking UDP socket with the pool's reactor.
 ///
 /// # Errors
-/// Those of the system.
+/// Any I/O error from the registration.
 pub fn register(socket: UdpSocket) -> io::Result<impl Readiness> {
     POOL.reactor.register(socket)
 }
@@ -85,18 +85,18 @@ pub fn register(socket: UdpSocket) -> io::Result<impl Readiness> {
 struct Pool {
     executor: Executor<'static>,
     reactor: Arc<Reactor>,
-    /// Number of helpers that rest, and of those that help.
-    resting: AtomicUsize,
+    /// The number of parked helpers, and of those that are running tasks.
+    parked: AtomicUsize,
     helping: AtomicUsize,
-    /// Helpers that were called and have not got up yet.
-    called: Mutex<usize>,
-    call: Condvar,
-    /// Times that the leader looked for work.
+    /// The number of wake-ups that no helper has consumed yet: 0 or 1.
+    woken: Mutex<usize>,
+    wakeup: Condvar,
+    /// A counter that the leader increments whenever it polls for I/O, to show progress.
     steps: AtomicUsize,
 }
 
 impl Pool {
-    fn lead(&self) {
+    fn run_leader(&self) {
         let waker = Waker::from(Arc::clone(&self.reactor));
         loop {
             let (mut tick, mut since) = (pin!(self.executor.tick()), Instant::now());
@@ -105,31 +105,32 @@ impl Pool {
                 self.reactor.wait();
                 since = Instant::now();
             }
-            while self.run(since, 1) == LOOK_AFTER {
+            while self.run(since, 1) == POLL_IO_AFTER_TASKS {
                 self.steps.fetch_add(1, Ordering::Relaxed);
-                self.reactor.look(Duration::ZERO);
+                self.reactor.try_poll(Duration::ZERO);
             }
         }
     }
 
-    /// Works until the leader takes a step again.
-    fn stand_in(&self, steps: usize) {
+    /// Runs tasks and polls I/O in place of a blocked leader, until that makes progress again.
+    fn replace_leader(&self, steps: usize) {
         while self.steps.load(Ordering::Relaxed) == steps {
             let idle = self.run(Instant::now(), 1) == 0;
-            self.reactor.look(if idle { STAND_IN_WAIT } else { Duration::ZERO });
+            self.reactor.try_poll(if idle { TAKEOVER_WAIT } else { Duration::ZERO });
         }
     }
 
-    fn help(&self, watches: bool) {
+    fn run_helper(&self, watches: bool) {
         let mut steps = 0;
         loop {
-            let called = self.rest(if watches { WATCH } else { Duration::MAX });
+            let woken = self.park(if watches { WATCHDOG_INTERVAL } else { Duration::MAX });
             let before = std::mem::replace(&mut steps, self.steps.load(Ordering::Relaxed));
-            if !called {
-                self.reactor.look(Duration::ZERO);
-                // A leader that only waits takes a new task before this helper can.
+            if !woken {
+                self.reactor.try_poll(Duration::ZERO);
+                // An idle leader would have taken a new task before this helper, so the leader is
+                // blocked.
                 if steps == before && self.executor.try_tick() {
-                    self.stand_in(steps);
+                    self.replace_leader(steps);
                 }
                 continue;
             }
@@ -139,49 +140,50 @@ impl Pool {
                 if self.run(since, usize::MAX) > 0 {
                     since = Instant::now();
                 }
-                self.reactor.look(Duration::ZERO);
+                self.reactor.try_poll(Duration::ZERO);
             }
             self.helping.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    /// Runs up to [`LOOK_AFTER`] tasks and returns how many there were. Calls for help while fewer than
-    /// `helpers` help: the leader wants one helper, and a helper calls more if it finds as much to
-    /// do as the leader did.
+    /// Runs up to [`POLL_IO_AFTER_TASKS`] tasks and returns their number. When busy, wakes another
+    /// helper if fewer than `helpers` are running: the leader wakes one, and a busy helper wakes
+    /// more.
     fn run(&self, since: Instant, helpers: usize) -> usize {
-        for count in 0..LOOK_AFTER {
+        for count in 0..POLL_IO_AFTER_TASKS {
             if !self.executor.try_tick() {
                 return count;
             }
-            let busy = count % CALL_AFTER == CALL_AFTER - 1 || since.elapsed() >= CALL_AFTER_BUSY;
+            let busy = count % WAKE_AFTER_TASKS == WAKE_AFTER_TASKS - 1
+                || since.elapsed() >= WAKE_AFTER_BUSY;
             if busy && self.helping.load(Ordering::Relaxed) < helpers {
-                self.call_one();
+                self.wake_one();
             }
         }
-        LOOK_AFTER
+        POLL_IO_AFTER_TASKS
     }
 
-    /// Waits for a call up to `longest`; false if none came.
-    fn rest(&self, longest: Duration) -> bool {
-        self.resting.fetch_add(1, Ordering::Relaxed);
-        let called = lock(&self.called);
-        let waited = self.call.wait_timeout_while(called, longest, |called| *called == 0);
-        let (mut called, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        self.resting.fetch_sub(1, Ordering::Relaxed);
-        let was_called = *called > 0;
-        *called = 0;
-        was_called
+    /// Parks this helper for up to `longest`. Returns false if it was not woken.
+    fn park(&self, longest: Duration) -> bool {
+        self.parked.fetch_add(1, Ordering::Relaxed);
+        let woken = lock(&self.woken);
+        let waited = self.wakeup.wait_timeout_while(woken, longest, |woken| *woken == 0);
+        let (mut woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        self.parked.fetch_sub(1, Ordering::Relaxed);
+        let was_woken = *woken > 0;
+        *woken = 0;
+        was_woken
     }
 
-    fn call_one(&self) {
-        // A thread that is just going to rest is called the next time.
-        if self.resting.load(Ordering::Relaxed) == 0 {
+    fn wake_one(&self) {
+        // A helper that is just about to park is woken by the next call.
+        if self.parked.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let mut called = lock(&self.called);
-        if *called == 0 {
-            *called = 1;
-            self.call.notify_one();
+        let mut woken = lock(&self.woken);
+        if *woken == 0 {
+            *woken = 1;
+            self.wakeup.notify_one();
         }
     }
 }

@@ -1,6 +1,7 @@
-//! The sockets of nodes on the pool, which waits for them itself.
+//! The pool's own reactor, which polls the sockets of its nodes with `mio`.
 //!
-//! `async-io` arms its descriptors anew for each wait, five system calls beside the wait itself. These stay armed.
+//! `async-io` re-arms its descriptors for each wait, which costs five extra system calls. These
+//! stay armed.
 
 use std::{
     collections::BTreeMap,
@@ -17,12 +18,12 @@ use futures_util::task::AtomicWaker;
 use mio::{Events, Interest, Token, net::UdpSocket};
 use mosaik_driver::quic::udp::{Readiness, Received, SockRef};
 
-/// Waits for sockets. As a waker it ends the [`wait`](Self::wait) of the pool's leader.
+/// Polls sockets for readiness. As a waker, it interrupts the leader's [`wait`](Self::wait).
 #[derive(Debug)]
 pub(crate) struct Reactor {
     poll: Mutex<(mio::Poll, Events)>,
     registry: mio::Registry,
-    bell: mio::Waker,
+    waker: mio::Waker,
     sockets: Mutex<BTreeMap<Token, Arc<Ready>>>,
     woken: AtomicBool,
     asleep: AtomicBool,
@@ -32,10 +33,10 @@ impl Reactor {
     pub(crate) fn new() -> io::Result<Self> {
         let poll = mio::Poll::new()?;
         let registry = poll.registry().try_clone()?;
-        let bell = mio::Waker::new(&registry, Token(0))?;
+        let waker = mio::Waker::new(&registry, Token(0))?;
         let (sockets, woken, asleep) = Default::default();
         let poll = Mutex::new((poll, Events::with_capacity(256)));
-        Ok(Self { poll, registry, bell, sockets, woken, asleep })
+        Ok(Self { poll, registry, waker, sockets, woken, asleep })
     }
 
     pub(crate) fn register(&'static self, socket: std::net::UdpSocket) -> io::Result<Socket> {
@@ -47,22 +48,23 @@ impl Reactor {
         Ok(Socket { io, ready, token, reactor: self })
     }
 
-    /// Waits for packets, or until this is woken. The caller looks for tasks afterwards.
+    /// Blocks until a socket is readable or the reactor is woken. The caller must check for tasks
+    /// afterwards.
     pub(crate) fn wait(&self) {
         let mut poll = lock(&self.poll);
         self.asleep.store(true, SeqCst);
-        self.react(&mut poll, self.woken.load(SeqCst).then_some(Duration::ZERO));
+        self.poll_sockets(&mut poll, self.woken.load(SeqCst).then_some(Duration::ZERO));
         self.woken.store(false, SeqCst);
     }
 
-    /// Waits for packets this long at most, unless another thread does.
-    pub(crate) fn look(&self, longest: Duration) {
+    /// Polls the sockets for up to `longest`, unless another thread is already polling.
+    pub(crate) fn try_poll(&self, longest: Duration) {
         if let Ok(mut poll) = self.poll.try_lock() {
-            self.react(&mut poll, Some(longest));
+            self.poll_sockets(&mut poll, Some(longest));
         }
     }
 
-    fn react(&self, (poll, events): &mut (mio::Poll, Events), longest: Option<Duration>) {
+    fn poll_sockets(&self, (poll, events): &mut (mio::Poll, Events), longest: Option<Duration>) {
         // A signal ends the wait with an error and no events.
         let _ = poll.poll(events, longest);
         self.asleep.store(false, SeqCst);
@@ -78,19 +80,20 @@ impl Wake for Reactor {
     fn wake(self: Arc<Self>) {
         self.woken.store(true, SeqCst);
         if self.asleep.load(SeqCst) {
-            self.bell.wake().expect("the reactor stays open");
+            self.waker.wake().expect("the reactor stays open");
         }
     }
 }
 
 #[derive(Debug, Default)]
 struct Ready {
-    /// Set before each receive, and cleared by every packet that comes after that.
+    /// True if the socket has no packets. Set before each receive, and cleared by each readiness
+    /// event.
     empty: AtomicBool,
     reader: AtomicWaker,
 }
 
-/// A socket of a [`Reactor`].
+/// A UDP socket that is registered with a [`Reactor`].
 #[derive(Debug)]
 pub(crate) struct Socket {
     io: UdpSocket,
@@ -123,7 +126,8 @@ impl Readiness for Socket {
         }
     }
 
-    /// Waits with a second descriptor. A process that has none left waits for a moment instead.
+    /// Waits until the socket is writable, using a duplicate descriptor. If the process is out of
+    /// descriptors, sleeps for a millisecond instead.
     async fn writable(&self) -> io::Result<()> {
         match self.socket().try_clone().and_then(async_io::Async::new) {
             Ok(second) => second.writable().await?,

@@ -1,33 +1,37 @@
-//! Intel TDX: quotes, what they are judged by, and the tickets made of them.
+//! Generates and verifies Intel TDX quotes, and uses them as tickets.
 //!
-//! - [`Verifier`] judges a quote: signed by a processor of Intel's, platform in the state that a [`Policy`] asks
-//!   for, the virtual machine (a *trust domain*, TD) closed to its host.
-//! - [`Collaterals`] hold what Intel publishes about its platforms, and what every verdict needs.
-//! - [`MeasurementsCriteria`] say which images are meant.
-//! - [`Tdx`] is the ticket validator made of these three.
-//! - [`TdxTicket`] is a quote bound to a peer, a network and a time.
+//! - [`Verifier`] checks that a quote was signed by an Intel processor, that the platform satisfies
+//!   a [`Policy`], and that the host cannot read the virtual machine (the *trust domain*, TD).
+//! - [`Collaterals`] stores the data that Intel publishes about its platforms, which verification
+//!   needs.
+//! - [`MeasurementsCriteria`] selects the accepted software images.
+//! - [`Tdx`] is the ticket validator that combines these three.
+//! - [`TdxTicket`] is a quote bound to a peer, a network and a validity period.
 
-mod answers;
-mod appraisal;
+mod attestation;
 mod binding;
 mod collateral;
-mod collaterals;
+mod collateral_signatures;
+mod collateral_store;
 mod configfs;
 mod criteria;
 mod error;
+mod expiry_monitor;
 mod measurement;
 mod measurements;
+mod pcs_responses;
 mod policy;
 mod provider;
 mod quote;
 mod ticket;
 mod validator;
 mod verifier;
+mod yaml;
 
 pub use self::{
-    appraisal::Attestation,
+    attestation::Attestation,
     collateral::{Collateral, CollateralError},
-    collaterals::Collaterals,
+    collateral_store::Collaterals,
     configfs::ConfigFs,
     criteria::MeasurementsCriteria,
     error::QuoteError,

@@ -1,36 +1,36 @@
-//! Intel's library `libtdx_attest`, loaded when it is there (feature `libtdx-attest`).
+//! Bindings to Intel's `libtdx_attest`, loaded at run time (feature `libtdx-attest`).
 //!
-//! Functions, types and constants have the names of Intel's Rust crate `tdx-attest-rs`, so that programs for it need
-//! another import only. That crate is on no registry, and needs Intel's library when it is built. Who wants it beside
-//! this one takes it from Intel's repository by path, and wraps it in a [`QuoteProvider`].
+//! The names match Intel's crate `tdx-attest-rs`, so code written for it only needs a different
+//! import. That crate is not on a registry and needs Intel's library at build time. To use it
+//! instead, depend on Intel's repository and wrap it in a [`QuoteProvider`].
 //!
-//! Loading a library runs its code. It is searched where the system's loader looks, as `libtdx_attest.so.1`.
+//! Loading a library runs its code. The system's dynamic loader searches for `libtdx_attest.so.1`.
 #![allow(non_camel_case_types, unsafe_code)]
 
 use std::{ffi::OsStr, fmt, ptr, slice, sync::OnceLock};
 
 use crate::tdx::{ProviderError, QuoteProvider};
 
-/// The result of a call; [`TDX_ATTEST_SUCCESS`] if it went well.
+/// The status code of a library call. [`TDX_ATTEST_SUCCESS`] means success.
 pub type tdx_attest_error_t = u32;
 
-/// The call went well.
+/// The call succeeded.
 pub const TDX_ATTEST_SUCCESS: tdx_attest_error_t = 0;
-/// The library failed in a way that it does not expect.
+/// An unexpected internal error occurred.
 pub const TDX_ATTEST_ERROR_UNEXPECTED: tdx_attest_error_t = 1;
-/// An argument is wrong.
+/// An argument is invalid.
 pub const TDX_ATTEST_ERROR_INVALID_PARAMETER: tdx_attest_error_t = 2;
 /// There is no memory left.
 pub const TDX_ATTEST_ERROR_OUT_OF_MEMORY: tdx_attest_error_t = 3;
-/// The quoting service of the host was not reached.
+/// The host's quote generation service could not be reached over vsock.
 pub const TDX_ATTEST_ERROR_VSOCK_FAILURE: tdx_attest_error_t = 4;
-/// The processor gave no report.
+/// The processor failed to generate a TD report.
 pub const TDX_ATTEST_ERROR_REPORT_FAILURE: tdx_attest_error_t = 5;
-/// The register was not extended.
+/// Extending the measurement register failed.
 pub const TDX_ATTEST_ERROR_EXTEND_FAILURE: tdx_attest_error_t = 6;
-/// This machine cannot do that, or the library is not there.
+/// This machine does not support the operation, or the library is not installed.
 pub const TDX_ATTEST_ERROR_NOT_SUPPORTED: tdx_attest_error_t = 7;
-/// The quoting service gave no quote.
+/// The quote generation service failed to return a quote.
 pub const TDX_ATTEST_ERROR_QUOTE_FAILURE: tdx_attest_error_t = 8;
 /// The device is busy.
 pub const TDX_ATTEST_ERROR_BUSY: tdx_attest_error_t = 9;
@@ -38,30 +38,30 @@ pub const TDX_ATTEST_ERROR_BUSY: tdx_attest_error_t = 9;
 pub const TDX_ATTEST_ERROR_DEVICE_FAILURE: tdx_attest_error_t = 10;
 /// Only the registers 2 and 3 can be extended.
 pub const TDX_ATTEST_ERROR_INVALID_RTMR_INDEX: tdx_attest_error_t = 11;
-/// The platform has none of the keys that were asked for.
+/// The platform supports none of the requested attestation keys.
 pub const TDX_ATTEST_ERROR_UNSUPPORTED_ATT_KEY_ID: tdx_attest_error_t = 12;
 
-/// The name of an attestation key.
+/// The id of an attestation key.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct tdx_uuid_t {
-    /// Its bytes.
+    /// The 16 bytes of the UUID.
     pub d: [u8; 16],
 }
 
-/// The bytes that a caller chooses.
+/// Caller-defined data to include in a report or quote.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct tdx_report_data_t {
-    /// The bytes.
+    /// The 64 bytes of report data.
     pub d: [u8; 64],
 }
 
-/// A report that only this machine's processor can check.
+/// A TD report, which can be verified only on the machine that generated it.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct tdx_report_t {
-    /// Its bytes.
+    /// The raw bytes of the report.
     pub d: [u8; 1024],
 }
 
@@ -80,7 +80,7 @@ type GetReport =
 type Extend = unsafe extern "C" fn(*const u8) -> tdx_attest_error_t;
 type KeyIds = unsafe extern "C" fn(*mut tdx_uuid_t, *mut u32) -> tdx_attest_error_t;
 
-/// The library, loaded for as long as the process lives.
+/// A handle to `libtdx_attest`, which stays loaded until the process exits.
 #[derive(Clone, Copy)]
 pub struct Library {
     get_quote: GetQuote,
@@ -91,10 +91,10 @@ pub struct Library {
 }
 
 impl Library {
-    /// Loads the library from where the system's loader finds it.
+    /// Loads the library from the dynamic loader's search path.
     ///
     /// # Errors
-    /// [`ProviderError::Unavailable`] if it does not.
+    /// Returns [`ProviderError::Unavailable`] if the library is not found.
     pub fn load() -> Result<Self, ProviderError> {
         Self::open("libtdx_attest.so.1")
     }
@@ -121,7 +121,7 @@ impl Library {
         }
     }
 
-    /// As the function [`tdx_att_get_quote`].
+    /// Calls [`tdx_att_get_quote`] in this library.
     pub fn tdx_att_get_quote(
         &self,
         tdx_report_data: Option<&tdx_report_data_t>,
@@ -156,7 +156,7 @@ impl Library {
         }
     }
 
-    /// As the function [`tdx_att_get_report`].
+    /// Calls [`tdx_att_get_report`] in this library.
     pub fn tdx_att_get_report(
         &self,
         tdx_report_data: Option<&tdx_report_data_t>,
@@ -167,7 +167,7 @@ impl Library {
         unsafe { (self.get_report)(data, tdx_report) }
     }
 
-    /// As the function [`tdx_att_extend`].
+    /// Calls [`tdx_att_extend`] in this library.
     pub fn tdx_att_extend(&self, rtmr_event: &[u8]) -> tdx_attest_error_t {
         // The fixed part of an event, whose last field says how many bytes follow.
         let Some(size) = rtmr_event.get(64..68).and_then(|size| size.try_into().ok()) else {
@@ -180,7 +180,7 @@ impl Library {
         unsafe { (self.extend)(rtmr_event.as_ptr()) }
     }
 
-    /// As the function [`tdx_att_get_supported_att_key_ids`].
+    /// Calls [`tdx_att_get_supported_att_key_ids`] in this library.
     pub fn tdx_att_get_supported_att_key_ids(
         &self,
     ) -> (tdx_attest_error_t, Option<Vec<tdx_uuid_t>>) {
@@ -217,13 +217,13 @@ impl QuoteProvider for Library {
     }
 }
 
-/// The library for the functions below, if the system has it.
+/// Loads the system's library on first use. Returns `None` if it is not installed.
 fn library() -> Option<&'static Library> {
     static LIBRARY: OnceLock<Option<Library>> = OnceLock::new();
     LIBRARY.get_or_init(|| Library::load().ok()).as_ref()
 }
 
-/// Makes a quote with these bytes in it, signed with one of the listed keys, or with the platform's own.
+/// Generates a quote over the report data, signed with one of the listed keys or the default key.
 pub fn tdx_att_get_quote(
     tdx_report_data: Option<&tdx_report_data_t>,
     att_key_id_list: Option<&[tdx_uuid_t]>,
@@ -235,7 +235,7 @@ pub fn tdx_att_get_quote(
     })
 }
 
-/// Makes a report, which only this machine's processor can check.
+/// Generates a TD report, which can be verified only on this machine.
 pub fn tdx_att_get_report(
     tdx_report_data: Option<&tdx_report_data_t>,
     tdx_report: &mut tdx_report_t,
@@ -245,13 +245,13 @@ pub fn tdx_att_get_report(
     })
 }
 
-/// Extends a register by an event in the form of `tdx_rtmr_event_t`.
+/// Extends a run-time measurement register with an event in the layout of `tdx_rtmr_event_t`.
 #[must_use]
 pub fn tdx_att_extend(rtmr_event: &[u8]) -> tdx_attest_error_t {
     library().map_or(TDX_ATTEST_ERROR_NOT_SUPPORTED, |library| library.tdx_att_extend(rtmr_event))
 }
 
-/// The keys that the platform can sign quotes with.
+/// Returns the ids of the attestation keys that the platform supports.
 #[must_use]
 pub fn tdx_att_get_supported_att_key_ids() -> (tdx_attest_error_t, Option<Vec<tdx_uuid_t>>) {
     library()

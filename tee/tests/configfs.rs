@@ -1,11 +1,11 @@
-//! The kernel's interface, played by named pipes: whoever opens one waits for the other end, as with the kernel.
+//! Tests the configfs-tsm provider against a mock kernel interface made of named pipes.
 #![cfg(unix)]
 
 mod kit;
 
 use std::{
-    env, fs,
-    path::{Path, PathBuf},
+    fs,
+    path::Path,
     process::{self, Command},
     sync::{Mutex, MutexGuard, PoisonError},
     thread,
@@ -13,41 +13,29 @@ use std::{
 
 use kit::{Machine, Maker};
 use mosaik_tee::tdx::{ConfigFs, ProviderError, QuoteProvider};
+use mosaik_testkit::TempDir;
 
 /// Held while a test has pipes. Between fork and exec, another test's `mkfifo` would hold them open
 /// too, and a request written then would be lost.
 static PIPES: Mutex<()> = Mutex::new(());
 
-/// A directory that is removed in the end.
-struct Folder(PathBuf, #[expect(dead_code, reason = "a lock")] MutexGuard<'static, ()>);
-
-impl Folder {
-    fn new(name: &str) -> Self {
-        let path = env::temp_dir().join(format!("mosaik-tee-{}-{name}", process::id()));
-        fs::create_dir_all(&path).expect("a folder");
-        Self(path, PIPES.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// The files of a report.
-    fn report(name: &str, provider: &str) -> Self {
-        let folder = Self::new(name);
-        fs::write(folder.0.join("provider"), provider).expect("a file");
-        fs::write(folder.0.join("generation"), "7\n").expect("a file");
-        for pipe in ["inblob", "outblob"] {
-            let made = Command::new("mkfifo").arg(folder.0.join(pipe)).status();
-            assert!(made.expect("mkfifo").success());
-        }
-        folder
-    }
+fn lock_pipes() -> MutexGuard<'static, ()> {
+    PIPES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+/// Creates a mock report directory whose `provider` file has the given contents.
+fn mock_report(provider: &str) -> (MutexGuard<'static, ()>, TempDir) {
+    let (lock, report) = (lock_pipes(), TempDir::new());
+    report.write("provider", provider);
+    report.write("generation", "7\n");
+    for pipe in ["inblob", "outblob"] {
+        let made = Command::new("mkfifo").arg(report.join(pipe)).status();
+        assert!(made.expect("mkfifo").success());
     }
+    (lock, report)
 }
 
-/// Answers one request as the kernel does, and counts `writes`.
+/// Answers one request as the kernel would, and adds `writes` to the generation counter.
 fn serve(report: &Path, generation: u64, writes: u64, machine: &Machine) {
     let asked = fs::read(report.join("inblob")).expect("a request");
     let report_data = asked.try_into().expect("64 bytes");
@@ -58,47 +46,71 @@ fn serve(report: &Path, generation: u64, writes: u64, machine: &Machine) {
 
 #[test]
 fn a_quote_is_made_for_the_report_data() {
-    let folder = Folder::report("good", "tdx_guest\n");
-    let provider = ConfigFs::report(&folder.0);
-    let report = &folder.0;
+    let (_lock, report) = mock_report("tdx_guest\n");
+    let provider = ConfigFs::report(report.path());
     thread::scope(|scope| {
-        scope.spawn(|| serve(report, 7, 1, &Machine::default()));
+        scope.spawn(|| serve(&report, 7, 1, &Machine::default()));
         let quote = provider.tdx_quote(&[3; 64]).expect("a quote");
         assert_eq!(quote.report_data(), [3; 64]);
-        scope.spawn(|| serve(report, 8, 1, &Machine::default()));
+        scope.spawn(|| serve(&report, 8, 1, &Machine::default()));
         let found = provider.measurements().expect("a quote");
         assert_eq!(found.mrtd().as_bytes(), &Machine::default().mrtd);
     });
 }
 
 #[test]
-fn a_report_that_others_write_to_is_asked_again() {
-    let folder = Folder::report("interference", "tdx_guest\n");
-    let report = &folder.0;
+fn a_request_is_retried_after_interference() {
+    let (_lock, report) = mock_report("tdx_guest\n");
     thread::scope(|scope| {
         scope.spawn(|| {
-            serve(report, 7, 2, &Machine::default());
-            serve(report, 9, 1, &Machine::default());
+            serve(&report, 7, 2, &Machine::default());
+            serve(&report, 9, 1, &Machine::default());
         });
-        let quote = ConfigFs::report(&folder.0).tdx_quote(&[4; 64]).expect("the second quote");
+        let quote = ConfigFs::report(report.path()).tdx_quote(&[4; 64]).expect("the second quote");
         assert_eq!(quote.report_data(), [4; 64]);
     });
 }
 
 #[test]
-fn other_hardware_and_none_are_told_apart() {
-    let folder = Folder::report("other", "sev_guest\n");
-    let refused = ConfigFs::report(&folder.0).quote(&[0; 64]);
+fn other_hardware_is_distinguished_from_no_hardware() {
+    let (_lock, report) = mock_report("sev_guest\n");
+    let refused = ConfigFs::report(report.path()).quote(&[0; 64]);
     assert!(matches!(refused, Err(ProviderError::Unavailable(_))), "{refused:?}");
-    let refused = ConfigFs::at(folder.0.join("nothing")).quote(&[0; 64]);
+    let refused = ConfigFs::at(report.join("nothing")).quote(&[0; 64]);
     assert!(matches!(refused, Err(ProviderError::Unavailable(_))), "{refused:?}");
 }
 
 #[test]
-fn a_directory_that_was_made_is_removed_whatever_happens() {
-    let folder = Folder::new("made");
-    // This is no kernel: the new directory stays empty.
-    let refused = ConfigFs::at(&folder.0).quote(&[0; 64]);
+fn a_temporary_report_directory_is_always_removed() {
+    let (_lock, folder) = (lock_pipes(), TempDir::new());
+    // Without a real configfs, the new directory stays empty.
+    let refused = ConfigFs::at(folder.path()).quote(&[0; 64]);
     assert!(matches!(refused, Err(ProviderError::Io { .. })), "{refused:?}");
-    assert_eq!(fs::read_dir(&folder.0).expect("a folder").count(), 0);
+    assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0);
+}
+
+#[test]
+fn directories_left_by_a_killed_process_with_the_same_id_are_skipped() {
+    let (_lock, folder) = (lock_pipes(), TempDir::new());
+    for number in 0..16 {
+        fs::create_dir(folder.join(format!("mosaik-{}-{number}", process::id()))).unwrap();
+    }
+    // The provider gets as far as reading from its new, empty directory.
+    let error = ConfigFs::at(folder.path()).quote(&[0; 64]);
+    assert!(matches!(error, Err(ProviderError::Io { step: "provider", .. })), "{error:?}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 16);
+}
+
+#[test]
+fn an_empty_quote_points_to_the_quote_service() {
+    let (_lock, report) = mock_report("tdx_guest\n");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            fs::read(report.join("inblob")).unwrap();
+            fs::write(report.join("generation"), "8\n").unwrap();
+            fs::write(report.join("outblob"), "").unwrap();
+        });
+        let error = ConfigFs::report(report.path()).quote(&[0; 64]).unwrap_err();
+        assert!(error.to_string().contains("quote generation service"), "{error}");
+    });
 }

@@ -1,6 +1,6 @@
-//! The corpus of the fuzz target `quotes`, replayed: `fuzz/corpus/quotes/`. How to fuzz: `docs/fuzzing.md`.
+//! Replays the corpus of the fuzz target `quotes` in `tools/fuzz/corpus/quotes/`. See `docs/internals/fuzzing.md`.
 
-#[path = "../../fuzz/src/quotes.rs"]
+#[path = "../../tools/fuzz/src/quotes.rs"]
 mod fuzz;
 mod kit;
 
@@ -9,11 +9,11 @@ use std::{fs, path::PathBuf};
 use kit::{Machine, Maker, NOW, Published};
 
 fn folder(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "fuzz", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", name].iter().collect()
 }
 
 #[test]
-fn every_input_of_the_corpus_is_survived() {
+fn no_corpus_input_panics() {
     let listing = fs::read_dir(folder("corpus/quotes")).expect("a corpus");
     let mut paths: Vec<_> = listing.map(|file| file.expect("a readable folder").path()).collect();
     paths.sort();
@@ -26,11 +26,11 @@ fn every_input_of_the_corpus_is_survived() {
 }
 
 #[test]
-fn the_good_files_are_of_the_time_of_the_kit() {
+fn the_valid_input_files_match_the_test_kits_time() {
     assert_eq!(fuzz::TIME.0, NOW * 1_000);
 }
 
-/// Not a test: writes the good files, and the seeds where the fuzzer finds them.
+/// Regenerates the valid input files and the seeds of the fuzzer's corpus. This is not a test.
 #[test]
 #[ignore = "changes the corpus"]
 fn write_seeds() {
@@ -54,7 +54,7 @@ fn write_seeds() {
     seed("ticket", 0, &[&[0; 8], &[0xff; 8], &quote[..]].concat());
     seed("collateral", 2, collateral.as_bytes());
     seed("yaml", 2, b"tcb_info: |-\n  {}\nroot_ca_crl: '00'\npck_crl: \"\\n\"\n");
-    // The version, the kind of enclave, the debug bit, the report data, lengths, a certificate.
+    // The offsets of the version, TEE type, debug bit, report data, lengths and a certificate.
     for place in [0_u16, 4, 168, 568, 632, 766, 1_218, 1_254, 1_300, 2_500] {
         let [low, high] = place.to_le_bytes();
         seed(&format!("quote-at-{place}"), 1, &[low, high, 1]);

@@ -1,4 +1,4 @@
-//! Quotes as tickets: whose they are, for how long, and of which image.
+//! Tests of TDX tickets: peer binding, validity period and required measurements.
 
 mod kit;
 
@@ -30,7 +30,7 @@ fn entry(key: u8, network: &str) -> PeerEntry {
     LocalEntry::new(NetworkId::from(network), key, at(NOW)).signed().entry().clone()
 }
 
-/// A ticket of a machine for these times, bound to a peer.
+/// Creates a ticket for a mock machine, bound to a peer and a validity period.
 fn ticket(machine: &Machine, peer: &PeerEntry, from: u64, expiration: Expiration) -> Ticket {
     let report_data = TdxTicket::report_data(&peer.id(), peer.network_id(), at(from), expiration);
     let quote = Maker::default().quote(&Machine { report_data, ..machine.clone() });
@@ -66,7 +66,7 @@ fn tdx_01_the_class_is_the_id_of_its_name() {
 }
 
 #[test]
-fn tdx_02_a_ticket_is_good_for_its_peer_its_network_and_its_time() {
+fn tdx_02_a_ticket_is_bound_to_its_peer_network_and_validity_period() {
     let (peer, other) = (entry(1, "a"), entry(2, "a"));
     let ticket = ticket(&Machine::default(), &peer, NOW, day());
     let tdx = validator();
@@ -77,7 +77,7 @@ fn tdx_02_a_ticket_is_good_for_its_peer_its_network_and_its_time() {
     assert_eq!(judge(&peer, NOW - 1), Err(Refusal::Early));
     assert_eq!(judge(&other, NOW), Err(Refusal::OtherPeer));
     assert_eq!(judge(&entry(1, "b"), NOW), Err(Refusal::OtherPeer));
-    // The times are bound too: a longer life cannot be written in front of the quote.
+    // The report data covers the times, so the expiry cannot be extended.
     let mut longer = ticket.data.to_vec();
     longer[8..16].copy_from_slice(&at(NOW + 2 * DAY).0.to_le_bytes());
     assert_eq!(tdx.judge(&longer, &peer, at(NOW)), Err(Refusal::OtherPeer));
@@ -86,7 +86,7 @@ fn tdx_02_a_ticket_is_good_for_its_peer_its_network_and_its_time() {
     );
 }
 
-/// Other programs have to make the same bytes.
+/// The encoding is specified, so that other implementations can produce the same bytes.
 #[test]
 fn tdx_01_and_02_bytes_are_as_the_specification_says() {
     let peer = entry(1, "a");
@@ -109,7 +109,7 @@ fn tdx_01_and_02_bytes_are_as_the_specification_says() {
         let quote = Maker::default().quote(&Machine { report_data, ..Machine::default() });
         let data = [&from, &until.unwrap_or([0xff; 8]), &quote[..]].concat();
         let tdx = validator().max_lifetime(Duration::MAX);
-        tdx.judge(&data, &peer, at(NOW)).expect("a ticket made by hand");
+        tdx.judge(&data, &peer, at(NOW)).expect("a ticket encoded from the specification is valid");
         let quote = Quote::parse(&quote).expect("a quote");
         let ticket = TdxTicket::new(quote, at(NOW), expiration);
         assert_eq!(Ticket::from(&ticket).data, data);
@@ -129,7 +129,7 @@ fn half_of_the_report_data_is_not_enough() {
 }
 
 #[test]
-fn only_the_image_that_is_meant_passes() {
+fn only_the_required_image_passes() {
     let peer = entry(1, "a");
     let good = ticket(&Machine::default(), &peer, NOW, day());
     let mut machine = Machine::default();
@@ -141,7 +141,7 @@ fn only_the_image_that_is_meant_passes() {
     };
     assert_eq!(judge(Tdx::baseline(image()), &good), Ok(()));
     assert_eq!(judge(Tdx::baseline(image()), &other), Err(Refusal::Measurement));
-    assert_eq!(judge(Tdx::new(), &good), Err(Refusal::Measurement), "no image is named");
+    assert_eq!(judge(Tdx::new(), &good), Err(Refusal::Measurement), "no measurement is required");
     assert_eq!(judge(Tdx::new().allow_any_image(), &other), Ok(()));
 
     let variant = |kernel| MeasurementsCriteria::new().require_rtmr2(kernel);
@@ -151,7 +151,11 @@ fn only_the_image_that_is_meant_passes() {
     assert_eq!(judge(two.clone(), &good), Err(Refusal::Measurement));
     assert_eq!(judge(two.require_mrtd([7; 48]), &other), Err(Refusal::Measurement));
     let empty = Tdx::new().allow_variant(variant([9; 48])).allow_variant(Default::default());
-    assert_eq!(judge(empty, &other), Err(Refusal::Measurement), "a variant names nothing");
+    assert_eq!(
+        judge(empty, &other),
+        Err(Refusal::Measurement),
+        "an empty variant matches no image"
+    );
 }
 
 #[test]
@@ -167,7 +171,7 @@ fn tickets_that_last_too_long_or_began_too_early_are_refused() {
     assert_eq!(
         judge(&patient, &endless, NOW),
         Ok(Expiration::at(at(NOW + 29 * DAY))),
-        "no verdict outlives the collateral"
+        "the result expires with the collateral"
     );
     let young = patient.max_age(Duration::from_secs(HOUR));
     assert_eq!(judge(&young, &endless, NOW), Ok(Expiration::at(at(NOW + HOUR))));
@@ -180,14 +184,14 @@ fn tickets_that_last_too_long_or_began_too_early_are_refused() {
 }
 
 #[test]
-fn a_remembered_verdict_ends_with_its_collateral() {
+fn new_collateral_invalidates_cached_results() {
     let peer = entry(1, "a");
     let ticket = ticket(&Machine::default(), &peer, NOW, day());
     let store = collaterals(&Published::default());
     let tdx = trusting(Tdx::baseline(image()), &store);
     let judge = |seconds| tdx.judge(&ticket.data, &peer, at(seconds)).map(|_| ());
     assert_eq!(judge(NOW), Ok(()));
-    // New collateral, by which the processor was revoked, counts for quotes that were good before.
+    // New collateral that revokes the processor also invalidates cached results.
     let revoked = Published {
         evaluation: 21,
         revoked_processors: Published::PROCESSOR,
@@ -202,7 +206,7 @@ fn a_remembered_verdict_ends_with_its_collateral() {
 }
 
 #[test]
-fn tdx_03_without_collateral_everybody_is_refused() {
+fn tdx_03_all_tickets_are_refused_without_collateral() {
     let peer = entry(1, "a");
     let ticket = ticket(&Machine::default(), &peer, NOW, day());
     let refused = Tdx::baseline(image()).judge(&ticket.data, &peer, at(NOW));
@@ -220,7 +224,7 @@ fn a_peer_with_many_forged_tickets_causes_few_checks() {
         let mut forged = forged.data.to_vec();
         let end = forged.len() - 100;
         forged[end..end + 4].copy_from_slice(&number.to_le_bytes());
-        // The signature of the machine.
+        // Corrupt the quote's signature.
         forged[16 + 636 + 8] ^= 1;
         tdx.judge(&forged, &peer, at(NOW)).expect_err("forged")
     });
@@ -228,17 +232,21 @@ fn a_peer_with_many_forged_tickets_causes_few_checks() {
     let checked = refusals.iter().filter(|refusal| **refusal != Refusal::TooMany).count();
     assert_eq!(checked, limits::TICKET_CHECKS as usize);
     let ticket = ticket(&Machine::default(), &honest, NOW, day());
-    assert_eq!(tdx.judge(&ticket.data, &honest, at(NOW)), Ok(day()), "others are not held up");
+    assert_eq!(
+        tdx.judge(&ticket.data, &honest, at(NOW)),
+        Ok(day()),
+        "other peers are not rate limited"
+    );
 }
 
 #[test]
-fn odd_tickets_are_refused() {
+fn malformed_tickets_are_refused() {
     let peer = entry(1, "a");
     let tdx = validator();
     let good = ticket(&Machine::default(), &peer, NOW, day());
     let judge = |data: &[u8]| tdx.judge(data, &peer, at(NOW));
     for end in [0, 15, 16, 100, 700, good.data.len() - 1] {
-        judge(&good.data[..end]).expect_err("cut off");
+        judge(&good.data[..end]).expect_err("the input is truncated");
     }
     assert_eq!(judge(&vec![0xff; 60_000]), Err(Refusal::TooLarge));
     assert_eq!(judge(&[&good.data[..], &[0; 9]].concat()), Err(Refusal::Malformed), "padding");
@@ -246,7 +254,7 @@ fn odd_tickets_are_refused() {
 }
 
 #[test]
-fn criteria_have_signatures_of_their_own() {
+fn different_criteria_have_different_signatures() {
     let registers = |n: u8| Measurements::new([n; 48].into(), [[n; 48].into(); 4]);
     let mut signatures = vec![
         MeasurementsCriteria::new().signature(),
@@ -265,4 +273,31 @@ fn criteria_have_signatures_of_their_own() {
     signatures.sort();
     signatures.dedup();
     assert_eq!(signatures.len(), all);
+}
+
+#[test]
+fn with_policy_keeps_the_root_and_the_collateral_and_forgets_cached_results() {
+    let peer = entry(1, "a");
+    let outdated = ticket(&Machine { cpu_svn: 3, ..Machine::default() }, &peer, NOW, day());
+    let judge = |tdx: &Tdx| tdx.judge(&outdated.data, &peer, at(NOW));
+    let lenient = validator().with_policy(Policy::lenient());
+    assert_eq!(judge(&lenient), Ok(day()));
+    assert_eq!(judge(&lenient.with_policy(Policy::standard())), Err(Refusal::Platform));
+}
+
+#[test]
+fn each_register_requirement_checks_its_own_register() {
+    let (peer, machine) = (entry(1, "a"), Machine::default());
+    let ticket = ticket(&machine, &peer, NOW, day());
+    let methods: [fn(Tdx, [u8; 48]) -> Tdx; 4] =
+        [Tdx::require_rtmr0, Tdx::require_rtmr1, Tdx::require_rtmr2, Tdx::require_rtmr3];
+    for (index, require) in methods.into_iter().enumerate() {
+        let judge = |value| require(validator(), value).judge(&ticket.data, &peer, at(NOW));
+        assert_eq!(judge(machine.rtmr[index]), Ok(day()));
+        assert_eq!(judge(machine.rtmr[(index + 1) % 4]), Err(Refusal::Measurement));
+    }
+    let found = TdxTicket::try_from(&ticket).unwrap().quote().measurements();
+    let criteria = |index: usize| MeasurementsCriteria::new().require_rtmr3(machine.rtmr[index]);
+    assert!(criteria(3).matches(&found));
+    assert_eq!(criteria(2).mismatch(&found), Some("RTMR3"));
 }

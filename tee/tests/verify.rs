@@ -1,30 +1,39 @@
-//! Quotes that must be believed, and all the others.
+//! Tests of quote verification and collateral parsing, with synthetic quotes.
 
 mod kit;
 
 use kit::{DAY, Machine, Maker, NOW, Published};
 use mosaik_proto::time::UnixMillis;
 use mosaik_tee::tdx::{
-    Attestation, Collateral, Collaterals, Policy, QuoteError, TcbStatus, Verifier,
+    Attestation, Collateral, CollateralError, Collaterals, Policy, QuoteError, TcbStatus, Verifier,
 };
 
 const fn at(seconds: u64) -> UnixMillis {
     UnixMillis(seconds * 1_000)
 }
 
-fn verifier(policy: Policy, published: &Published) -> Verifier {
-    let maker = Maker::default();
-    let collateral = Collateral::parse(&maker.collateral(published)).expect("collateral");
-    Verifier::new(policy, collateral.into()).trusting_root(maker.root())
+fn collateral(published: &Published) -> Collateral {
+    Collateral::parse(&Maker::default().collateral(published)).expect("collateral")
 }
 
-/// The verdict on a machine under collateral and policy as they are by default.
+fn verifier(policy: Policy, published: &Published) -> Verifier {
+    Verifier::new(policy, collateral(published).into()).trusting_root(Maker::default().root())
+}
+
+/// Checks that a valid quote passes with collateral that was converted from another format.
+fn assert_signatures_verify(collateral: Collateral) {
+    let maker = Maker::default();
+    let verifier = Verifier::new(Policy::default(), collateral.into()).trusting_root(maker.root());
+    verifier.verify(&maker.quote(&machine()), at(NOW)).expect("the signatures still verify");
+}
+
+/// Verifies a quote of `machine` with the default collateral and policy.
 fn judge(machine: &Machine) -> Result<Attestation, QuoteError> {
     let quote = Maker::default().quote(machine);
     verifier(Policy::default(), &Published::default()).verify(&quote, at(NOW))
 }
 
-/// The verdict on a good machine under this collateral.
+/// Verifies a valid quote with the given collateral.
 fn under(published: &Published) -> Result<Attestation, QuoteError> {
     let quote = Maker::default().quote(&Machine::default());
     verifier(Policy::default(), published).verify(&quote, at(NOW))
@@ -35,9 +44,9 @@ fn machine() -> Machine {
 }
 
 #[test]
-fn a_good_quote_proves_its_content() {
+fn a_valid_quote_yields_its_contents() {
     for version in [4, 5] {
-        let found = judge(&Machine { version, ..machine() }).expect("a good quote");
+        let found = judge(&Machine { version, ..machine() }).expect("a valid quote");
         assert_eq!(found.measurements().mrtd().as_bytes(), &machine().mrtd);
         assert_eq!(found.measurements().rtmr2().as_bytes(), &machine().rtmr[2]);
         assert_eq!(found.report_data(), &machine().report_data);
@@ -113,11 +122,11 @@ fn the_policy_decides_on_the_state_of_the_platform() {
     assert_eq!(judge(advisory, &old), Err(QuoteError::Advisory("INTEL-SA-00001".into())));
     assert!(matches!(judge(Policy::strict(), &quote), Err(QuoteError::Platform(_))));
     let plain = Maker::default().quote(&Machine { flags: false, ..machine() });
-    judge(Policy::strict(), &plain).expect("a platform without any of it");
+    judge(Policy::strict(), &plain).expect("a platform without these features is accepted");
 }
 
 #[test]
-fn collateral_counts_from_its_issue_to_its_end_and_not_below_the_pinned_number() {
+fn collateral_is_checked_for_validity_period_and_evaluation_number() {
     let lists = Published { next_lists: NOW + 5, ..Published::default() };
     let levels = Published { next: NOW + 5, ..Published::default() };
     let quote = Maker::default().quote(&machine());
@@ -139,10 +148,7 @@ fn collateral_counts_from_its_issue_to_its_end_and_not_below_the_pinned_number()
 #[test]
 fn a_store_keeps_the_latest_collateral() {
     let maker = Maker::default();
-    let parsed = |evaluation| {
-        let published = Published { evaluation, ..Published::default() };
-        Collateral::parse(&maker.collateral(&published)).expect("collateral")
-    };
+    let parsed = |evaluation| collateral(&Published { evaluation, ..Published::default() });
     let store = Collaterals::new();
     assert_eq!(store.valid_until(), None);
     assert_eq!(store.insert(parsed(20)), Ok(true));
@@ -155,16 +161,94 @@ fn a_store_keeps_the_latest_collateral() {
     assert_eq!(store.valid_until(), Some(at(NOW + 29 * DAY)));
 }
 
+/// Returns `text` with one field of its JSON edited.
+fn edited(text: &str, field: &str, edit: impl FnOnce(&str) -> String) -> Option<Collateral> {
+    let mut fields: serde_json::Value = serde_json::from_str(text).expect("an object");
+    fields[field] = edit(fields[field].as_str().expect("a text")).into();
+    Collateral::parse(&fields.to_string()).ok()
+}
+
 #[test]
-fn who_makes_up_a_quote_or_its_keys_is_refused() {
+fn tdx_04_edited_collateral_changes_nothing() {
+    let maker = Maker::default();
+    let verifier = verifier(Policy::default(), &Published::default());
+    let (store, quote) = (verifier.collaterals(), maker.quote(&machine()));
+    let newer = Published { evaluation: 21, ..Published::default() };
+    let text = maker.collateral(&newer);
+    let fields: serde_json::Map<_, _> = serde_json::from_str(&text).expect("an object");
+    for (field, value) in &fields {
+        // Of a chain, only the first certificate matters.
+        let length = value.as_str().expect("a text").split("-----END").next().unwrap().len();
+        for at in (30..length - 8).step_by(13) {
+            let flip = |text: &str| {
+                let other = if text[at..].starts_with('1') { "2" } else { "1" };
+                format!("{}{other}{}", &text[..at], &text[at + 1..])
+            };
+            let Some(changed) = edited(&text, field, flip) else { continue };
+            assert!(store.insert(changed).is_err(), "byte {at} of {field}");
+        }
+    }
+    let root_crl = edited(&text, "pck_crl", |_| fields["root_ca_crl"].as_str().unwrap().into());
+    assert_eq!(store.insert(root_crl.unwrap()), Err(CollateralError::Forged("pck_crl")));
+    let foreign = Collateral::parse(&Maker::new(6).collateral(&newer)).unwrap();
+    assert_eq!(store.insert(foreign.clone()), Err(CollateralError::Untrusted));
+    assert_eq!(verifier.verify(&quote, at(NOW)).unwrap().evaluation_number(), 20);
+
+    // Bad collateral that was there first does not keep good collateral out.
+    let raised = edited(&text, "tcb_info", |text| text.replace(":21", ":99")).unwrap();
+    for first in [foreign, raised] {
+        let verifier = Verifier::new(Policy::default(), first.into()).trusting_root(maker.root());
+        assert_eq!(verifier.collaterals().insert(collateral(&Published::default())), Ok(true));
+        verifier.verify(&quote, at(NOW)).expect("the good collateral is used");
+    }
+}
+
+#[test]
+fn tdx_04_the_newest_valid_collateral_is_used() {
+    let edition = |evaluation, issued| {
+        let next = issued + 30 * DAY;
+        Published { evaluation, issued, next, next_lists: next, ..Published::default() }
+    };
+    let verifier = verifier(Policy::default(), &edition(20, NOW));
+    let (store, quote) = (verifier.collaterals(), Maker::default().quote(&machine()));
+    let used = |day| verifier.verify(&quote, at(NOW + day * DAY)).map(|it| it.evaluation_number());
+    assert_eq!(store.insert(collateral(&edition(20, NOW - 1))), Ok(false));
+    assert_eq!(store.insert(collateral(&edition(22, NOW + DAY))), Ok(true));
+    assert_eq!([used(0), used(1)], [Ok(20), Ok(22)], "not before it is valid");
+    assert_eq!(store.insert(collateral(&edition(21, NOW + 9 * DAY))), Ok(true));
+    assert_eq!([used(30), used(32), used(40)], [Ok(22), Ok(21), Err(QuoteError::Expired)]);
+    assert_eq!(store.valid_until(), Some(at(NOW + 39 * DAY)));
+
+    // An old CRL in new collateral cannot undo a revocation.
+    let text = |issued| Maker::default().collateral(&edition(22, issued));
+    let old: serde_json::Value = serde_json::from_str(&text(NOW)).unwrap();
+    let mixed =
+        edited(&text(NOW + 2 * DAY), "pck_crl", |_| old["pck_crl"].as_str().unwrap().into());
+    assert_eq!(store.insert(mixed.unwrap()), Ok(false));
+}
+
+#[test]
+fn the_grace_period_starts_when_a_level_is_superseded() {
+    // The level is 228 days old, and the next one 75 days.
+    let quote = Maker::default().quote(&Machine { cpu_svn: 3, ..machine() });
+    let verify = |days| {
+        let policy = Policy::lenient().out_of_date_for(std::time::Duration::from_secs(days * DAY));
+        verifier(policy, &Published::default()).verify(&quote, at(NOW)).map(|it| it.status())
+    };
+    assert_eq!(verify(76), Ok(TcbStatus::OutOfDate));
+    assert_eq!(verify(75), Err(QuoteError::OutOfDate));
+}
+
+#[test]
+fn forged_quotes_and_keys_are_rejected() {
     let (maker, forger) = (Maker::default(), Maker::new(6));
     let good = verifier(Policy::default(), &Published::default());
     let forged = good.verify(&forger.quote(&machine()), at(NOW));
     assert!(matches!(forged, Err(QuoteError::Untrusted(_))), "{forged:?}");
 
-    // Collateral of the forger too, which came from whoever brought the quote.
+    // The forger supplies matching collateral too.
     let collateral = Collateral::parse(&forger.collateral(&Published::default()));
-    let store = Collaterals::from(collateral.expect("it has the form"));
+    let store = Collaterals::from(collateral.expect("the collateral is well-formed"));
     let verifier = Verifier::new(Policy::default(), store.clone()).trusting_root(maker.root());
     verifier.verify(&forger.quote(&machine()), at(NOW)).expect_err("another root");
     let intel = Verifier::new(Policy::default(), store);
@@ -177,7 +261,7 @@ fn who_makes_up_a_quote_or_its_keys_is_refused() {
 }
 
 #[test]
-fn what_is_no_quote_is_refused_before_any_signature() {
+fn malformed_quotes_are_rejected_before_any_signature_check() {
     let verifier = verifier(Policy::default(), &Published::default());
     let judge = |bytes: &[u8]| verifier.verify(bytes, at(NOW)).map(|_| ());
     let quote = Maker::default().quote(&machine());
@@ -214,17 +298,13 @@ fn collateral_is_read_as_tools_write_it() {
         .collect();
     let read = Collateral::parse(&yaml).expect("YAML");
     assert_eq!((read.fmspc(), read.valid_until()), (good.fmspc(), good.valid_until()));
-    let maker = Maker::default();
-    Verifier::new(Policy::default(), read.into())
-        .trusting_root(maker.root())
-        .verify(&maker.quote(&machine()), at(NOW))
-        .expect("the signatures fit the text");
+    assert_signatures_verify(read);
     for text in ["", "{}", "[]", "a", "a: b", "{\"tcb_info\": 1}", "- 1\n- 2", "tcb_info: |"] {
         Collateral::parse(text).expect_err(text);
     }
 }
 
-/// The answers of Intel's service, as `curl --include` saves them.
+/// Builds the four HTTP responses of Intel's PCS, as `curl --include` saves them.
 fn answers(published: &Published) -> [Vec<u8>; 4] {
     let json = Maker::default().collateral(published);
     let parts: serde_json::Value = serde_json::from_str(&json).expect("an object");
@@ -249,20 +329,39 @@ fn answers(published: &Published) -> [Vec<u8>; 4] {
 }
 
 #[test]
-fn answers_of_intels_service_make_collateral() {
-    let maker = Maker::default();
+fn collateral_is_built_from_pcs_responses() {
     let answers = answers(&Published::default());
-    let collateral = Collateral::from_answers(&answers).expect("all four");
+    let collateral = Collateral::from_answers(&answers).expect("all four responses are present");
     assert_eq!(Collateral::parse(&collateral.to_json()), Ok(collateral.clone()));
-    Verifier::new(Policy::default(), collateral.into())
-        .trusting_root(maker.root())
-        .verify(&maker.quote(&machine()), at(NOW))
-        .expect("the signatures fit the text");
+    assert_signatures_verify(collateral);
+    let mut cached = answers.clone();
+    let root_crl = answers[3].strip_prefix(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+    cached[3] = format!("HTTP/1.1 200 OK\r\n\r\n{}\n", hex::encode(root_crl)).into_bytes();
+    assert_eq!(Collateral::from_answers(&cached), Collateral::from_answers(&answers), "PCCS");
+    cached[0].drain(..answers[0].iter().position(|byte| *byte == b'{').unwrap());
+    assert!(Collateral::from_answers(&cached).unwrap_err().to_string().contains("--include"));
     for missing in 0..4 {
         let mut some = answers.to_vec();
         some.remove(missing);
-        Collateral::from_answers(&some).expect_err("one is missing");
+        Collateral::from_answers(&some).expect_err("a response is missing");
         some.push(b"HTTP/1.1 404 Not Found\r\n\r\nNo such platform".to_vec());
-        Collateral::from_answers(&some).expect_err("one is an error");
+        Collateral::from_answers(&some).expect_err("a response is an HTTP error");
+    }
+}
+
+#[test]
+fn policy_exceptions_apply_one_by_one() {
+    let published = Published { status: "ConfigurationNeeded", ..Published::default() };
+    let quote = Maker::default().quote(&machine());
+    let verify = |policy| verifier(policy, &published).verify(&quote, at(NOW)).map(|_| ());
+    let policy = || Policy::standard().allow_status(TcbStatus::ConfigurationNeeded);
+    assert_eq!(verify(policy()), Ok(()));
+    for (policy, feature) in [
+        (policy().allow_dynamic_platform(false), "dynamic platform"),
+        (policy().allow_cached_keys(false), "cached keys"),
+        (policy().allow_smt(false), "hyperthreading"),
+    ] {
+        let error = verify(policy).unwrap_err();
+        assert!(error.to_string().contains(feature), "{error}");
     }
 }

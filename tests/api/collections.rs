@@ -1,67 +1,37 @@
-//! Collections as programs use them: every constructor, method and form of the macro.
+//! Exercises the collections API: every constructor, method and form of `collection!`.
 #![allow(missing_docs, unreachable_pub, dead_code, missing_debug_implementations)]
-
-use std::time::Duration;
 
 use mosaik::{
     collections::{
         BoundedPriorityQueue, CollectionConfig, CollectionDef, ReaderDef, StoreId, SyncConfig,
         Version,
     },
-    discovery::PeerEntry,
-    tickets::{Expiration, InvalidTicket, TicketValidator},
     *,
 };
+
+use crate::common::{Pass, nodes, soon};
 
 const MAP: StoreId = unique_id!("api.collections.map");
 const SCORES: CollectionDef<collections::Map<String, u64>> = CollectionDef::new(MAP);
 const SCORES_READER: ReaderDef<collections::Map<String, u64>> = SCORES.as_reader();
-
-/// A ticket that everybody has.
-#[derive(Clone)]
-struct Free(&'static str);
-
-impl TicketValidator for Free {
-    fn class(&self) -> UniqueId {
-        self.0.into()
-    }
-
-    fn signature(&self) -> UniqueId {
-        self.class()
-    }
-
-    fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        Ok(Expiration::Never)
-    }
-}
 
 mosaik::collection!(pub StringId = collections::Map<String, u64>, "api.collections.string-id");
 collection!(pub ConstId = collections::Vec<u64>, MAP);
 collection!(pub(crate) reader ReadOnly = collections::Set<u64>, "api.collections.read-only");
 collection!(writer WriteOnly = collections::Cell<String>, "api.collections.write-only",);
 collection!(
-    /// Only for those who have a ticket.
-    pub Ticketed = collections::Once<u64>, "api.collections.ticketed", require_ticket: Free("a")
+    /// A collection that requires a ticket.
+    pub Ticketed = collections::Once<u64>, "api.collections.ticketed",
+    require_ticket: Pass::new("a")
 );
 collection!(Twice = collections::Vec<u8>, "api.collections.twice",
-    require_ticket: Free("a"), require_ticket: Free("b"));
+    require_ticket: Pass::new("a"), require_ticket: Pass::new("b"));
 collection!(pub Best = BoundedPriorityQueue<u64, String, u64, 10>, "api.collections.best");
 collection!(pub Generic<T: collections::Value> = collections::Vec<T>, "api.collections.generic");
 
-async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), what).await.expect("within a minute")
-}
-
-async fn pair() -> anyhow::Result<(Network, Network)> {
-    let id = NetworkId::random();
-    let (a, b) = tokio::try_join!(Network::new(id), Network::new(id))?;
-    a.discovery().sync_with(b.local().addr()).await?;
-    Ok((a, b))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn maps_and_vectors() -> anyhow::Result<()> {
-    let (n0, n1) = soon(pair()).await?;
+    let [n0, n1] = nodes().await;
     let store = StoreId::random();
     let sync = SyncConfig::default().with_fetch_batch_size(100);
     let writer = collections::Map::<String, u64>::new_with_config(&n0, store, sync.clone());
@@ -118,8 +88,8 @@ async fn maps_and_vectors() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_other_kinds() -> anyhow::Result<()> {
-    let (n0, n1) = soon(pair()).await?;
+async fn sets_cells_and_queues() -> anyhow::Result<()> {
+    let [n0, n1] = nodes().await;
     let set = collections::Set::<String>::new(&n0, MAP);
     let other = collections::Set::<String>::new(&n1, MAP);
     soon(set.when().online()).await;
@@ -187,7 +157,7 @@ async fn declarations() -> anyhow::Result<()> {
         C::online_writer(network).await
     }
 
-    let (n0, n1) = soon(pair()).await?;
+    let [n0, n1] = nodes().await;
     let (scores, reader) = (SCORES.writer(&n0), SCORES_READER.open(&n1));
     let _second = SCORES.writer(&n1);
     soon(scores.when().online()).await;

@@ -1,4 +1,4 @@
-//! Calls that break off, repeat or meet a shutdown.
+//! Tests calls that are aborted, repeated or interrupted by a shutdown.
 
 use std::{
     pin::pin,
@@ -26,7 +26,7 @@ use crate::common::{LIMIT, Pass, eventually, nodes, soon};
 function!(Own = u64 -> u64, "api.faults.own", own: true, keyed_timeout: LIMIT);
 function!(Work = u64 -> u64, "api.faults.work", timeout: LIMIT);
 
-/// FUN-09
+/// FUN-09: each numeric idempotency key runs once, even after its cached response is evicted.
 #[tokio::test]
 async fn numeric_keys_run_once_each_even_after_eviction() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
@@ -45,13 +45,13 @@ async fn numeric_keys_run_once_each_even_after_eviction() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// FUN-10
+/// FUN-10: a call with an idempotency key that hangs is stopped after the keyed timeout.
 #[tokio::test]
 async fn a_hung_keyed_call_is_stopped() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
     let handler = Work::handler_builder(&a).with_keyed_timeout(Duration::from_millis(10));
     let handler = handler.serve(|_, _| std::future::pending())?;
-    let error = Work::caller(&b).call_once("key", 0).await.expect_err("it hangs");
+    let error = Work::caller(&b).call_once("key", 0).await.expect_err("the function hangs");
     assert!(error.may_have_run() && error.to_string().contains("with_keyed_timeout"), "{error}");
     eventually(|| handler.stats().inflight() == 0).await;
     Ok(())
@@ -65,7 +65,8 @@ enum Row {
     Unencodable,
 }
 
-/// FUN-08: the function has read the first item when the second one fails, at either end.
+/// FUN-08: an upload whose second item fails, at either end, reports that the function may have
+/// run.
 #[tokio::test]
 async fn a_broken_upload_may_have_run() -> anyhow::Result<()> {
     #[derive(serde::Serialize, serde::Deserialize)]
@@ -86,7 +87,7 @@ async fn a_broken_upload_may_have_run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Cancels an upload after its first item, and returns what the function handed to a reader outside.
+/// Cancels an upload after its first item, and returns the handler's stream of the remaining items.
 async fn cancelled_upload() -> anyhow::Result<Requests<u64>> {
     let [a, b] = nodes().await;
     let (hand_over, mut readers) = mpsc::unbounded();
@@ -109,18 +110,19 @@ async fn cancelled_upload() -> anyhow::Result<Requests<u64>> {
     Ok(items)
 }
 
-/// FUN-08
+/// FUN-08: the reader of a cancelled upload sees an error instead of a normal end.
 #[tokio::test]
 async fn a_cancelled_upload_is_an_error_to_its_reader() -> anyhow::Result<()> {
     let rest: Vec<_> = soon(cancelled_upload().await?.results().collect()).await;
     assert_eq!(rest, [Err(UploadError::Aborted)]);
     let reader = tokio::spawn(cancelled_upload().await?.count());
-    let payload = soon(reader).await.expect_err("it has no normal end").into_panic();
+    let payload =
+        soon(reader).await.expect_err("a cancelled upload does not end normally").into_panic();
     assert_eq!(payload.downcast_ref(), Some(&UploadError::Aborted));
     Ok(())
 }
 
-/// FUN-08
+/// FUN-08: an upload without items waits for a handler like any other call.
 #[tokio::test]
 async fn an_empty_upload_waits_for_a_handler() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
@@ -173,7 +175,7 @@ async fn shutdown_drains_calls_of_every_form() -> anyhow::Result<()> {
         let other = spare.functions().handler().with_function_id("plain");
         let _other = other.serve(|_: u64, _| async { Ok::<_, ()>(0_u64) }).expect("served");
         let ended = a.shutdown_within(LIMIT);
-        // The report is made by the loop, after it has seen the request above.
+        // `inspect` resolves only after the event loop has handled the request above.
         a.inspect().await;
         assert_eq!(plain.call_once("new", 9).await.expect("another handler"), 0);
         drop(open);
@@ -182,7 +184,8 @@ async fn shutdown_drains_calls_of_every_form() -> anyhow::Result<()> {
     let (results, ()) = soon(join(calls, stop)).await;
     assert_eq!(results.into_iter().collect::<Result<Vec<_>, _>>()?, [1, 2, 3, 4]);
     assert_eq!(soon(logged.by_ref().take(4).fold(0, async |a, b| a + b)).await, 10);
-    let late = soon(Work::caller(&a).call_once("key", 0)).await.expect_err("the node has ended");
+    let late =
+        soon(Work::caller(&a).call_once("key", 0)).await.expect_err("the node has shut down");
     assert!(late.may_have_run());
     Ok(())
 }
@@ -193,7 +196,7 @@ async fn a_burst_queues_in_a_zone() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
     let pass = Pass::new("api.faults.zone");
     let zone = tickets::Zone::new("faults", pass);
-    [&a, &b].into_iter().try_for_each(|node| node.discovery().add_ticket(pass.ticket()))?;
+    pass.grant([&a, &b]);
     let handler = Work::handler_builder(&a).in_zone(&zone).with_max_concurrent(1);
     let _handler = handler.serve_stream(|n, _| {
         stream::once(tokio::time::sleep(Duration::from_millis(25)).map(move |()| Ok(n)))
@@ -208,7 +211,7 @@ async fn a_burst_queues_in_a_zone() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// FUN-14
+/// FUN-14: a node can call a handler that it runs itself.
 #[tokio::test]
 async fn a_node_calls_its_own_handler() -> anyhow::Result<()> {
     let [node] = nodes().await;

@@ -1,4 +1,4 @@
-//! Functions whose answer or argument is a stream: credit, ends, errors, and what stops them.
+//! Tests streaming requests and responses: flow control, completion, errors and cancellation.
 #![allow(missing_docs, unreachable_pub, dead_code)]
 
 use std::{
@@ -16,13 +16,14 @@ use mosaik::{
     *,
 };
 
-use crate::common::{nodes, soon, within};
+use crate::common::{nodes, soon};
 
 function!(pub Count = u64 -> Result<u64, String>, "api.streams.count");
 
-/// FUN-08: items come in order, an error is the last one, and a request that has no stream is refused in words.
+/// FUN-08: response items arrive in order, an error ends the stream, and a call of the wrong form
+/// is refused with a reason.
 #[tokio::test]
-async fn an_answer_in_items() -> anyhow::Result<()> {
+async fn streamed_responses_arrive_in_order() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
     let served = Count::stream_handler(&a, |n, _| {
         let last = if n == 13 { Some(Err("unlucky".to_owned())) } else { None };
@@ -35,8 +36,8 @@ async fn an_answer_in_items() -> anyhow::Result<()> {
     let unlucky: Vec<_> = soon(count.stream(13).collect()).await;
     assert_eq!(unlucky.len(), 14);
     assert!(matches!(&unlucky[13], Err(CallError::Application(why)) if why == "unlucky"));
-    let plain = within(Duration::from_secs(15), count.call(1)).await.expect_err("it streams");
-    assert!(plain.to_string().contains("has a stream"), "{plain}");
+    let plain = soon(count.call(1)).await.expect_err("the function returns a stream");
+    assert!(plain.to_string().contains("expects a stream"), "{plain}");
     assert!(!plain.may_have_run());
     assert_eq!((served.stats().served(), served.stats().inflight()), (3, 0));
     drop(served);
@@ -48,10 +49,10 @@ async fn an_answer_in_items() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// FUN-08: a handler makes items as they are taken, however large they are, and stops when nobody takes them any more. Small
-/// calls pass by.
+/// FUN-08: a streaming handler is subject to backpressure and stops when the caller drops the
+/// stream. Small calls are not blocked.
 #[tokio::test]
-async fn no_item_before_its_time() -> anyhow::Result<()> {
+async fn response_streams_apply_backpressure() -> anyhow::Result<()> {
     const SIZE: usize = 100_000;
     let [a, b] = nodes().await;
     let made = Arc::new(AtomicU64::new(0));
@@ -69,10 +70,11 @@ async fn no_item_before_its_time() -> anyhow::Result<()> {
     let echo = b.functions().caller::<u64, u64, ()>().with_function_id("echo").build();
     let caller = b.functions().caller::<(), Bytes, ()>().with_function_id("endless").build();
     let mut items = caller.stream(());
-    // The stream keeps its caller.
+    // The stream keeps working after its caller is dropped.
     drop(caller);
     assert_eq!(soon(items.next()).await.expect("endless")?.len(), SIZE);
-    // Calls go on while the stream stands still, and show when the handler had the time to fill the window.
+    // Other calls proceed while the stream is paused, which also gives the handler time to fill the
+    // window.
     for n in 0..1_000 {
         assert_eq!(soon(echo.call(n)).await?, n);
     }
@@ -95,9 +97,10 @@ async fn no_item_before_its_time() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// FUN-08: requests are sent as the function takes them; it may answer before the last one.
+/// FUN-08: an upload is sent as fast as the function reads it, and the function may respond before
+/// its end.
 #[tokio::test]
-async fn an_argument_in_items() -> anyhow::Result<()> {
+async fn uploads_are_sent_as_they_are_read() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
     let _sum = Count::upload_handler(&a, |mut numbers, _| async move {
         let mut sum = 0;
@@ -113,9 +116,11 @@ async fn an_argument_in_items() -> anyhow::Result<()> {
     assert_eq!(soon(sum.upload(stream::iter(1..=100_000))).await.expect("a sum"), 5_000_050_000);
     assert_eq!(soon(sum.upload(stream::empty())).await.expect("a sum"), 0);
     let endless = stream::iter([3, 4, u64::MAX]).chain(stream::pending());
-    let error = soon(sum.upload(endless)).await.expect_err("it has enough");
+    let error = soon(sum.upload(endless))
+        .await
+        .expect_err("the function stops reading and returns an error");
     assert!(matches!(error, CallError::Application(why) if why == "enough: 7"));
-    // A request of another type ends the call, and does not look like the last one.
+    // An item of the wrong type fails the call instead of ending the upload normally.
     let wrong = FunctionDef::<String, u64, String>::with_function_id(*sum.function_id());
     let wrong = b.functions().caller_of(wrong).build();
     let error = soon(wrong.upload(stream::iter(["\u{7f}".repeat(100)]))).await;
@@ -123,7 +128,7 @@ async fn an_argument_in_items() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A stream whose handler is lost says so.
+/// A response stream ends with an error if its handler is lost.
 #[tokio::test]
 async fn a_lost_handler_ends_its_streams() -> anyhow::Result<()> {
     let [a, b] = nodes().await;
@@ -132,7 +137,7 @@ async fn a_lost_handler_ends_its_streams() -> anyhow::Result<()> {
     let mut items = count.stream(5);
     assert_eq!(soon(items.next()).await.expect("one").expect("it"), 5);
     a.shutdown_within(Duration::from_millis(100)).await;
-    let error = soon(items.next()).await.expect("an end").expect_err("it is lost");
+    let error = soon(items.next()).await.expect("an end").expect_err("the handler is lost");
     assert!(matches!(error, CallError::Transport(_)) && error.may_have_run(), "{error}");
     assert!(soon(items.next()).await.is_none());
     Ok(())

@@ -1,4 +1,4 @@
-//! Functions as programs use them: every form of the builders, the handles and `function!`.
+//! Exercises the functions (RPC) API: the builders, the handles and every form of `function!`.
 #![allow(missing_docs, unreachable_pub, dead_code, missing_debug_implementations)]
 
 use std::{
@@ -14,7 +14,7 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Pass, nodes, soon, within};
+use crate::common::{Pass, nodes, soon};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
@@ -91,13 +91,13 @@ async fn closures_types_and_declarations() -> anyhow::Result<()> {
     soon(caller.when().offline()).await;
     let nobody =
         caller.call_with_timeout(Order { items: vec![] }, Duration::from_millis(100)).await;
-    let error = nobody.expect_err("nobody serves it");
+    let error = nobody.expect_err("the function has no handler");
     assert!(matches!(error, CallError::Unavailable) && !error.may_have_run());
     Ok(())
 }
 
 #[tokio::test]
-async fn every_handler_and_none_twice() -> anyhow::Result<()> {
+async fn call_all_reaches_every_handler_and_call_once_runs_once() -> anyhow::Result<()> {
     let [a, b, c] = nodes().await;
     let runs = std::sync::Arc::new(AtomicU64::new(0));
     let serve = |node: &Network| {
@@ -123,22 +123,22 @@ async fn every_handler_and_none_twice() -> anyhow::Result<()> {
     assert_eq!(answered, 2);
     let first = who.call_once("payment 7", ()).await?;
     assert_eq!(who.call_once("payment 7", ()).await?, first);
-    assert_eq!(runs.load(Relaxed), 3, "the second one was answered from memory");
+    assert_eq!(runs.load(Relaxed), 3, "the retry gets the cached response");
     drop(handlers);
     Ok(())
 }
 
-/// Refusals have a reason, and a handler that refuses costs no call while another one serves.
+/// A refusal carries a reason, and a refused call is retried on another handler.
 #[tokio::test]
-async fn refusals_in_words() -> anyhow::Result<()> {
+async fn refusals_have_reasons_and_fail_over() -> anyhow::Result<()> {
     let [strict, open, calling] = nodes().await;
     let pass = Pass::new("api.functions.pass");
     let one = strict.functions().handler().with_function_id("f").require_ticket(pass);
     let one = one.serve(|n: u64, _| async move { Ok::<_, ()>(n) })?;
     let f = calling.functions().caller::<u64, u64, ()>().with_function_id("f").build();
     soon(f.when().online()).await;
-    let refused = within(Duration::from_secs(15), f.call(1)).await.expect_err("no ticket");
-    assert!(refused.to_string().contains("there is no ticket"), "{refused}");
+    let refused = soon(f.call(1)).await.expect_err("no ticket");
+    assert!(refused.to_string().contains("no ticket of the required"), "{refused}");
     assert!(matches!(refused, CallError::Rejected(why) if why.error_code.code() == 40_400));
     let other = open.functions().handler().with_function_id("f");
     let other = other.serve(|n: u64, _| async move { Ok::<_, ()>(n + 1) })?;
@@ -147,12 +147,12 @@ async fn refusals_in_words() -> anyhow::Result<()> {
     drop(other);
     calling.discovery().add_ticket(pass.ticket())?;
     soon(f.when().available().minimum_of(2).unmet()).await;
-    assert_eq!(f.call(1).await?, 1, "the ticket counts at once");
+    assert_eq!(f.call(1).await?, 1, "the ticket takes effect immediately");
     assert_eq!(one.stats().inflight(), 0);
-    // A panic is the handler's own trouble.
+    // A handler's panic fails only that call.
     let bad = open.functions().handler().with_function_id("panics");
     let _bad = bad.serve(|n: u64, _| {
-        // Not in the loop, which would end with it.
+        // This must not run in the event loop, which the panic would stop.
         assert!(n != 1, "deliberate");
         async move { if n == 0 { panic!("deliberate") } else { Ok::<_, ()>(n) } }
     })?;
@@ -163,15 +163,14 @@ async fn refusals_in_words() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// TKT-10: a function in a zone is found and called by members only, and others hear that it is not there.
+/// TKT-10: only zone members can find and call a function in the zone. Others are told that it does
+/// not exist.
 #[tokio::test]
 async fn only_members_call_in_a_zone() -> anyhow::Result<()> {
     let [serving, member, outside] = nodes().await;
     let pass = Pass::new("api.functions.zone");
     let zone = tickets::Zone::new("api", pass);
-    for node in [&serving, &member] {
-        node.discovery().add_ticket(pass.ticket())?;
-    }
+    pass.grant([&serving, &member]);
     let secret = serving.functions().handler().with_function_id("secret").in_zone(&zone);
     let secret = secret.serve(|n: u64, _| async move { Ok::<_, ()>(n + 1) })?;
     let caller = |of: &Network| {
@@ -179,7 +178,10 @@ async fn only_members_call_in_a_zone() -> anyhow::Result<()> {
     };
     let inside = caller(&member);
     assert_eq!(soon(inside.call(1)).await?, 2);
-    assert!(serving.discovery().me().functions().is_empty(), "nothing is listed for others");
+    assert!(
+        serving.discovery().me().functions().is_empty(),
+        "nothing in the zone is advertised to outsiders"
+    );
     let short = Duration::from_millis(300);
     let out = caller(&outside);
     assert!(matches!(out.call_with_timeout(1, short).await, Err(CallError::Unavailable)));
@@ -190,28 +192,34 @@ async fn only_members_call_in_a_zone() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `network.why` says who serves a function, who refused, and for what.
+/// `network.why` reports which handlers serve a function, which refused a call, and why.
 #[tokio::test]
-async fn why_a_function_has_no_answer() -> anyhow::Result<()> {
+async fn why_explains_failing_calls() -> anyhow::Result<()> {
     let [serving, calling] = nodes().await;
     assert!(calling.why("price").await.to_string().contains("no stream, function or group"));
     let price = calling.functions().caller::<u64, u64, ()>().with_function_id("price").build();
     let short = Duration::from_millis(100);
     assert!(price.call_with_timeout(1, short).await.is_err());
     let text = calling.why("price").await.to_string();
-    assert!(text.contains("is called here, and nobody serves it"), "{text}");
+    assert!(text.contains("is called here, and there is no handler"), "{text}");
     let full = serving.functions().handler().with_function_id("price").with_max_concurrent(0);
     let full = full.serve(|n: u64, _| async move { Ok::<_, ()>(n) })?;
     soon(price.when().online()).await;
-    assert!(price.call_with_timeout(1, Duration::from_millis(500)).await.is_err());
+    assert!(price.call_with_timeout(1, short).await.is_err());
     for (node, by) in [(&calling, "refused by the peer"), (&serving, "refused by this node")] {
-        let text = node.why("price").await.to_string();
-        assert!(text.contains(by) && text.contains("as many calls run"), "{text}");
+        let explained = |text: String| text.contains(by) && text.contains("concurrent calls");
+        soon(async {
+            // A call may time out before it reaches the handler.
+            while !explained(node.why("price").await.to_string()) {
+                assert!(price.call_with_timeout(1, 5 * short).await.is_err());
+            }
+        })
+        .await;
     }
     drop(full);
     let other = serving.functions().handler().with_function_id("price");
     let _other = other.serve(|text: String, _| async move { Ok::<_, ()>(text) })?;
-    let error = within(Duration::from_secs(15), price.call(u64::MAX)).await;
+    let error = soon(price.call(u64::MAX)).await;
     let text = calling.why("price").await.to_string();
     assert!(text.contains("not of the function's type"), "{error:?}: {text}");
     Ok(())

@@ -1,14 +1,12 @@
 //! The public API: types, bounds, ids and declarations.
 
-#[path = "../common/mod.rs"]
-mod common;
-
-mod bounds;
 mod collections;
-mod declare;
 mod function_faults;
 mod function_streams;
 mod functions;
 mod ids;
 mod runtimes;
+mod stream_macro;
 mod tickets;
+mod trait_bounds;
+mod watched_files;

@@ -1,4 +1,4 @@
-//! JWT tickets by the names that programs use.
+//! Tests JWT tickets through their public paths.
 
 use mosaik::{
     tickets::{
@@ -29,7 +29,7 @@ fn keys_of_every_kind() {
 }
 
 #[tokio::test]
-async fn a_stream_for_those_with_a_ticket() -> anyhow::Result<()> {
+async fn a_stream_can_require_a_jwt() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let issuer = EdDsaSigningKey::random();
     let revocations = Revocations::new();

@@ -1,14 +1,12 @@
-//! Calls to three processes that serve one function, of which one is killed and started again all the time.
+//! Tests calls to three handler processes, which are repeatedly killed and restarted.
 //!
-//! `cargo test --release --test calls -- --ignored --nocapture --test-threads 1` makes a million calls, 64 at a time, half of them
-//! with keys, with a kill every two seconds, and prints what came of them.
+//! `cargo test --release --test calls -- --ignored --nocapture --test-threads 1` makes a million
+//! calls, 64 at a time and half of them with idempotency keys. It kills a handler every two seconds
+//! and prints the outcomes.
 //!
-//! Whoever runs a job writes its number into a file first, so in the end the test knows what ran, and how often.
+//! A handler logs each job to a file before it responds, so the test knows how often each one ran.
 
 #![cfg(unix)]
-
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::{
     collections::BTreeMap,
@@ -21,40 +19,41 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use mosaik::{
-    discovery::Config,
     functions::{CallError, Caller},
     *,
 };
 
-use support::{Process, RuntimeDir, role};
+use crate::{
+    common::{node, shy},
+    support::{Process, TempDir, child_role},
+};
 
 const HANDLERS: usize = 3;
-const UNDER_WAY: usize = 64;
-/// Time for a process to start, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const IN_FLIGHT: usize = 64;
+/// The timeout for starting a process on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What a caller was told of a job.
+/// The outcome of a call, as the caller saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
+enum CallOutcome {
     Answered,
-    /// It did not run.
-    Denied,
-    /// It may have run.
-    Doubtful,
+    /// The call failed and did not run.
+    NotRun,
+    /// The call failed but may have run.
+    MayHaveRun,
 }
 
-/// The processes that serve, and the files in which they write what ran.
-struct Site {
+/// The handler processes, and the files in which they log the jobs that they ran.
+struct HandlerProcesses {
     words: String,
-    files: RuntimeDir,
+    files: TempDir,
     started: usize,
     handlers: Vec<Process>,
 }
 
-impl Site {
+impl HandlerProcesses {
     fn new(words: String) -> Self {
-        let files = RuntimeDir::new();
-        fs::create_dir_all(files.path()).expect("a directory");
+        let files = TempDir::new();
         let mut site = Self { words, files, started: 0, handlers: Vec::new() };
         site.handlers = (0..HANDLERS).map(|_| site.start()).collect();
         site
@@ -64,18 +63,18 @@ impl Site {
         let file = self.files.path().join(self.started.to_string());
         self.started += 1;
         let words = format!("serve {} {}", self.words, file.display());
-        Process::start("a handler", &mut role::command(module_path!(), None, &words))
+        child_role::start(module_path!(), None, &words)
     }
 
-    /// Kills the handler that lives longest, and starts another one.
+    /// Kills the oldest handler process and starts a new one.
     fn replace(&mut self) {
         self.handlers.remove(0).signal("KILL");
         let next = self.start();
         self.handlers.push(next);
     }
 
-    /// How often each job ran.
-    fn ran(&self) -> BTreeMap<u64, u32> {
+    /// Returns how often each job ran, according to the log files.
+    fn run_counts(&self) -> BTreeMap<u64, u32> {
         let mut ran = BTreeMap::new();
         for file in fs::read_dir(self.files.path()).expect("the directory").flatten() {
             let bytes = fs::read(file.path()).expect("a file");
@@ -86,29 +85,27 @@ impl Site {
     }
 }
 
-/// Serves the function, and ends with its input.
+/// Serves the function until standard input is closed.
 async fn serve(network: NetworkId, known: discovery::EndpointAddr, file: PathBuf) {
-    let discovery = Config::builder().no_auto_bootstrap().with_bootstrap(known);
-    let network = Network::builder(network).with_discovery(discovery).build().await;
-    let network = network.expect("a node");
+    let network = node(network, shy().with_bootstrap(known)).await;
     let file = Arc::new(Mutex::new(File::create_new(file).expect("a new file")));
     let handler = network.functions().handler().with_function_id("triple");
     let handler = handler.serve(move |job: u64, _| {
         let file = Arc::clone(&file);
         async move {
-            // One write, which a kill cannot tear and which outlives the process.
+            // A single write cannot be torn by a kill, and survives the process.
             let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
             file.write_all(&job.to_le_bytes()).expect("written");
             Ok::<_, ()>(3 * job)
         }
     });
-    let _handler = handler.expect("served once");
+    let _handler = handler.expect("the function has no other handler on this node");
     std::future::pending().await
 }
 
 #[test]
 fn role() {
-    role::play(|runtime, words, _: Receiver<String>| match *words {
+    child_role::run(|runtime, words, _: Receiver<String>| match *words {
         ["serve", network, known, file] => {
             let known = known.parse().expect("an address");
             runtime.block_on(serve(network.into(), known, Path::new(file).to_owned()));
@@ -117,7 +114,7 @@ fn role() {
     });
 }
 
-async fn call(caller: &Caller<u64, u64>, job: u64) -> (u64, End, Duration) {
+async fn call(caller: &Caller<u64, u64>, job: u64) -> (u64, CallOutcome, Duration) {
     let begun = Instant::now();
     // Every other job has a key, and must not run twice.
     let told = match job % 2 {
@@ -126,37 +123,36 @@ async fn call(caller: &Caller<u64, u64>, job: u64) -> (u64, End, Duration) {
     };
     let end = match told {
         Ok(answer) => {
-            assert_eq!(answer, 3 * job, "the answer of another call");
-            End::Answered
+            assert_eq!(answer, 3 * job, "the response belongs to another call");
+            CallOutcome::Answered
         }
         Err(CallError::Application(())) => panic!("the function has no errors"),
-        Err(error) if error.may_have_run() => End::Doubtful,
-        Err(_) => End::Denied,
+        Err(error) if error.may_have_run() => CallOutcome::MayHaveRun,
+        Err(_) => CallOutcome::NotRun,
     };
     (job, end, begun.elapsed())
 }
 
-/// Makes the calls, while a handler is killed each time that so long has passed.
+/// Makes the calls while killing a handler at the interval `every`.
 async fn run(calls: u64, every: Duration) {
     let id = NetworkId::random();
-    let discovery = Config::builder().no_auto_bootstrap();
-    let network = Network::builder(id).with_discovery(discovery).build().await.expect("a node");
+    let network = node(id, shy()).await;
     let local = network.local().addr();
     let address = local.addrs.iter().next().expect("an address");
-    let mut site = Site::new(format!("{id} {}@{address}", local.id));
+    let mut site = HandlerProcesses::new(format!("{id} {}@{address}", local.id));
     let caller = network.functions().caller::<u64, u64, ()>().with_function_id("triple");
-    // Calls without a key need not wait until the link of a dead handler ends.
+    // Hedging spares calls without a key the wait for a dead handler's link to time out.
     let caller = caller.with_hedging(Duration::from_millis(100)).build();
     let all = caller.when().available().minimum_of(HANDLERS);
-    tokio::time::timeout(PATIENCE, all).await.expect("the handlers are there");
+    tokio::time::timeout(TIMEOUT, all).await.expect("all handlers become available");
 
     let (begun, mut killed, mut kills) = (Instant::now(), Instant::now(), 0);
     let mut ends = BTreeMap::new();
     let mut times = Vec::new();
     let mut results =
-        stream::iter(0..calls).map(|job| call(&caller, job)).buffer_unordered(UNDER_WAY);
+        stream::iter(0..calls).map(|job| call(&caller, job)).buffer_unordered(IN_FLIGHT);
     while let Some((job, end, took)) = results.next().await {
-        assert_eq!(ends.insert(job, end), None, "it ends once");
+        assert_eq!(ends.insert(job, end), None, "each call completes once");
         times.push(took);
         if killed.elapsed() >= every {
             site.replace();
@@ -165,12 +161,18 @@ async fn run(calls: u64, every: Duration) {
     }
     drop(results);
     let took = begun.elapsed();
-    assert_eq!(ends.len() as u64, calls, "every call has an end");
-    let ran = site.ran();
+    assert_eq!(ends.len() as u64, calls, "every call completes");
+    let ran = site.run_counts();
     for (job, end) in &ends {
         let runs = ran.get(job).copied().unwrap_or(0);
-        assert!(*end != End::Answered || runs > 0, "job {job} has an answer and did not run");
-        assert!(*end != End::Denied || runs == 0, "job {job} ran, and its caller was told no");
+        assert!(
+            *end != CallOutcome::Answered || runs > 0,
+            "job {job} has a response but did not run"
+        );
+        assert!(
+            *end != CallOutcome::NotRun || runs == 0,
+            "job {job} ran, but its error says that it did not"
+        );
         assert!(job % 2 != 0 || runs <= 1, "job {job}, with a key, ran {runs} times");
     }
     let count = |wanted| ends.values().filter(|end| **end == wanted).count();
@@ -182,9 +184,9 @@ async fn run(calls: u64, every: Duration) {
          {} answered, {} did not run, {} may have run; {again} without a key ran again\n\
          half took {:.0?} or less, 99 % {:.0?}, all but 1,000 in a million {:.0?}, the longest {:.1?}",
         calls as f64 / took.as_secs_f64(),
-        count(End::Answered),
-        count(End::Denied),
-        count(End::Doubtful),
+        count(CallOutcome::Answered),
+        count(CallOutcome::NotRun),
+        count(CallOutcome::MayHaveRun),
         at(0.5),
         at(0.99),
         at(0.999),
@@ -193,14 +195,15 @@ async fn run(calls: u64, every: Duration) {
     network.shutdown().await;
 }
 
-/// FUN-06, INV-FUN-1: each call ends once and rightly though handlers die under it, and none with a key runs twice.
+/// FUN-06, INV-FUN-1: each call completes once and correctly while handlers are killed, and no call
+/// with an idempotency key runs twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_die_and_no_call_is_lost() {
     run(20_000, Duration::from_millis(700)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a million calls take minutes: run it in release mode"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn a_million_calls() {
     run(1_000_000, Duration::from_secs(2)).await;
 }

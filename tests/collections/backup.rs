@@ -1,7 +1,7 @@
 //! Backup, restore, offline recovery, and reads after a restart without a quorum.
 
+mod cluster_merge;
 mod files;
-mod hosts;
-mod merging;
 mod restoring;
 mod saving;
+mod test_hosts;

@@ -11,18 +11,18 @@ use tokio::{runtime, sync::oneshot};
 
 use crate::{
     common::{discover_all, eventually, shy, soon},
-    scratch::Scratch,
+    support::TempDir,
 };
 
 /// A network id and the data directories of its hosts.
 pub(crate) struct Cluster {
     pub(crate) id: NetworkId,
-    dirs: Scratch,
+    dirs: TempDir,
 }
 
 /// A node that has the map "config" open. Dropping it kills the node.
 pub(crate) struct Host {
-    /// First, so that the node dies before its handles can leave gracefully.
+    /// Declared first, so that the node is killed before its handles can leave gracefully.
     _runtime: Runtime,
     pub(crate) map: Map<u32, u32>,
     pub(crate) node: Network,
@@ -32,8 +32,11 @@ pub(crate) struct Host {
 struct Runtime(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Cluster {
-    pub(crate) fn new() -> Self {
-        Self { id: NetworkId::random(), dirs: Scratch::new() }
+    /// Creates a network, and [bootstraps](Self::bootstrap) these hosts in it.
+    pub(crate) async fn with_hosts<const N: usize>(names: [&str; N]) -> (Self, [Host; N]) {
+        let cluster = Self { id: NetworkId::random(), dirs: TempDir::new() };
+        let hosts = cluster.bootstrap(names).await;
+        (cluster, hosts)
     }
 
     /// Bootstraps a map that holds `0 => 0`, and waits until all hosts vote.
@@ -89,7 +92,7 @@ impl Host {
         soon(self.map.insert(key, key)).await.expect("committed");
     }
 
-    /// The keys, by a linearizable read.
+    /// Returns the map's keys after a linearizable read.
     pub(crate) async fn keys(&self) -> Vec<u32> {
         soon(async { while self.map.sync().await.is_err() {} }).await;
         self.map.keys().collect()

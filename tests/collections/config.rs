@@ -1,4 +1,4 @@
-//! Declared names, founders and the keys of `collection!`.
+//! Tests declared names, initial members and the options of `collection!`.
 
 use mosaik::{
     collections::{Set, Store},

@@ -1,4 +1,4 @@
-//! Entries that end by themselves: after their time, or with their member.
+//! Tests entries with a TTL, and ephemeral entries that are removed with their owner.
 
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use mosaik::{
 
 use crate::{
     common::{eventually, nodes, soon},
-    scratch::Scratch,
+    support::TempDir,
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_is_gone_when_its_time_is_over() -> anyhow::Result<()> {
+async fn an_entry_expires_after_its_ttl() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (map, other) = (Map::<String, u64>::new(&n0, "m"), Map::<String, u64>::new(&n1, "m"));
     soon(map.when().online()).await;
+    soon(other.when().online()).await;
     let mut changes = other.changes();
     let [short, long, stays] = ["short", "long", "stays"].map(String::from);
     let begun = std::time::Instant::now();
@@ -32,17 +33,20 @@ async fn an_entry_is_gone_when_its_time_is_over() -> anyhow::Result<()> {
         }
     };
     assert_eq!((&expired.0, expired.1), (&short, 1));
-    assert!(begun.elapsed() >= Duration::from_millis(300), "never early");
+    assert!(begun.elapsed() >= Duration::from_millis(300), "an entry never expires early");
     soon(map.when().reaches(expired.2)).await;
-    assert!(map.keys().eq([long.clone(), stays.clone()]), "what is written again stays");
+    assert!(
+        map.keys().eq([long.clone(), stays.clone()]),
+        "rewriting an entry without a TTL keeps it"
+    );
     assert!(soon(other.touch(&long)).await?.matched());
     assert!(!soon(other.touch(&short)).await?.matched());
     Ok(())
 }
 
-/// Who leaves disappears, and a process that comes back does not live on what the former one left.
+/// A member's ephemeral entries are removed when it leaves.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_is_gone_with_its_member() -> anyhow::Result<()> {
+async fn an_ephemeral_entry_is_removed_when_its_owner_leaves() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     let sets = [&n0, &n1, &n2].map(|node| Set::<u8>::new(node, "here"));
     soon(sets[0].when().online()).await;
@@ -59,7 +63,7 @@ async fn an_entry_is_gone_with_its_member() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `before` and `after` in two consecutive lives of a durable node, on tokio and on smol.
+/// Runs `before`, restarts the durable node and runs `after`, on tokio and on smol.
 pub(crate) async fn across_a_restart(
     before: impl AsyncFn(&driver::Network) -> anyhow::Result<()>,
     after: impl AsyncFn(&driver::Network) -> anyhow::Result<()>,
@@ -67,7 +71,7 @@ pub(crate) async fn across_a_restart(
     macro_rules! on {
         ($network:ty) => {
             async {
-                let (id, dir) = (NetworkId::random(), Scratch::new());
+                let (id, dir) = (NetworkId::random(), TempDir::new());
                 let start = || <$network>::builder(id).with_data_dir(dir.path()).build();
                 let node = soon(start()).await.expect("a node");
                 soon(before(&node)).await.expect("before the restart");
@@ -110,7 +114,7 @@ async fn col_06_ephemeral_entries_with_large_keys_end_with_their_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn col_02_entries_that_fall_due_together_expire_in_batches() {
+async fn col_02_entries_with_the_same_deadline_expire_in_batches() {
     let before = async |node: &driver::Network| {
         let map = Map::<u32, ()>::new(node, "sessions");
         map.when().online().await;

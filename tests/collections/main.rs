@@ -1,25 +1,22 @@
-//! Collections over real links.
+//! Integration tests of collections over real connections.
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../support/scratch.rs"]
-mod scratch;
-
+mod accessors;
 mod backup;
+mod basic_operations;
 mod cluster;
 mod config;
-mod deployments;
-mod kinds;
+mod deployment_helpers;
+mod eventual;
 mod leases;
+mod map_transactions;
+mod map_versions;
 mod membership;
-mod order;
 mod recovery;
-mod sharing;
+mod replication;
 mod store_watches;
 mod stores;
 mod tickets;
-mod transactions;
 mod type_changes;
 mod undecodable;
-mod versions;
 mod watching;
+mod write_order;

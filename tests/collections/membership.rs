@@ -8,14 +8,13 @@ use mosaik::{
 };
 
 use crate::{
-    cluster::{Cluster, Host, voters_are},
+    collections::cluster::{Cluster, Host, voters_are},
     common::soon,
 };
 
 #[tokio::test]
 async fn scaling_down_closes_other_handles_and_keeps_the_last_node_writable() {
-    let cluster = Cluster::new();
-    let mut hosts = cluster.bootstrap(["a", "b", "c"]).await;
+    let (_cluster, mut hosts) = Cluster::with_hosts(["a", "b", "c"]).await;
     hosts.sort_by_key(|host| host.map.admin().status().role != Role::Leader);
     let [leader, follower, last] = hosts;
     for (key, host) in [(1, leader), (2, follower)] {
@@ -35,8 +34,7 @@ async fn scaling_down_closes_other_handles_and_keeps_the_last_node_writable() {
 
 #[tokio::test]
 async fn a_node_retires_from_all_groups_except_where_it_is_the_last_voter() {
-    let cluster = Cluster::new();
-    let [a, b] = cluster.bootstrap(["a", "b"]).await;
+    let (_cluster, [a, b]) = Cluster::with_hosts(["a", "b"]).await;
     let (shop, reader) = (<Store>::new(&a.node, "shop"), <Store>::reader(&b.node, "shop"));
     let _unused = (<Store>::new(&a.node, "empty"), <Store>::reader(&a.node, "absent"));
     let sold = shop.counter("sold");
@@ -58,8 +56,7 @@ async fn a_node_retires_from_all_groups_except_where_it_is_the_last_voter() {
 
 #[tokio::test]
 async fn a_retired_node_can_join_again() {
-    let cluster = Cluster::new();
-    let [a, mut b] = cluster.bootstrap(["a", "b"]).await;
+    let (_cluster, [a, mut b]) = Cluster::with_hosts(["a", "b"]).await;
     soon(b.node.retire()).await.expect("retired");
     a.put(1).await;
     b.map = Map::new(&b.node, "config");
@@ -69,8 +66,7 @@ async fn a_retired_node_can_join_again() {
 
 #[tokio::test]
 async fn a_dead_member_is_removed_before_another_can_retire() {
-    let cluster = Cluster::new();
-    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let (_cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
     soon(a.map.admin().remove_member(c.id())).await.expect_err("it is reachable");
     let dead = c.kill();
     for host in [&a, &b] {
@@ -88,8 +84,7 @@ async fn a_dead_member_is_removed_before_another_can_retire() {
 
 #[tokio::test]
 async fn a_one_off_writer_that_stops_gives_up_its_vote() {
-    let cluster = Cluster::new();
-    let [server] = cluster.bootstrap(["server"]).await;
+    let (cluster, [server]) = Cluster::with_hosts(["server"]).await;
     let tool = cluster.start("tool", &[&server]).await;
     tool.put(1).await;
     voters_are(&[&server, &tool]).await;
@@ -101,8 +96,7 @@ async fn a_one_off_writer_that_stops_gives_up_its_vote() {
 
 #[tokio::test]
 async fn a_non_voting_writer_can_be_killed() {
-    let cluster = Cluster::new();
-    let [server] = cluster.bootstrap(["server"]).await;
+    let (cluster, [server]) = Cluster::with_hosts(["server"]).await;
     let config = CollectionConfig::default().non_voting();
     let tool = cluster.start_with("tool", &[&server], config).await;
     soon(tool.map.insert(1, 1)).await.expect("a write before it is online");
@@ -115,8 +109,7 @@ async fn a_non_voting_writer_can_be_killed() {
 
 #[tokio::test]
 async fn a_replacement_restores_redundancy() {
-    let cluster = Cluster::new();
-    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let (cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
     c.kill();
     for host in [&a, &b] {
         host.until(|status| status.tolerates == 0).await;
@@ -131,8 +124,8 @@ async fn a_replacement_restores_redundancy() {
 
 #[tokio::test]
 async fn all_hosts_are_replaced_one_by_one() {
-    let cluster = Cluster::new();
-    let mut hosts = Vec::from(cluster.bootstrap(["a", "b", "c"]).await);
+    let (cluster, hosts) = Cluster::with_hosts(["a", "b", "c"]).await;
+    let mut hosts = Vec::from(hosts);
     for (key, name) in (1..).zip(["d", "e", "f"]) {
         hosts.remove(0).stop().await;
         let new = cluster.start(name, &[&hosts[0], &hosts[1]]).await;

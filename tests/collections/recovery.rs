@@ -8,14 +8,13 @@ use mosaik::{
 };
 
 use crate::{
-    cluster::{Cluster, voters_are},
+    collections::cluster::{Cluster, voters_are},
     common::{discover_all, eventually, soon},
 };
 
 #[tokio::test]
 async fn a_survivor_reports_lost_quorum_and_recovers() {
-    let cluster = Cluster::new();
-    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let (cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
     a.put(1).await;
     let (admin, gone) = (a.map.admin(), [b.kill(), c.kill()]);
     let [b, c] = gone.map(|peer| peer.to_string());
@@ -35,9 +34,11 @@ async fn a_survivor_reports_lost_quorum_and_recovers() {
 
 #[tokio::test]
 async fn a_restart_without_quorum_loads_the_committed_state() {
-    let cluster = Cluster::new();
-    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let (cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
     a.put(1).await;
+    // The other two can commit the write before it is durable here, which GRP-64 requires.
+    a.keys().await;
+    a.until(|status| status.durable >= status.committed).await;
     drop((b, c));
     a.stop().await;
     let a = cluster.start("a", &[]).await;
@@ -48,8 +49,7 @@ async fn a_restart_without_quorum_loads_the_committed_state() {
 
 #[tokio::test]
 async fn every_survivor_logs_a_missing_voter_and_its_return() {
-    let cluster = Cluster::new();
-    let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
+    let (cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
     let missing = c.id().to_string();
     c.stop().await;
     for host in [&a, &b] {
@@ -67,8 +67,7 @@ async fn every_survivor_logs_a_missing_voter_and_its_return() {
 
 #[tokio::test]
 async fn the_smaller_of_two_clusters_stops_and_keeps_its_files_when_it_yields() {
-    let cluster = Cluster::new();
-    let [d, e] = cluster.bootstrap(["d", "e"]).await;
+    let (cluster, [d, e]) = Cluster::with_hosts(["d", "e"]).await;
     let [a, b, c] = cluster.bootstrap(["a", "b", "c"]).await;
     for key in 10..20 {
         d.put(key).await;

@@ -5,11 +5,11 @@ use futures::{FutureExt, StreamExt};
 use mosaik::collections::{Change, Store};
 
 use crate::{
-    common::soon,
-    deployments::{Site, on_both_runtimes},
+    collections::deployment_helpers::{Deployment, on_both_runtimes},
+    common::{soon, when_online},
 };
 
-on_both_runtimes!(writes_to_other_collections_are_silent);
+on_both_runtimes!(writes_to_other_collections_do_not_wake_a_watch);
 
 /// Watches a map with data and an empty one while a counter is written.
 async fn watch<const W: bool>(writer: &Store, watcher: &Store<W>, key: u32) -> Result<()> {
@@ -29,10 +29,9 @@ async fn watch<const W: bool>(writer: &Store, watcher: &Store<W>, key: u32) -> R
     Ok(())
 }
 
-async fn writes_to_other_collections_are_silent(site: Site) -> Result<()> {
+async fn writes_to_other_collections_do_not_wake_a_watch(site: Deployment) -> Result<()> {
     let node = site.durable(&[]).await;
-    let store = <Store>::new(&node, "app");
-    soon(store.when().online()).await;
+    let store = when_online!(<Store>::new(&node, "app"));
     let (before, version) = (store.version(), store.map("config").insert(0_u32, 0_u32).await?);
 
     let other = site.in_memory(&[&node]).await;
@@ -55,7 +54,6 @@ async fn writes_to_other_collections_are_silent(site: Site) -> Result<()> {
     }
     soon(node.shutdown()).await;
     let node = site.durable(&[]).await;
-    let store = <Store>::new(&node, "app");
-    soon(store.when().online()).await;
+    let store = when_online!(<Store>::new(&node, "app"));
     watch(&store, &store, 2).await
 }

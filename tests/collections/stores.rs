@@ -12,7 +12,7 @@ use crate::common::{discover_all, node, nodes, shy, soon};
 collection!(Shop = Store, "shop");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_step_changes_several_collections() -> anyhow::Result<()> {
+async fn a_transaction_changes_several_collections() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (shop, other) = (Shop::writer(&n0), Shop::writer(&n1));
     let (stock, orders) = (shop.map::<String, u64>("stock"), shop.vec::<String>("orders"));
@@ -34,7 +34,7 @@ async fn a_step_changes_several_collections() -> anyhow::Result<()> {
     assert_eq!((stock.get("apples"), sold.get(), last.get()), (Some(1), 1, Some("apple".into())));
     assert!(orders.iter().eq(["apple 2", "nothing"]));
 
-    // The other node did not know that there are such collections, and has them all the same.
+    // The other node replicates these collections although it has not opened them.
     soon(other.when().reaches(refused)).await;
     let orders = other.vec::<String>("orders");
     assert!(orders.iter().eq(["apple 2", "nothing"]) && other.group_id() == shop.group_id());
@@ -51,14 +51,15 @@ async fn a_step_changes_several_collections() -> anyhow::Result<()> {
     };
     assert!(soon(first().commit()).await?.matched() && !soon(first().commit()).await?.matched());
 
-    // What belongs elsewhere is refused, and the transaction comes back.
+    // A transaction with a collection from outside the store is refused, and returned in the error.
     let alone = Map::<u8, u8>::new(&n0, "alone");
     let wrong = soon(shop.transact().then(&alone, Step::Insert(1, 1)).commit()).await;
     assert!(matches!(&wrong, Err(Error::Encoding(..))), "{wrong:?}");
     Ok(())
 }
 
-/// A member that comes late gets all by a snapshot, also what it has no types for yet.
+/// A late member receives the whole store in a snapshot, including collections that it has not
+/// opened.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_reader_has_the_whole_store() -> anyhow::Result<()> {
     let id = NetworkId::random();

@@ -11,8 +11,8 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Pass, eventually, is_ready, soon},
-    deployments::{Site, on_both_runtimes, renamed, v1, v2},
+    collections::deployment_helpers::{Deployment, on_both_runtimes, renamed, v1, v2},
+    common::{Pass, eventually, is_ready, soon, when_online},
 };
 
 on_both_runtimes!(
@@ -40,7 +40,7 @@ async fn is_refused<const W: bool>(map: &Map<u32, v2::Account, W>) {
     assert!(soon(map.sync()).await.is_err());
 }
 
-async fn grp_83_a_variant_is_appended_to_durable_data(site: Site) -> Result<()> {
+async fn grp_83_a_variant_is_appended_to_durable_data(site: Deployment) -> Result<()> {
     macro_rules! deploy {
         ($plan:ty, |$map:ident, $set:ident, $vec:ident, $cell:ident, $once:ident, $queue:ident| $body:block) => {{
             let node = site.durable(&[]).await;
@@ -79,10 +79,9 @@ async fn grp_83_a_variant_is_appended_to_durable_data(site: Site) -> Result<()> 
     Ok(())
 }
 
-async fn grp_83_an_incompatible_type_does_not_open_durable_data(site: Site) -> Result<()> {
+async fn grp_83_an_incompatible_type_does_not_open_durable_data(site: Deployment) -> Result<()> {
     let node = site.durable(&[]).await;
-    let accounts = Map::<u32, v1::Account>::new(&node, "accounts");
-    soon(accounts.when().online()).await;
+    let accounts = when_online!(Map::<u32, v1::Account>::new(&node, "accounts"));
     accounts.insert(1, v1::Account { cents: 5 }).await?;
     soon(node.shutdown()).await;
 
@@ -94,13 +93,12 @@ async fn grp_83_an_incompatible_type_does_not_open_durable_data(site: Site) -> R
     soon(node.shutdown()).await;
 
     let node = site.durable(&[]).await;
-    let accounts = Map::<u32, v1::Account>::new(&node, "accounts");
-    soon(accounts.when().online()).await;
+    let accounts = when_online!(Map::<u32, v1::Account>::new(&node, "accounts"));
     assert_eq!(accounts.get(&1), Some(v1::Account { cents: 5 }));
     Ok(())
 }
 
-async fn grp_81_a_rolling_deployment_shares_one_collection(site: Site) -> Result<()> {
+async fn grp_81_a_rolling_deployment_shares_one_collection(site: Deployment) -> Result<()> {
     let pass = Pass::new("staff");
     let zone = Zone::new("office", pass);
     for config in [CollectionConfig::default(), CollectionConfig::default().in_zone(&zone)] {
@@ -131,11 +129,10 @@ async fn grp_81_a_rolling_deployment_shares_one_collection(site: Site) -> Result
     Ok(())
 }
 
-async fn grp_82_an_incompatible_member_does_not_serve(site: Site) -> Result<()> {
+async fn grp_82_an_incompatible_member_does_not_serve(site: Deployment) -> Result<()> {
     let first = site.in_memory(&[]).await;
-    let old = Map::<u32, v1::Account>::new(&first, "accounts");
-    soon(old.when().online()).await;
-    // Before the first write the leader's types count, and later those of the data.
+    let old = when_online!(Map::<u32, v1::Account>::new(&first, "accounts"));
+    // The leader's types apply before the first write, and the stored types after it.
     let (second, third) = (site.durable(&[&first]).await, site.in_memory(&[&first]).await);
     let new = Map::<u32, v2::Account>::new(&second, "accounts");
     let early = new.insert(2, v2::Account::default());
@@ -159,7 +156,7 @@ async fn grp_82_an_incompatible_member_does_not_serve(site: Site) -> Result<()> 
     Ok(())
 }
 
-async fn grp_82_incompatible_clusters_keep_their_data(site: Site) -> Result<()> {
+async fn grp_82_incompatible_clusters_keep_their_data(site: Deployment) -> Result<()> {
     let (first, second) = (site.in_memory(&[]).await, site.in_memory(&[]).await);
     let old = Map::<u32, v1::Account>::new(&first, &*site.name());
     let new = Map::<u32, v2::Account>::new(&second, &*site.name());
@@ -175,10 +172,9 @@ async fn grp_82_incompatible_clusters_keep_their_data(site: Site) -> Result<()> 
     Ok(())
 }
 
-async fn grp_84_types_change_in_a_store(site: Site) -> Result<()> {
+async fn grp_84_types_change_in_a_store(site: Deployment) -> Result<()> {
     let node = site.durable(&[]).await;
-    let store = <Store>::new(&node, "shop");
-    soon(store.when().online()).await;
+    let store = when_online!(<Store>::new(&node, "shop"));
     store.map("plans").insert(1_u32, v1::Plan::Paid).await?;
     store.map("accounts").insert(1_u32, v1::Account { cents: 5 }).await?;
     let jobs = store.vec("jobs");
@@ -215,7 +211,7 @@ async fn grp_84_types_change_in_a_store(site: Site) -> Result<()> {
 
 collection!(Pinned = Store, "shop", renamed_type: renamed::Tier = "Plan");
 
-async fn a_renamed_type_is_another_collection_unless_pinned(site: Site) -> Result<()> {
+async fn a_renamed_type_is_another_collection_unless_pinned(site: Deployment) -> Result<()> {
     let name = &*site.name();
     let node = site.durable(&[]).await;
     let (plans, store) = (Map::new(&node, name), <Store>::new(&node, "shop"));
@@ -245,21 +241,15 @@ async fn a_renamed_type_is_another_collection_unless_pinned(site: Site) -> Resul
     Ok(())
 }
 
-async fn compare_exchange_works_after_a_cbor_type_has_grown(site: Site) -> Result<()> {
+async fn compare_exchange_works_after_a_cbor_type_has_grown(site: Deployment) -> Result<()> {
     macro_rules! open {
         ($node:expr, $account:ty) => {{
-            let (map, store) =
-                (Map::<u32, Cbor<$account>>::new($node, "map"), <Store>::new($node, "store"));
+            type Value = Cbor<$account>;
+            let (map, store) = (Map::<u32, Value>::new($node, "map"), <Store>::new($node, "store"));
             soon(map.when().online()).await;
             soon(store.when().online()).await;
-            let queue = store.priority_queue::<u8, u32, Cbor<$account>>("queue");
-            (
-                map,
-                store.map::<u32, Cbor<$account>>("map"),
-                store.cell::<Cbor<$account>>("cell"),
-                queue,
-                store,
-            )
+            let queue = store.priority_queue::<u8, u32, Value>("queue");
+            (map, store.map::<u32, Value>("map"), store.cell::<Value>("cell"), queue, store)
         }};
     }
     let node = site.durable(&[]).await;
@@ -288,11 +278,10 @@ async fn compare_exchange_works_after_a_cbor_type_has_grown(site: Site) -> Resul
     Ok(())
 }
 
-/// The migration of `docs/changing-types.md`, interrupted and then run twice.
-async fn a_migration_copies_to_a_new_collection(site: Site) -> Result<()> {
+/// Runs the migration from `docs/guides/changing-types.md`: once interrupted, then twice in full.
+async fn a_migration_copies_to_a_new_collection(site: Deployment) -> Result<()> {
     let node = site.durable(&[]).await;
-    let store = <Store>::new(&node, "bank");
-    soon(store.when().online()).await;
+    let store = when_online!(<Store>::new(&node, "bank"));
     store.map("accounts").extend((0..3_u32).map(|id| (id, v1::Account { cents: 5 }))).await?;
     soon(node.shutdown()).await;
 

@@ -11,13 +11,13 @@ use mosaik::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    collections::deployment_helpers::{Deployment, on_both_runtimes, v1, v2},
     common::soon,
-    deployments::{Site, on_both_runtimes, v1, v2},
 };
 
 on_both_runtimes!(unreadable_writes_are_refused, an_old_version_reports_new_variants);
 
-/// Only the second variant is unreadable.
+/// A type whose second variant can be encoded but not decoded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Event {
     Started,
@@ -30,7 +30,7 @@ enum Tagged {
     Card { cents: u64 },
 }
 
-async fn unreadable_writes_are_refused(site: Site) -> Result<()> {
+async fn unreadable_writes_are_refused(site: Deployment) -> Result<()> {
     macro_rules! refused {
         ($($write:expr),* $(,)?) => {$(
             assert!(matches!($write.await, Err(Error::Encoding(..))), "{}", stringify!($write));
@@ -76,7 +76,7 @@ fn reported<T>(read: Result<T, ReadError>) -> bool {
     matches!(read, Err(ReadError::Undecodable(error)) if is_trial(&error))
 }
 
-async fn an_old_version_reports_new_variants(site: Site) -> Result<()> {
+async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
     let first = site.in_memory(&[]).await;
     let new = <Store>::new(&first, "store");
     soon(new.when().online()).await;
@@ -107,7 +107,9 @@ async fn an_old_version_reports_new_variants(site: Site) -> Result<()> {
 
     soon(old.when().online()).await;
     assert!(matches!(vec.pop_front().await, Err(Error::Undecodable(_, job)) if is_trial(&job)));
-    let Err(Error::Undecodable(_, job)) = queue.pop_min().await else { panic!("it is reported") };
+    let Err(Error::Undecodable(_, job)) = queue.pop_min().await else {
+        panic!("the undecodable entry is reported")
+    };
     assert!(is_trial(&job) && (job.priority(), job.key()) == (Some(7_u8), Some(1_u32)));
 
     let (mut all, mut decoded) = (map.changes().with_errors(), map.changes());

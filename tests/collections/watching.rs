@@ -1,4 +1,4 @@
-//! Who watches a collection hears of every change, or gets the whole.
+//! Tests that a watch receives every change, or else a reset with the full contents.
 
 use futures::StreamExt;
 use mosaik::{
@@ -6,14 +6,14 @@ use mosaik::{
     *,
 };
 
-use crate::common::{nodes, soon};
+use crate::common::{nodes, soon, when_online};
 
 async fn next<K, V>(changes: &mut Changes<K, V>) -> Change<K, V> {
     soon(changes.next()).await.expect("the node runs")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_come_in_order_with_what_was_before() -> anyhow::Result<()> {
+async fn changes_arrive_in_order_with_previous_values() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (map, reader) = (Map::<String, u64>::new(&n0, "m"), Map::<String, u64>::reader(&n1, "m"));
     soon(map.when().online()).await;
@@ -30,13 +30,13 @@ async fn changes_come_in_order_with_what_was_before() -> anyhow::Result<()> {
         Change::Removed { key: key.clone(), value: 2, version: third },
     ];
     for expected in &expected {
-        assert_eq!(next(&mut changes).await, *expected, "nothing comes of what changes nothing");
+        assert_eq!(next(&mut changes).await, *expected, "a write without effect yields no change");
     }
-    // A watch that was broken off goes on where it was, on any node.
+    // An interrupted watch can resume from its last version, on any node.
     for map in [reader.changes_since(first), map.changes_since(first)] {
         assert_eq!(soon(map.take(2).collect::<std::vec::Vec<_>>()).await, expected[1..]);
     }
-    // A handle that is gone does not end it; the node does.
+    // A watch outlives its handle, and ends when the node shuts down.
     drop(reader);
     soon(n1.shutdown()).await;
     assert_eq!(soon(changes.next()).await, None);
@@ -44,34 +44,34 @@ async fn changes_come_in_order_with_what_was_before() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_missed_something_gets_the_whole() -> anyhow::Result<()> {
+async fn a_lagging_watcher_receives_a_reset() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
-    let set = Set::<u64>::new(&n0, "s");
-    soon(set.when().online()).await;
+    let set = when_online!(Set::<u64>::new(&n0, "s"));
     let mut slow = set.changes();
     for from in [0, 10_000, 20_000] {
         soon(set.extend(from..from + 10_000)).await?;
     }
     let version = soon(set.remove(&7)).await?;
     let Change::Reset { entries, version: at } = next(&mut slow).await else {
-        panic!("more changes than anybody keeps")
+        panic!("expected a reset after the journal overflowed")
     };
     assert!(at == version && entries.into_iter().map(|(key, ())| key).eq(set.iter()));
     let version = soon(set.insert(7)).await?;
     assert_eq!(next(&mut slow).await, Change::Inserted { key: 7, value: (), version });
 
-    // A version of another history, from before all writers were restarted, for instance.
+    // A version from another cluster, such as one from before all writers restarted, causes a
+    // reset.
     let never = Version(set.version().0.next().next());
     let late = Set::<u64>::reader(&n1, "s");
     let Change::Reset { version: at, .. } = next(&mut late.changes_since(never)).await else {
-        panic!("nobody has this version")
+        panic!("expected a reset for an unknown version")
     };
     assert_eq!(at, version);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_kind_tells_its_changes() -> anyhow::Result<()> {
+async fn every_kind_of_collection_reports_its_changes() -> anyhow::Result<()> {
     let nodes = nodes::<2>().await;
     let [row, _other] = nodes.each_ref().map(|node| Vec::<char>::new(node, "v"));
     soon(row.when().online()).await;
@@ -109,12 +109,12 @@ async fn each_kind_tells_its_changes() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Who stops after the first of two changes that came together would never hear of the second.
+/// The changes of one write can be read together. A watch that resumed between them would miss the
+/// second.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_of_one_write_can_be_read_together() -> anyhow::Result<()> {
     let [node, _] = nodes().await;
-    let map = Map::<u8, u8>::new(&node, "m");
-    soon(map.when().online()).await;
+    let map = when_online!(Map::<u8, u8>::new(&node, "m"));
     let mut changes = map.changes();
     let both = map.transact().then(Step::Insert(1, 10)).then(Step::Insert(2, 20));
     let first = soon(both.commit()).await?.version();

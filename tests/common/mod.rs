@@ -1,8 +1,13 @@
-//! Helpers of the facade's tests: nodes that know each other, and deadlines with a place.
+//! Shared test helpers: connected nodes, and timeouts that report the caller's source line.
 
-#![allow(dead_code, reason = "every test program uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only some of these items")]
+
+pub(crate) mod counter;
+pub(crate) mod log;
+pub(crate) mod streams;
 
 use std::{
+    fmt,
     future::Future,
     panic::Location,
     pin::pin,
@@ -10,79 +15,103 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use mosaik::{
     discovery::{Event, Events, RecvError},
     streams::StreamEvent,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     *,
 };
+use mosaik_testkit::scaled;
 use serde::{Deserialize, Serialize};
 
-/// A limit far beyond what anything here takes, also on a busy machine.
+/// The default timeout, far above what any test step needs on a busy machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
-/// Waits for a future, but not for ever; a failure names the line that waited.
+/// Awaits a future with the default timeout. A failure reports the calling line.
 #[track_caller]
 pub(crate) fn soon<T>(what: impl Future<Output = T>) -> impl Future<Output = T> {
     within(LIMIT, what)
 }
 
-/// Waits for a future up to `limit`; a failure names the line that waited.
+/// Runs a linearizable query. Retries it while no leader answers within `query_timeout`, which a
+/// busy machine can exceed.
+#[track_caller]
+pub(crate) fn strong_read<M: groups::StateMachine<Query = ()>>(
+    group: &Group<M>,
+) -> impl Future<Output = groups::QueryResultAt<M>> {
+    soon(async move {
+        loop {
+            match group.query((), Strong).await {
+                Err(groups::QueryError::Offline(())) => group.when().online().await,
+                answer => return answer.expect("the query is served"),
+            }
+        }
+    })
+}
+
+/// Awaits a future with a custom timeout, which must be far above its usual duration. A failure
+/// reports the calling line.
 #[track_caller]
 pub(crate) fn within<T>(limit: Duration, what: impl Future<Output = T>) -> impl Future<Output = T> {
-    let at = Location::caller();
+    let (at, limit) = (Location::caller(), scaled(limit));
     async move {
         match tokio::time::timeout(limit, what).await {
             Ok(value) => value,
-            Err(_) => panic!("nothing happened within {limit:?} at {at}"),
+            Err(_) => panic!("timed out after {limit:?} at {at}"),
         }
     }
 }
 
-/// Asserts that nothing happens for a while.
+/// Asserts that a future does not resolve within `duration`.
 #[track_caller]
-pub(crate) fn quiet<T>(
+pub(crate) fn assert_pending<T>(
     duration: Duration,
     what: impl Future<Output = T>,
 ) -> impl Future<Output = ()> {
     let at = Location::caller();
     async move {
         if tokio::time::timeout(duration, what).await.is_ok() {
-            panic!("something happened within {duration:?} at {at}");
+            panic!("the future resolved within {duration:?} at {at}, but should stay pending");
         }
     }
 }
 
 /// Polls until `look` returns true, for conditions without an event. Returns the time that it took.
 #[track_caller]
-pub(crate) fn eventually(look: impl FnMut() -> bool) -> impl Future<Output = Duration> {
-    eventually_within(LIMIT, look)
-}
-
-/// Polls as [`eventually`] does, up to `limit`.
-#[track_caller]
-pub(crate) fn eventually_within(
-    limit: Duration,
-    mut look: impl FnMut() -> bool,
-) -> impl Future<Output = Duration> {
-    let at = Location::caller();
+pub(crate) fn eventually(mut look: impl FnMut() -> bool) -> impl Future<Output = Duration> {
+    let (at, limit) = (Location::caller(), scaled(LIMIT));
     async move {
         let start = Instant::now();
         while !look() {
-            assert!(start.elapsed() < limit, "still not so after {limit:?} at {at}");
+            assert!(
+                start.elapsed() < limit,
+                "the condition is still false after {limit:?} at {at}"
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         start.elapsed()
     }
 }
 
+/// Waits until a newly opened group or collection is online, and evaluates to its handle.
+#[allow(unused_macros, reason = "each test binary uses only some of these items")]
+macro_rules! when_online {
+    ($open:expr) => {{
+        let handle = $open;
+        $crate::common::soon(handle.when().online()).await;
+        handle
+    }};
+}
+#[allow(unused_imports, reason = "each test binary uses only some of these items")]
+pub(crate) use when_online;
+
 /// Polls a future once, without a waker; true if it is ready.
 pub(crate) fn is_ready<T>(future: impl Future<Output = T>) -> bool {
     pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_ready()
 }
 
-/// Makes every node learn of every other.
+/// Synchronizes the catalogs of every pair of nodes.
 #[track_caller]
 pub(crate) fn discover_all<'a>(
     networks: impl IntoIterator<Item = &'a Network>,
@@ -98,29 +127,66 @@ pub(crate) fn discover_all<'a>(
     }
     let all = soon(try_join_all(syncs));
     async move {
-        all.await.expect("all nodes meet");
+        all.await.expect("all nodes connect");
     }
 }
 
-/// Nodes of a network of their own that know each other.
+/// Starts `N` connected nodes in a new network.
 pub(crate) async fn nodes<const N: usize>() -> [Network; N] {
-    let id = NetworkId::random();
-    let all = soon(try_join_all((0..N).map(|_| Network::new(id)))).await.expect("nodes");
+    let all = unconnected_nodes().await;
     discover_all(&all).await;
-    all.try_into().expect("as many as were asked for")
+    all
 }
 
-/// A configuration of discovery without automatic bootstrap: such nodes find nobody by themselves.
+/// Starts `N` nodes with default settings in a new network, without connecting them.
+pub(crate) async fn unconnected_nodes<const N: usize>() -> [Network; N] {
+    let id = NetworkId::random();
+    let all = soon(try_join_all((0..N).map(|_| Network::new(id)))).await.expect("nodes");
+    all.try_into().expect("there are N nodes")
+}
+
+/// Returns a discovery configuration without automatic bootstrap, so that a node finds no peers on
+/// its own.
 pub(crate) fn shy() -> discovery::ConfigBuilder {
     discovery::Config::builder().no_auto_bootstrap()
 }
 
-/// A node with a configuration.
+/// Starts a node with this discovery configuration.
 pub(crate) async fn node(id: NetworkId, config: discovery::ConfigBuilder) -> Network {
     soon(Network::builder(id).with_discovery(config).build()).await.expect("a node")
 }
 
-/// The next event that `wanted` picks; other events are passed over.
+/// Starts `N` unconnected nodes that find no peers on their own.
+pub(crate) async fn shy_nodes<const N: usize>(id: NetworkId) -> [Network; N] {
+    let all = join_all((0..N).map(|_| node(id, shy()))).await;
+    all.try_into().expect("there are N nodes")
+}
+
+/// Starts a node with this secret key, which finds no peers on its own.
+pub(crate) async fn node_with_key(id: NetworkId, key: impl Into<SecretKey>) -> Network {
+    let builder = Network::builder(id).with_secret_key(key.into()).with_discovery(shy());
+    soon(builder.build()).await.expect("a node")
+}
+
+/// Starts a node whose key depends only on its number, so that it is the same at every start.
+pub(crate) async fn numbered_node(id: NetworkId, number: u8) -> Network {
+    node_with_key(id, [number; 32]).await
+}
+
+/// Starts and connects the [numbered nodes](numbered_node) from 1 to `count`.
+pub(crate) async fn numbered_nodes(id: NetworkId, count: u8) -> Vec<Network> {
+    let all = join_all((1..=count).map(|number| numbered_node(id, number))).await;
+    discover_all(&all).await;
+    all
+}
+
+/// Returns the entry for node `of` in the catalog of node `at`.
+#[track_caller]
+pub(crate) fn known_entry(of: &Network, at: &Network) -> discovery::PeerEntry {
+    at.discovery().catalog().get(&of.local().id()).expect("the peer is in the catalog").clone()
+}
+
+/// Waits for the next event that `wanted` accepts, skipping all others.
 #[track_caller]
 pub(crate) fn event<T>(
     events: &mut Events<Event>,
@@ -141,10 +207,10 @@ pub(crate) fn event<T>(
     })
 }
 
-/// The gaps among the events that have arrived.
+/// Drains the queued events and returns the ranges of missed items that they report.
 pub(crate) fn gaps(events: &mut Events<StreamEvent>) -> Vec<(u64, u64)> {
     let mut gaps = Vec::new();
-    while let Some(event) = events.try_recv().expect("few events") {
+    while let Some(event) = events.try_recv().expect("the event queue does not overflow") {
         if let StreamEvent::Gap { first, last, .. } = event {
             gaps.push((first, last));
         }
@@ -152,16 +218,28 @@ pub(crate) fn gaps(events: &mut Events<StreamEvent>) -> Vec<(u64, u64)> {
     gaps
 }
 
-/// A datum with text.
+/// A stream item that holds a string.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Data1(pub(crate) String);
 
-/// A datum with a number.
+/// A stream item that holds a number.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Data2(pub(crate) u64);
 
-/// A validator for tests. A ticket is `secret` and the time of its expiry, in milliseconds since
-/// 1970 (0: never).
+/// The error of a test's own `Datum` for a value that it cannot encode or decode.
+#[derive(Debug, PartialEq)]
+pub(crate) struct CodecError;
+
+impl fmt::Display for CodecError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("invalid value")
+    }
+}
+
+impl std::error::Error for CodecError {}
+
+/// A ticket validator for tests. A ticket holds `secret` and its expiry in Unix milliseconds, or 0
+/// if it never expires.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pass {
     pub(crate) class: UniqueId,
@@ -178,9 +256,18 @@ impl Pass {
         self.until(Expiration::Never)
     }
 
+    /// Gives each of these nodes a ticket that never expires.
+    pub(crate) fn grant<'a>(&self, nodes: impl IntoIterator<Item = &'a Network>) {
+        for node in nodes {
+            node.discovery().add_ticket(self.ticket()).expect("room for a ticket");
+        }
+    }
+
     /// A ticket that is valid for this time.
-    pub(crate) fn lasting(&self, life: Duration) -> Ticket {
-        self.until(Expiration::after(chrono::Duration::from_std(life).expect("a short life")))
+    pub(crate) fn valid_for(&self, life: Duration) -> Ticket {
+        self.until(Expiration::after(
+            chrono::Duration::from_std(life).expect("the lifetime is in range"),
+        ))
     }
 
     pub(crate) fn until(&self, expiration: Expiration) -> Ticket {

@@ -1,4 +1,4 @@
-//! The consuming host.
+//! The consumer process of the network outage tests.
 
 use std::{fmt, sync::mpsc::Receiver, time::Duration};
 
@@ -10,17 +10,21 @@ use mosaik::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::{Item, STREAM, support::role::say};
+use crate::{
+    common::{node, shy},
+    cuts::{Item, STREAM},
+    support::child_role::say,
+};
 
 /// How often the consumer reports its progress.
-const SAY_EVERY: Duration = Duration::from_millis(50);
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Items and gaps of a consumer, by the numbers in the items and by its events.
+/// What the consumer received and missed, according to both item numbers and events.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Found {
+pub(crate) struct ConsumerReport {
     pub(crate) received: u64,
     pub(crate) damaged: u64,
-    /// Ranges that are missing among the numbers.
+    /// The ranges of item numbers that did not arrive.
     pub(crate) missing: Vec<(u64, u64)>,
     /// Gaps that events reported.
     pub(crate) told: Vec<(u64, u64)>,
@@ -31,7 +35,7 @@ pub(crate) struct Found {
     pub(crate) silence_ms: u64,
 }
 
-impl fmt::Display for Found {
+impl fmt::Display for ConsumerReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { received, missed, missing, connections, silence_ms, .. } = self;
         let gaps = missing.len();
@@ -40,56 +44,56 @@ impl fmt::Display for Found {
     }
 }
 
-impl Found {
-    /// Notes an item; returns the number that is expected next.
+impl ConsumerReport {
+    /// Records an item and returns the next expected number.
     fn take(&mut self, item: &Item, next: u64) -> u64 {
         assert!(item.number >= next, "{} after {next}: twice, or out of order", item.number);
         if item.number > next {
             self.missing.push((next, item.number - 1));
         }
         self.received += 1;
-        self.damaged += u64::from(!item.is_whole());
+        self.damaged += u64::from(!item.is_intact());
         item.number + 1
     }
 
-    fn hear(&mut self, events: &mut Events<StreamEvent>) {
-        while let Some(event) = events.try_recv().expect("few events at a time") {
+    fn record_events(&mut self, events: &mut Events<StreamEvent>) {
+        while let Some(event) = events.try_recv().expect("the event queue does not overflow") {
             match event {
                 StreamEvent::Gap { first, last, .. } => self.told.push((first, last)),
                 StreamEvent::Connected { .. } => self.connections += 1,
-                StreamEvent::Restarted { .. } => panic!("nobody restarted"),
+                StreamEvent::Restarted { .. } => panic!("unexpected producer restart"),
                 _ => {}
             }
         }
     }
 }
 
-/// Reads until the item before the number that the test names at the end.
+/// Consumes items until it reaches the total that the test sends on standard input.
 pub(crate) async fn run(network: NetworkId, known: EndpointAddr, told: Receiver<String>) {
-    let discovery = discovery::Config::builder().no_auto_bootstrap().with_bootstrap(known);
-    let node = Network::builder(network).with_discovery(discovery).build().await.expect("a node");
+    let node = node(network, shy().with_bootstrap(known)).await;
     let mut consumer = node.streams().consumer::<Item>().with_stream_id(STREAM).build();
     let mut events = consumer.events();
-    let mut found = Found::default();
+    let mut found = ConsumerReport::default();
     let (mut next, mut end, mut last) = (0, None, Instant::now());
     let mut say_at = last;
     while end != Some(next) {
-        if let Ok(item) = timeout(SAY_EVERY, consumer.next()).await {
+        if let Ok(item) = timeout(REPORT_INTERVAL, consumer.next()).await {
             next = found.take(&item.expect("an item"), next);
             found.silence_ms = found.silence_ms.max(last.elapsed().as_millis() as u64);
             last = Instant::now();
         }
-        if say_at.elapsed() >= SAY_EVERY {
+        if say_at.elapsed() >= REPORT_INTERVAL {
             say_at = Instant::now();
             println!("at: {next}");
-            found.hear(&mut events);
+            found.record_events(&mut events);
             let line = told.try_recv().ok();
             end = line.and_then(|line| line.strip_prefix("until ")?.parse().ok()).or(end);
         }
     }
-    found.hear(&mut events);
+    found.record_events(&mut events);
     found.missed = consumer.missed();
     say("found", found);
-    // The producer waits for this end until it has reported its gaps; our input ends with the test.
+    // Keep running until the producer has reported its gaps. The process exits when the test closes
+    // its input.
     sleep_until(Instant::now() + Duration::from_secs(600)).await;
 }

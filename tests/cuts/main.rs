@@ -1,17 +1,13 @@
-//! A link that is cut at random moments of a transfer: two hosts made of network namespaces, a
-//! process on each, and a route that becomes a black hole and comes back.
+//! Tests a stream across random network outages (cuts). Two processes run in separate network
+//! namespaces, and the route between them is blackholed and restored.
 //!
-//! `cargo test --release --test cuts -- --ignored --nocapture --test-threads 1` cuts it a hundred
-//! times in each of two ways and prints what happened; `MOSAIK_SEED=N` repeats a run's schedule.
+//! `cargo test --release --test cuts -- --ignored --nocapture --test-threads 1` runs two variants
+//! with a hundred outages each and prints the results. `MOSAIK_SEED=N` repeats a run's schedule.
 
 #![cfg(unix)]
 
-#[path = "../common/mod.rs"]
-mod common;
 mod consumer;
 mod producer;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::{
     thread,
@@ -26,16 +22,16 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use consumer::Found;
-use support::{Hosts, Process, role};
+use crate::support::{Hosts, Process, child_role, hosts};
+use consumer::ConsumerReport;
 
-/// Limit for steps without a figure of their own: on a busy machine, dials back off.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The default timeout of a step. It is long because dials back off on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Name of the stream.
 const STREAM: &str = "cuts";
 
-/// An item: its number, and a body.
+/// A stream item with a sequence number and a verifiable body.
 #[derive(Debug, Serialize, Deserialize)]
 struct Item {
     number: u64,
@@ -43,13 +39,13 @@ struct Item {
 }
 
 impl Item {
-    /// Makes the item with this number, whose body has between no bytes and more than a packet.
+    /// Creates the item with this number. Body sizes range from empty to more than one packet.
     fn new(number: u64) -> Self {
         let length = number * 7919 % 2048;
         Self { number, body: vec![number as u8; length as usize].into() }
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_intact(&self) -> bool {
         self.body == Self::new(self.number).body
     }
 }
@@ -62,18 +58,18 @@ enum Side {
     Both,
 }
 
-/// Length of a cut.
+/// The duration of an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cut {
-    /// QUIC survives the cut.
+enum Outage {
+    /// The QUIC connection survives the outage.
     Short,
-    /// The link ends: the cut is longer than its idle time, which QUIC counts from its own next keep-alive.
+    /// The link times out: the outage exceeds the idle timeout plus one keep-alive interval.
     Link,
-    /// The peer is given up, too.
+    /// The link times out, and discovery also declares the peer dead.
     Peer,
 }
 
-impl Cut {
+impl Outage {
     fn time(self, rng: &mut Rng) -> Duration {
         match self {
             Self::Short => Duration::from_millis(50 + rng.below(350)),
@@ -83,7 +79,7 @@ impl Cut {
     }
 }
 
-/// The seed of a run. It repeats the schedule, but not what the kernel does with it.
+/// Returns the run's seed, which determines the outages but not the kernel's timing.
 fn seed() -> u64 {
     let given = std::env::var("MOSAIK_SEED").ok().and_then(|seed| seed.parse().ok());
     given.unwrap_or_else(|| u64::from(std::process::id()))
@@ -93,57 +89,52 @@ fn rng(seed: u64, what: &str) -> Rng {
     Rng::new(*Digest::from(seed.to_string().as_str()).as_bytes()).fork(what)
 }
 
-/// Draws `cuts` cuts in any order, `long` of them long and `longest` of those very long.
-fn schedule(cuts: usize, long: usize, longest: usize, rng: &mut Rng) -> Vec<Cut> {
-    let mut all = vec![Cut::Short; cuts];
-    all[..long].fill(Cut::Link);
-    all[..longest].fill(Cut::Peer);
+/// Returns `cuts` outages in random order. `long` of them end the link, and `longest` of those also
+/// lose the peer.
+fn schedule(cuts: usize, long: usize, longest: usize, rng: &mut Rng) -> Vec<Outage> {
+    let mut all = vec![Outage::Short; cuts];
+    all[..long].fill(Outage::Link);
+    all[..longest].fill(Outage::Peer);
     rng.shuffle(&mut all);
     all
 }
 
-/// Two hosts with a process each.
-struct Site {
+/// The producer and consumer processes, each in its own network namespace.
+struct Endpoints {
     hosts: Hosts,
     producer: Process,
     consumer: Process,
     rng: Rng,
 }
 
-impl Site {
+impl Endpoints {
     /// Starts both processes. With `witness` a second consumer reads too, so that the producer
     /// never waits.
     fn new(hosts: Hosts, witness: bool, seed: u64) -> Self {
         let network = NetworkId::random();
         let words = format!("producer {network} {witness}");
-        let producer = Process::start(
-            "producer",
-            &mut role::command(module_path!(), Some((&hosts, 0)), &words),
-        );
+        let producer = child_role::start(module_path!(), Some((&hosts, 0)), &words);
         let EndpointAddr { id, addrs } = answer(&producer, "address");
         let here = addrs.into_iter().find(|addr| addr.ip() == hosts.addr(0));
         let words = format!("consumer {network} {id}@{}", here.expect("its address"));
-        let consumer = Process::start(
-            "consumer",
-            &mut role::command(module_path!(), Some((&hosts, 1)), &words),
-        );
+        let consumer = child_role::start(module_path!(), Some((&hosts, 1)), &words);
         Self { hosts, producer, consumer, rng: rng(seed, "cuts") }
     }
 
-    /// Items that have arrived by now.
+    /// Returns the number of items that the consumer has received so far.
     fn arrived(&self) -> u64 {
-        self.consumer.find("progress", Instant::now() + PATIENCE, progress)
+        self.consumer.find("progress", Instant::now() + TIMEOUT, progress)
     }
 
     /// Waits until this many items have arrived.
-    fn arrives(&self, items: u64) {
+    fn wait_for_items(&self, items: u64) {
         let what = format!("item {items}");
-        self.consumer.find(&what, Instant::now() + PATIENCE, |lines| {
+        self.consumer.find(&what, Instant::now() + TIMEOUT, |lines| {
             progress(lines).filter(|arrived| *arrived >= items)
         });
     }
 
-    fn cut(&mut self, cut: Cut) -> Duration {
+    fn cut(&mut self, cut: Outage) -> Duration {
         thread::sleep(Duration::from_millis(self.rng.below(300)));
         let side = match self.rng.below(3) {
             0 => Side::Producer,
@@ -166,7 +157,7 @@ impl Site {
 
     /// Ends the transfer; returns the items sent, the gaps that the producer reported, and the
     /// consumer's findings.
-    fn end(&mut self) -> (u64, Vec<(u64, u64)>, Found) {
+    fn end(&mut self) -> (u64, Vec<(u64, u64)>, ConsumerReport) {
         self.producer.say("stop");
         let sent: u64 = answer(&self.producer, "sent");
         self.consumer.say(&format!("until {sent}"));
@@ -182,45 +173,42 @@ fn progress(lines: &[String]) -> Option<u64> {
 
 /// Cuts a transfer `count` times, and checks that every lost item is reported.
 fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
-    let hosts = match Hosts::new(2) {
-        Ok(hosts) => hosts,
-        Err(reason) => return println!("skipped, no network namespaces here: {reason}"),
-    };
+    let Some(hosts) = hosts(2) else { return };
     let (seed, start) = (seed(), Instant::now());
     println!("{count} cuts, {long} of them long, MOSAIK_SEED={seed}");
-    let mut site = Site::new(hosts, witness, seed);
-    site.arrives(1);
+    let mut site = Endpoints::new(hosts, witness, seed);
+    site.wait_for_items(1);
     let mut down = Duration::ZERO;
     for cut in schedule(count, long, longest, &mut rng(seed, "schedule")) {
         down += site.cut(cut);
-        if cut == Cut::Short {
+        if cut == Outage::Short {
             continue;
         }
-        // The next cut is to hit a running transfer, not an attempt to resume one.
+        // The next outage should hit a running transfer, not a reconnection attempt.
         let arrived = site.arrived();
-        site.arrives(arrived + 1);
+        site.wait_for_items(arrived + 1);
     }
     let (sent, told, found) = site.end();
     println!("  {:.0?} in all, {down:.0?} of them cut; {sent} items sent", start.elapsed());
     println!("  {found}");
     assert_eq!(found.damaged, 0);
-    assert_eq!(found.missing, found.told, "what is missing is what the consumer was told");
-    assert_eq!(found.missing, told, "and what the producer was told");
+    assert_eq!(found.missing, found.told, "the consumer's gap events match the missing items");
+    assert_eq!(found.missing, told, "the producer's gap events match the missing items");
     let missed = found.missing.iter().map(|(first, last)| last - first + 1).sum::<u64>();
     assert_eq!((found.received + missed, found.missed), (sent, missed), "the numbers add up");
-    assert!(found.connections > long as u64, "a long cut ends a link");
+    assert!(found.connections > long as u64, "a long outage closes the link");
     assert!(witness || missed == 0, "a producer waits for its only consumer");
-    assert!(!witness || missed > 0, "it was not held, so something was missed");
+    assert!(!witness || missed > 0, "the producer kept sending, so items were missed");
 }
 
 fn answer<T: DeserializeOwned>(process: &Process, word: &str) -> T {
-    role::answer(process, word, PATIENCE)
+    child_role::answer(process, word, TIMEOUT)
 }
 
-/// Roles of this test in processes of their own.
+/// The entry point of this test's child processes.
 #[test]
 fn role() {
-    role::play(|runtime, words, told| match *words {
+    child_role::run(|runtime, words, told| match *words {
         ["producer", network, witness] => {
             runtime.block_on(producer::run(network.into(), witness == "true", told));
         }
@@ -232,44 +220,43 @@ fn role() {
     });
 }
 
-/// STR-28: the link is lost while the producer's node ends. The consumer comes back for the rest.
+/// STR-28: the link is lost while the producer's node shuts down. The consumer reconnects and
+/// receives the rest.
 #[test]
-fn a_cut_at_the_end_loses_nothing() {
-    let hosts = match Hosts::new(2) {
-        Ok(hosts) => hosts,
-        Err(reason) => return println!("skipped, no network namespaces here: {reason}"),
-    };
-    let mut site = Site::new(hosts, false, seed());
-    site.arrives(1_000);
+fn an_outage_during_shutdown_loses_nothing() {
+    let Some(hosts) = hosts(2) else { return };
+    let mut site = Endpoints::new(hosts, false, seed());
+    site.wait_for_items(1_000);
+    site.producer.say("pause");
+    site.wait_for_items(answer(&site.producer, "paused"));
     let ends = [(0, 1), (1, 0)];
     ends.iter().for_each(|(from, to)| site.hosts.swallow(*from, *to).expect("a route"));
-    // Some items are on their way into the hole when the last one is accepted.
-    thread::sleep(Duration::from_millis(100));
-    site.producer.say("stop");
+    // The network drops the last items.
+    site.producer.say("continue");
     let sent: u64 = answer(&site.producer, "sent");
     site.producer.say("end");
-    thread::sleep(Cut::Link.time(&mut site.rng));
+    thread::sleep(Outage::Link.time(&mut site.rng));
     ends.iter().for_each(|(from, to)| site.hosts.pass(*from, *to).expect("a route"));
     site.consumer.say(&format!("until {sent}"));
     let missed: u64 = answer(&site.producer, "ended");
-    let found: Found = answer(&site.consumer, "found");
+    let found: ConsumerReport = answer(&site.consumer, "found");
     assert_eq!((found.received, found.missed, missed), (sent, 0, 0));
-    assert!(found.connections > 1, "the cut ended the link");
+    assert!(found.connections > 1, "the outage closed the link");
 }
 
 #[test]
-fn eight_cuts_lose_nothing() {
+fn eight_outages_lose_nothing() {
     cuts(8, 1, 0, false);
 }
 
 #[test]
-#[ignore = "the full form: see the top of this file"]
-fn a_hundred_cuts_lose_nothing() {
+#[ignore = "long: `cargo xtask stress` runs it"]
+fn a_hundred_outages_lose_nothing() {
     cuts(100, 12, 2, false);
 }
 
 #[test]
-#[ignore = "the full form: see the top of this file"]
-fn a_hundred_cuts_with_a_witness_lose_what_is_told() {
+#[ignore = "long: `cargo xtask stress` runs it"]
+fn a_hundred_outages_with_a_second_consumer_report_every_gap() {
     cuts(100, 12, 2, true);
 }

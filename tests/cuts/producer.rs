@@ -1,4 +1,4 @@
-//! The producing host.
+//! The producer process of the network outage tests.
 
 use std::{
     sync::mpsc::{Receiver, TryRecvError},
@@ -8,44 +8,51 @@ use std::{
 use mosaik::*;
 use tokio::time::sleep;
 
-use crate::{Item, STREAM, common::gaps, support::role::say};
+use crate::{
+    common::{gaps, node, shy},
+    cuts::{Item, STREAM},
+    support::child_role::say,
+};
 
-/// Items between two pauses: transfers last long enough to be cut, and leave the machine some time.
+/// The number of items between pauses. The pauses stretch the transfer and limit CPU use.
 const BURST: u64 = 128;
-const BREATH: Duration = Duration::from_millis(10);
-/// Time for deliveries at the end, longer than any cut.
-const END: Duration = Duration::from_secs(60);
+const BURST_PAUSE: Duration = Duration::from_millis(10);
+/// The items that follow a pause. The producer accepts that many without hearing from its consumer.
+const LAST_ITEMS: u64 = 10 * BURST;
+/// The shutdown timeout, which is longer than any outage.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends until the test says stop, then reports gaps.
 pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String>) {
-    let node = Network::builder(network)
-        .with_discovery(discovery::Config::builder().no_auto_bootstrap())
-        .build()
-        .await
-        .expect("a node");
+    let node = node(network, shy()).await;
     let builder = node.streams().producer::<Item>().with_stream_id(STREAM);
-    let producer = builder.build().expect("the only one");
+    let producer = builder.build().expect("there is exactly one producer");
     let mut events = producer.events();
     say("address", node.local().addr());
     let mut parties = 1;
     if witness {
         parties += 1;
         let address = node.local().addr();
-        tokio::spawn(read_along(network, address));
+        tokio::spawn(run_local_consumer(network, address));
     }
     producer.when().subscribed().minimum_of(parties).await;
     let mut sent = 0;
-    while told.try_recv() == Err(TryRecvError::Empty) {
-        for _ in 0..BURST {
-            producer.send(Item::new(sent)).await.expect("sent");
-            sent += 1;
+    let word = loop {
+        match told.try_recv() {
+            Err(TryRecvError::Empty) => send(&producer, &mut sent, BURST).await,
+            word => break word,
         }
-        sleep(BREATH).await;
+        sleep(BURST_PAUSE).await;
+    };
+    if word.is_ok_and(|word| word == "pause") {
+        say("paused", sent);
+        told.recv().expect("the test says when to continue");
+        send(&producer, &mut sent, LAST_ITEMS).await;
     }
     say("sent", sent);
     while let Ok(word) = told.recv() {
         if word == "end" {
-            node.shutdown_within(END).await;
+            node.shutdown_within(SHUTDOWN_TIMEOUT).await;
             say("ended", producer.missed());
         } else {
             say("gaps", gaps(&mut events));
@@ -53,14 +60,20 @@ pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String
     }
 }
 
-/// Runs a second consumer in this process, which is never cut off.
-async fn read_along(network: NetworkId, known: discovery::EndpointAddr) {
-    let discovery = discovery::Config::builder().no_auto_bootstrap().with_bootstrap(known);
-    let node = Network::builder(network).with_discovery(discovery).build().await.expect("a node");
+async fn send(producer: &streams::Producer<Item>, sent: &mut u64, count: u64) {
+    for _ in 0..count {
+        producer.send(Item::new(*sent)).await.expect("sent");
+        *sent += 1;
+    }
+}
+
+/// Runs a second consumer in this process, which no outage affects.
+async fn run_local_consumer(network: NetworkId, known: discovery::EndpointAddr) {
+    let node = node(network, shy().with_bootstrap(known)).await;
     let mut consumer = node.streams().consumer::<Item>().with_stream_id(STREAM).build();
     let mut next = 0;
     while let Some(item) = consumer.next().await {
-        assert_eq!(item.number, next, "the witness misses nothing");
+        assert_eq!(item.number, next, "the local consumer misses nothing");
         next += 1;
     }
 }

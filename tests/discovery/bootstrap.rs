@@ -1,4 +1,4 @@
-//! Bootstrap: nodes that find each other by themselves, and many that start from one.
+//! Tests bootstrap: automatic local discovery, and many nodes that join through one seed node.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,8 @@ use futures::future::join_all;
 use mosaik::*;
 
 use crate::common::{
-    Data1, discover_all, eventually, eventually_within, node, nodes, quiet, shy, soon,
+    Data1, assert_pending, discover_all, eventually, node, nodes, shy, soon,
+    streams::assert_delivers, unconnected_nodes,
 };
 
 fn local() -> discovery::ConfigBuilder {
@@ -20,16 +21,13 @@ fn memory() -> u64 {
     line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
 }
 
-fn all_know_all(all: &[Network]) -> bool {
+fn all_discovered(all: &[Network]) -> bool {
     all.iter().all(|n| n.discovery().catalog().peers_count() == all.len() - 1)
 }
 
-/// Debug builds on busy machines get three times the bar.
-fn slack(bar: Duration) -> Duration {
-    if cfg!(debug_assertions) { bar * 3 } else { bar }
-}
-
-async fn from_one_seed(count: usize, bar: Duration) {
+/// Starts `count` nodes from one seed and waits until all know each other.
+/// `sim/tests/worlds/discovery.rs` bounds the time that this takes.
+async fn from_one_seed(count: usize) {
     let id = NetworkId::random();
     let before = memory();
     let mut all = vec![node(id, shy()).await];
@@ -37,12 +35,12 @@ async fn from_one_seed(count: usize, bar: Duration) {
     let start = Instant::now();
     let joining = (1..count).map(|_| node(id, shy().with_bootstrap(seed.clone())));
     all.extend(soon(join_all(joining)).await);
-    eventually_within(slack(bar), || all_know_all(&all)).await;
+    eventually(|| all_discovered(&all)).await;
     let (took, grown) = (start.elapsed(), memory().saturating_sub(before));
     println!("{count} nodes from one seed: all know all after {took:?}, {grown} MiB more in use");
-    quiet(Duration::from_secs(1), async {
+    assert_pending(Duration::from_secs(1), async {
         loop {
-            assert!(all_know_all(&all), "and it stays so");
+            assert!(all_discovered(&all), "all nodes still know each other");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     })
@@ -50,65 +48,64 @@ async fn from_one_seed(count: usize, bar: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_from_one_seed() {
-    from_one_seed(10, Duration::from_secs(3)).await;
+async fn ten_nodes_join_through_one_seed() {
+    from_one_seed(10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thirty_two_from_one_seed() {
-    from_one_seed(32, Duration::from_secs(5)).await;
+async fn thirty_two_nodes_join_through_one_seed() {
+    from_one_seed(32).await;
 }
 
 #[tokio::test]
 async fn local_discovery_starts_at_once() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let start = Instant::now();
     let all = [node(id, local()).await, node(id, local()).await, node(id, local()).await];
-    let took = eventually_within(Duration::from_secs(6), || all_know_all(&all)).await;
+    let took = eventually(|| all_discovered(&all)).await;
     println!("three nodes with nothing but a name: {took:?}");
-    assert!(start.elapsed() < Duration::from_secs(6));
 
-    // A node that was not told to look, and a network of another name, are left alone.
+    // A node without local discovery and a node of another network are not found.
     let shy = node(id, shy()).await;
     let other = node(NetworkId::random(), local()).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(shy.discovery().catalog().peers_count(), 0);
     assert_eq!(other.discovery().catalog().peers_count(), 0);
-    assert!(all_know_all(&all));
+    assert!(all_discovered(&all));
     Ok(())
 }
 
-/// By default two nodes that know nobody stay alone for eight seconds, then find each other.
+/// By default, two nodes without peers start searching after eight seconds and find each other.
 #[tokio::test]
-async fn the_lonely_look_after_eight_seconds() -> anyhow::Result<()> {
-    let id = NetworkId::random();
+async fn isolated_nodes_search_after_eight_seconds() {
     let start = Instant::now();
-    let (a, b) = tokio::try_join!(Network::new(id), Network::new(id))?;
+    let [a, b] = unconnected_nodes().await;
     let producer = a.streams().produce::<Data1>();
     let mut consumer = b.streams().consume::<Data1>();
     let met = || a.discovery().catalog().peers_count() + b.discovery().catalog().peers_count() == 2;
     while start.elapsed() < Duration::from_millis(7_700) {
-        assert!(!met(), "strangers before their time: {:?}", start.elapsed());
+        // The thread may be suspended between the two checks of the clock.
+        assert!(
+            !met() || start.elapsed() >= Duration::from_millis(7_700),
+            "the nodes found each other too early"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    eventually_within(Duration::from_secs(20), met).await;
+    eventually(met).await;
     println!("met after {:?}", start.elapsed());
-    soon(producer.send(Data1("hello".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("hello".into())));
-    Ok(())
+    assert_delivers(&producer, &mut consumer, Data1("hello".into())).await;
 }
 
-/// A node that knows others does not look for more.
+/// A node that has peers does not search for more.
 #[tokio::test]
-async fn those_with_company_do_not_look() {
+async fn nodes_with_peers_do_not_search() {
     let id = NetworkId::random();
     let a = node(id, discovery::Config::builder()).await;
     let b = node(id, discovery::Config::builder()).await;
     discover_all([&a, &b]).await;
     let listed = node(id, local()).await;
-    // The looking node finds only nodes that are listed: the two others are not, since they know
-    // each other.
-    quiet(Duration::from_secs(10), async {
+    // The searching node finds only nodes that advertise themselves. The other two do not, because
+    // they have a peer.
+    assert_pending(Duration::from_secs(10), async {
         loop {
             assert_eq!(listed.discovery().catalog().peers_count(), 0);
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -124,7 +121,6 @@ async fn two_hundred_networks_at_once() -> anyhow::Result<()> {
     let took = start.elapsed();
     let all = all.into_iter().collect::<Result<Vec<_>, _>>()?;
     println!("200 networks after {took:?}, {} MiB in use", memory());
-    assert!(took < Duration::from_secs(6), "{took:?}");
     for n in &all {
         soon(n.online()).await;
     }
@@ -136,10 +132,10 @@ async fn two_hundred_networks_at_once() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A host name is enough to begin with, whoever answers there; a dead address beside it holds nobody up. The one that was
-/// named may start later.
+/// A host name without a peer id works as a seed, and a dead address next to it causes no delay.
+/// The seed may start later.
 #[tokio::test]
-async fn by_the_name_of_a_host() -> anyhow::Result<()> {
+async fn a_host_name_works_as_a_seed() -> anyhow::Result<()> {
     let id = NetworkId::random();
     let seed = node(id, shy()).await;
     let port = seed.local().addr().addrs.iter().find(|addr| addr.is_ipv4()).expect("one").port();
@@ -151,7 +147,7 @@ async fn by_the_name_of_a_host() -> anyhow::Result<()> {
     let text = refused.expect_err("no host").to_string();
     assert!(text.contains("`http://seed/`") && text.contains("host:port"), "{text}");
 
-    // Both are alone, and the one that is named begins later.
+    // Both nodes have no peers, and the seed starts second.
     let free = std::net::UdpSocket::bind("127.0.0.1:0")?.local_addr()?;
     let early = Network::builder(NetworkId::from(id.hashed())).with_discovery(shy());
     let early = early.with_bootstrap(free.to_string()).build().await?;

@@ -1,17 +1,13 @@
-//! Discovery over real links: finding each other, staying, leaving, and admission.
-
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../support/scratch.rs"]
-mod scratch;
+//! Integration tests of discovery over real connections: joining, leaving and admission.
 
 mod admission;
 mod bootstrap;
+mod catalog_sync;
 mod departure;
-mod feed;
-mod links;
-mod meeting;
+mod link_cleanup;
+mod manual_entries;
+mod peer_search;
 mod relay;
-mod search;
+mod secrets;
 mod seeds;
 mod zones;

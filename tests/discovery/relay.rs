@@ -1,4 +1,4 @@
-//! Nodes that announce no address, and so talk through a relay even on one host.
+//! Tests nodes that advertise no address, and therefore connect through a relay even on one host.
 
 use mosaik::{
     network::{RelayMode, Way},
@@ -7,21 +7,22 @@ use mosaik::{
 
 use crate::common::{eventually, nodes, shy, soon};
 
-async fn hidden(relays: &[Network]) -> Network {
+async fn relay_only_node(relays: &[Network]) -> Network {
     let builder = Network::builder(*relays[0].network_id()).with_discovery(shy());
     let seeds: Vec<_> = relays.iter().map(|relay| relay.local().addr()).collect();
     builder.with_relay_mode(RelayMode::Only).with_bootstrap(seeds).build().await.expect("a node")
 }
 
-fn way(from: &Network, to: &Network) -> Option<Way> {
+fn connection_path(from: &Network, to: &Network) -> Option<Way> {
     from.reachability().links.get(&to.local().id()).copied()
 }
 
-/// REACH-13, REACH-16: a producer that never pauses is held for its consumer while another relay takes over.
+/// REACH-13, REACH-16: a saturated stream applies backpressure and loses nothing while it fails
+/// over to another relay.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_stream_outlives_its_relay() {
+async fn a_saturated_stream_fails_over_to_another_relay() {
     let relays = nodes::<2>().await;
-    let (a, b) = (hidden(&relays).await, hidden(&relays).await);
+    let (a, b) = (relay_only_node(&relays).await, relay_only_node(&relays).await);
     assert!(a.local().addr().addrs.is_empty());
     let producer = a.streams().produce::<(u32, Bytes)>();
     let mut consumer = b.streams().consume::<(u32, Bytes)>();
@@ -32,13 +33,16 @@ async fn a_full_stream_outlives_its_relay() {
             };
         }
     });
-    let carrier =
-        || relays.iter().find(|it| way(&b, &a) == Some(Way::Relayed { by: it.local().id() }));
+    let carrier = || {
+        relays
+            .iter()
+            .find(|it| connection_path(&b, &a) == Some(Way::Relayed { by: it.local().id() }))
+    };
     eventually(|| {
         carrier().is_some() && [&a, &b].iter().all(|it| it.reachability().via.len() == 2)
     })
     .await;
-    let first = carrier().expect("just seen");
+    let first = carrier().expect("the value was present a moment ago");
     for number in 0..30_000 {
         assert_eq!(soon(consumer.recv()).await.map(|item| item.0), Some(number));
         if number == 2_000 {
@@ -49,9 +53,9 @@ async fn a_full_stream_outlives_its_relay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn collections_and_calls_pass_a_relay() {
+async fn collections_and_calls_work_through_a_relay() {
     let relays = nodes::<1>().await;
-    let (a, b) = (hidden(&relays).await, hidden(&relays).await);
+    let (a, b) = (relay_only_node(&relays).await, relay_only_node(&relays).await);
     let handler = a.functions().handler().with_function_id("double");
     let _handler = handler.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) }).expect("served");
     let double = b.functions().caller::<u64, u64, ()>().with_function_id("double").build();
@@ -59,12 +63,13 @@ async fn collections_and_calls_pass_a_relay() {
     let map = collections::Map::<u64, u64>::new(&a, "relayed");
     let reader = collections::Map::<u64, u64>::reader(&b, "relayed");
     soon(map.when().online()).await;
-    soon(map.insert(1, 2)).await.expect("in force");
+    soon(map.insert(1, 2)).await.expect("the command commits");
     eventually(|| reader.get(&1) == Some(2)).await;
-    assert!(way(&a, &b).is_some_and(|way| !way.is_direct()));
-    // REACH-12: the pair ends with one of its ends.
+    assert!(connection_path(&a, &b).is_some_and(|way| !way.is_direct()));
+    // REACH-12: the relay drops the tunnel when one of its ends shuts down.
     soon(b.shutdown()).await;
-    eventually(|| relays[0].reachability().relaying == 0 && way(&a, &b).is_none()).await;
+    eventually(|| relays[0].reachability().relaying == 0 && connection_path(&a, &b).is_none())
+        .await;
 }
 
 #[tokio::test]

@@ -146,7 +146,8 @@ fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), 
     Ok(())
 }
 
-/// DISC-58 too: the survivors find the new peer at the seed's address.
+/// DISC-57, DISC-58: the survivors find a seed that restarts at the same address with a new key and
+/// no data.
 #[test]
 fn disc_57_a_seed_that_restarts_empty_rejoins() -> Result<(), Failure> {
     for down in [0, 1_800, 3_500, 8_000, 90_000] {

@@ -1,4 +1,4 @@
-//! Zones: streams, groups and collections for peers with tickets, of which nobody else learns.
+//! Tests zones: streams, groups and collections that only ticket holders can discover.
 
 use std::time::Duration;
 
@@ -9,39 +9,34 @@ use mosaik::{
     *,
 };
 
-use crate::common::{Data1, Data2, Pass, eventually, nodes, quiet, soon};
+use crate::common::{
+    Data1, Data2, Pass, assert_pending, eventually, known_entry, nodes, soon,
+    streams::assert_delivers, when_online,
+};
 
 fn zone(pass: Pass) -> Zone {
     Zone::new("research", pass)
 }
 
-/// What a node's catalog says of a peer.
-fn entry(of: &Network, at: &Network) -> discovery::PeerEntry {
-    at.discovery().catalog().get(&of.local().id()).expect("known").clone()
-}
-
-/// TKT-10: members find a stream at once; others hear nothing of it, neither from the producer nor from a
-/// member, and are not told apart from those who ask for a stream that is not there.
+/// TKT-10: zone members find a stream immediately. Other nodes learn nothing from the producer or
+/// from members, and get the same response as for a stream that does not exist.
 #[tokio::test]
 async fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
     let [producing, member, outside] = nodes().await;
     let pass = Pass::new("zone.stream");
-    for node in [&producing, &member] {
-        node.discovery().add_ticket(pass.ticket())?;
-    }
+    pass.grant([&producing, &member]);
     let producer = producing.streams().producer::<Data1>().in_zone(&zone(pass)).build()?;
     let stream = *producer.stream_id();
     let mut inside = member.streams().consumer::<Data1>().in_zone(&zone(pass)).build();
-    soon(producer.send(Data1("for members".into()))).await?;
-    assert_eq!(soon(inside.next()).await, Some(Data1("for members".into())));
-    assert!(entry(&producing, &member).produces(&stream));
+    assert_delivers(&producer, &mut inside, Data1("for members".into())).await;
+    assert!(known_entry(&producing, &member).produces(&stream));
 
-    // Who knows the name, the zone and the id still finds nothing.
+    // Without a ticket, knowing the name, the zone and the id is not enough.
     let zoned = outside.streams().consumer::<Data1>().in_zone(&zone(pass)).build();
     let by_id = outside.streams().consumer::<Data1>().with_stream_id(stream).build();
     let plain = outside.streams().consume::<Data1>();
     soon(outside.discovery().sync_with(member.local().addr())).await?;
-    quiet(Duration::from_millis(300), async {
+    assert_pending(Duration::from_millis(300), async {
         tokio::select! {
             () = zoned.when().subscribed() => {}
             () = by_id.when().subscribed() => {}
@@ -49,19 +44,19 @@ async fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
         }
     })
     .await;
-    let seen = entry(&producing, &outside);
+    let seen = known_entry(&producing, &outside);
     assert!(!seen.produces(&stream) && seen.streams().is_empty());
     assert_eq!(producer.consumers().count(), 1);
 
-    // A ticket lets it in, and its end cuts it off, at both ends.
+    // Adding a ticket subscribes the consumer, and removing it unsubscribes both ends.
     outside.discovery().add_ticket(pass.ticket())?;
     soon(zoned.when().subscribed()).await;
     outside.discovery().remove_tickets_of(pass.class)?;
     soon(zoned.when().unsubscribed()).await;
     eventually(|| producer.consumers().count() == 1).await;
-    // When the producer is gone, members hear that too.
+    // Members also learn when the producer is dropped.
     drop(producer);
-    eventually(|| !entry(&producing, &member).produces(&stream)).await;
+    eventually(|| !known_entry(&producing, &member).produces(&stream)).await;
     Ok(())
 }
 
@@ -70,29 +65,28 @@ async fn only_members_learn_of_a_stream() -> anyhow::Result<()> {
 async fn only_members_share_a_collection() -> anyhow::Result<()> {
     let [a, b, outside] = nodes().await;
     let pass = Pass::new("zone.map");
-    for node in [&a, &b] {
-        node.discovery().add_ticket(pass.ticket())?;
-    }
+    pass.grant([&a, &b]);
     let id = StoreId::random();
     let config = || CollectionConfig::default().in_zone(&zone(pass));
-    let map = Map::<String, u64>::new_with_config(&a, id, config());
-    soon(map.when().online()).await;
+    let map = when_online!(Map::<String, u64>::new_with_config(&a, id, config()));
     soon(map.insert("alice".into(), 100)).await?;
-    let reader = Map::<String, u64>::reader_with_config(&b, id, config());
-    soon(reader.when().online()).await;
+    let reader = when_online!(Map::<String, u64>::reader_with_config(&b, id, config()));
     assert_eq!(reader.get("alice"), Some(100));
-    assert!(entry(&a, &outside).groups().is_empty(), "nothing is listed for others");
+    assert!(
+        known_entry(&a, &outside).groups().is_empty(),
+        "nothing in the zone is advertised to outsiders"
+    );
 
     let other = Map::<String, u64>::reader_with_config(&outside, id, config());
-    quiet(Duration::from_millis(500), other.when().online()).await;
+    assert_pending(Duration::from_millis(500), other.when().online()).await;
     outside.discovery().add_ticket(pass.ticket())?;
     soon(other.when().online()).await;
     assert_eq!(other.get("alice"), Some(100));
     Ok(())
 }
 
-/// TKT-11: a corridor of three hops carries items from end to end; a hop outside of the zone is refused with the
-/// reason, and so is one whose stream would go to others.
+/// TKT-11: a corridor forwards items across three nodes of a zone. A node outside the zone is
+/// refused with a reason, and so is a corridor whose output would leave the zone.
 #[tokio::test]
 async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     let [source, hop, sink] = nodes().await;
@@ -101,9 +95,7 @@ async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     let refused = hop.streams().corridor::<Data1, Data2>(&zone).expect_err("no ticket");
     assert!(matches!(&refused, CorridorError::Outside { refusal: Refusal::Missing, .. }));
     assert!(refused.to_string().contains("`research`"), "{refused}");
-    for node in [&source, &hop, &sink] {
-        node.discovery().add_ticket(pass.ticket())?;
-    }
+    pass.grant([&source, &hop, &sink]);
     let (mut texts, lengths) = hop.streams().corridor::<Data1, Data2>(&zone)?;
     let first = source.streams().producer::<Data1>().in_zone(&zone).build()?;
     let mut last = sink.streams().consumer::<Data2>().in_zone(&zone).build();
@@ -115,7 +107,10 @@ async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     // The same name with a weaker definition would let items out.
     let weaker = Zone::new("research", Pass::new("anybody"));
     hop.discovery().add_ticket(Pass::new("anybody").ticket())?;
-    let refused = hop.streams().corridor::<Data1, Data2>(&weaker).expect_err("it would leave");
+    let refused = hop
+        .streams()
+        .corridor::<Data1, Data2>(&weaker)
+        .expect_err("the output would leave the zone");
     assert!(matches!(refused, CorridorError::Leaves { .. }), "{refused}");
     Ok(())
 }

@@ -1,26 +1,22 @@
-//! A consumer that never reads, at full load: its cost at both ends, and how long it holds the
-//! others.
+//! Measures what a consumer that never reads costs under full load: memory at both ends, and how
+//! long it blocks the other consumers.
 //!
 //! `cargo test --release --test flood -- --ignored --nocapture --test-threads 1` sends a million
-//! items of 1 KiB, with all nodes in one process, then with a process for the producer and one for
-//! the consumer that never reads, and prints what it measured.
+//! items of 1 KiB and prints the results. It runs once in a single process, and once with separate
+//! processes for the producer and the stalled consumer.
 
 #![cfg(unix)]
 
-#[path = "../common/mod.rs"]
-mod common;
-mod datum;
+mod dropped_futures;
+mod item;
 #[path = "../support/memory.rs"]
 mod memory;
-mod never;
-mod parked;
-mod source;
-#[path = "../support/mod.rs"]
-mod support;
+mod producer;
+mod stalled_consumer;
 
 use std::time::Duration;
 
-use common::soon;
+use crate::common::soon;
 use futures::future::{join_all, try_join_all};
 use mosaik::{
     discovery::EndpointAddr,
@@ -30,37 +26,37 @@ use mosaik::{
 };
 use serde::de::DeserializeOwned;
 
-use datum::Item;
-use memory::{Counting, Memory};
-use never::{Got, Held, NeverReader};
-use source::{Sent, Source};
-use support::{
+use crate::support::{
     Process,
     alone::in_own_process,
-    role::{self, say},
+    child_role::{self, say},
 };
+use item::Item;
+use memory::{Counting, Memory};
+use producer::{ProducerNode, ProducerStats};
+use stalled_consumer::{Buffered, Received, StalledConsumer};
 
 #[global_allocator]
 static HEAP: Counting = Counting;
 
-/// Consumers that read.
+/// The number of consumers that keep reading.
 const READERS: usize = 9;
 /// The longest that a run may take, on a busy machine too.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const MIB: usize = 1024 * 1024;
 
-/// Allocations that no bound counts: links without load, stacks of tasks, tables.
-const REST: usize = 8 * MIB;
-/// The producer's bound: its log and its lane, and for each consumer the bytes that the transport
-/// has taken, those that it has not, and a batch that is being written.
+/// The allowance for other allocations, such as idle links, tasks and tables.
+const OTHER_MEMORY: usize = 8 * MIB;
+/// The producer's memory bound: its replay buffer and send queue, plus for each consumer the
+/// transport's send window, the unsent bytes and one batch.
 const PRODUCER: usize = TAIL_BYTES as usize
     + LANE_BYTES
     + BATCH_BYTES as usize
     + (READERS + 1) * (SEND_WINDOW as usize + CHANNEL_DEBT as usize + BATCH_BYTES as usize);
-/// The consumer's bound: its window, and what the transport holds for it.
+/// The consumer's memory bound: its window and the transport's receive buffer.
 const CONSUMER: usize = WINDOW_BYTES as usize + CHANNEL_WINDOW as usize + BATCH_BYTES as usize;
 
-/// Size of a run.
+/// The parameters of a run: its number of items and the lag timeout.
 #[derive(Clone, Copy, Debug)]
 struct Flood {
     items: u64,
@@ -68,16 +64,16 @@ struct Flood {
 }
 
 /// A short run for everyday tests.
-const SHORT: Flood = Flood { items: 20_000, lag: Duration::from_secs(1) };
+const SHORT: Flood = Flood { items: 20_000, lag: LAG_TIMEOUT };
 const FULL: Flood = Flood { items: 1_000_000, lag: LAG_TIMEOUT };
 
-/// A node on loopback that looks for nobody.
+/// Starts a node on loopback without automatic bootstrap, and connects it to `known`.
 async fn node(network: NetworkId, tag: &str, known: Option<EndpointAddr>) -> Network {
     let discovery = discovery::Config::builder().no_auto_bootstrap().with_tags(tag);
     let builder = Network::builder(network).with_addresses([([127, 0, 0, 1], 0).into()]);
     let node = soon(builder.with_discovery(discovery).build()).await.expect("a node");
     if let Some(known) = known {
-        soon(node.discovery().sync_with(known)).await.expect("they meet");
+        soon(node.discovery().sync_with(known)).await.expect("the nodes connect");
     }
     node
 }
@@ -91,7 +87,7 @@ impl Readers {
         Self(join_all(all).await)
     }
 
-    /// Has every consumer read this many items of a stream, and checks their order.
+    /// Makes every consumer read this many items of a stream, and checks their order.
     fn read(&self, stream: &'static str, items: u64) -> impl Future<Output = ()> + use<> {
         let tasks: Vec<_> = self
             .0
@@ -109,18 +105,18 @@ impl Readers {
             })
             .collect();
         async move {
-            let all = common::within(PATIENCE, try_join_all(tasks));
+            let all = crate::common::within(TIMEOUT, try_join_all(tasks));
             drop(all.await.expect("every reader got everything"));
         }
     }
 }
 
-/// Measurements of all parts.
+/// The measurements of the producer and the stalled consumer.
 #[derive(Debug)]
 struct Outcome {
-    sent: Sent,
-    held: Held,
-    got: Got,
+    sent: ProducerStats,
+    held: Buffered,
+    got: Received,
     told: Vec<(u64, u64)>,
 }
 
@@ -129,9 +125,9 @@ impl Outcome {
         let Flood { items, lag } = flood;
         println!(
             "{items} items of {} B, {READERS} read, one never does; lag timeout {lag:?}",
-            datum::BYTES
+            item::BYTES
         );
-        let Sent { calm, free, cut_after, stalled, after, .. } = &self.sent;
+        let ProducerStats { calm, free, cut_after, stalled, after, .. } = &self.sent;
         println!("  before, nine consumers only   {calm:>9.0} items/s");
         println!("  until the tenth was full      {free:>9.0} items/s");
         println!(
@@ -141,22 +137,25 @@ impl Outcome {
             "  after the cut                 {after:>9.0} items/s, {:.2} of before",
             after / calm
         );
-        let Got { received, missed, gaps, .. } = &self.got;
+        let Received { received, missed, gaps, .. } = &self.got;
         println!("  it got {received} and missed {missed}: {gaps:?}");
     }
 
     /// Checks that the numbers add up, and that both ends report the same.
     fn check(&self, flood: &Flood) {
-        let Got { received, missed, gaps, told, first_run } = &self.got;
+        let Received { received, missed, gaps, told, first_run } = &self.got;
         assert_eq!(received + missed, flood.items, "every item arrived or is known as missed");
         let [(first, last)] = gaps[..] else { panic!("one gap, not {gaps:?}") };
-        assert_eq!(first, *first_run, "behind what had arrived");
+        assert_eq!(first, *first_run, "the gap follows the buffered items");
         assert_eq!(last - first + 1, *missed);
-        assert_eq!(*told, *gaps, "as the consumer was told");
-        assert_eq!(self.told, *gaps, "as the producer was told");
+        assert_eq!(*told, *gaps, "the consumer's events report the gap");
+        assert_eq!(self.told, *gaps, "the producer's events report the gap");
         // The consumer held exactly its window.
-        assert_eq!(*first_run, self.held.items, "it takes what it held, then the gap");
-        assert_eq!(self.held.items, WINDOW_BYTES / datum::BYTES as u64);
+        assert_eq!(
+            *first_run, self.held.items,
+            "the consumer reads its buffered items before the gap"
+        );
+        assert_eq!(self.held.items, WINDOW_BYTES / item::BYTES as u64);
     }
 }
 
@@ -167,66 +166,66 @@ fn within(what: &str, growth: usize, bound: usize, after: &str) {
     assert!(growth <= bound, "{what} grew by {growth} B, bound {bound} B");
 }
 
-/// Runs all nodes in this process.
+/// Runs the test with all nodes in this process.
 async fn in_one_process(flood: Flood) {
     let network = NetworkId::random();
-    let mut source = Source::open(network, flood.lag).await;
+    let mut source = ProducerNode::open(network, flood.lag).await;
     let address = source.address();
     let readers = Readers::open(network, &address).await;
-    let mut never = NeverReader::open(network, address).await;
-    let calm = readers.read(source::CALM, source::calm_items(flood.items));
-    let all = readers.read(source::FLOOD, flood.items);
+    let mut never = StalledConsumer::open(network, address).await;
+    let calm = readers.read(producer::BASELINE, producer::baseline_items(flood.items));
+    let all = readers.read(producer::FLOOD, flood.items);
     let (sent, (), ()) = futures::join!(source.run(flood.items), calm, all);
     let held = never.held();
     let got = never.read(flood.items).await;
     let outcome = Outcome { sent, held, got, told: source.gaps() };
     outcome.print(&flood);
-    let bound = PRODUCER + (READERS + 1) * CONSUMER + REST;
+    let bound = PRODUCER + (READERS + 1) * CONSUMER + OTHER_MEMORY;
     within("eleven nodes", outcome.sent.growth, bound, &Memory::now().to_string());
     outcome.check(&flood);
 }
 
-/// Runs the producer and the consumer that never reads in processes of their own, the others here.
+/// Runs the producer and the stalled consumer in child processes, and the readers in this one.
 async fn in_three_processes(flood: Flood) {
     let network = NetworkId::random();
     let words = format!("source {network} {} {}", flood.items, flood.lag.as_millis());
-    let mut producer = Process::start("producer", &mut role::command(module_path!(), None, &words));
+    let mut producer = child_role::start(module_path!(), None, &words);
     let address: EndpointAddr = answer(&producer, "address");
     let words = format!("never {network} {address}");
-    let mut never = Process::start("never", &mut role::command(module_path!(), None, &words));
+    let mut never = child_role::start(module_path!(), None, &words);
     let readers = Readers::open(network, &address).await;
-    let calm = readers.read(source::CALM, source::calm_items(flood.items));
-    let all = readers.read(source::FLOOD, flood.items);
+    let calm = readers.read(producer::BASELINE, producer::baseline_items(flood.items));
+    let all = readers.read(producer::FLOOD, flood.items);
     producer.say("run");
     futures::join!(calm, all);
-    let sent: Sent = answer(&producer, "sent");
+    let sent: ProducerStats = answer(&producer, "sent");
     never.say("held");
-    let held: Held = answer(&never, "held");
+    let held: Buffered = answer(&never, "held");
     never.say(&format!("read {}", flood.items));
-    let got: Got = answer(&never, "got");
+    let got: Received = answer(&never, "got");
     producer.say("gaps");
     let told = answer(&producer, "gaps");
     let outcome = Outcome { sent, held, got, told };
     outcome.print(&flood);
     let Outcome { sent, held, .. } = &outcome;
-    within("the producer's process", sent.growth, PRODUCER + REST, &sent.memory);
-    within("the never-reader's process", held.growth, CONSUMER + REST, &held.memory);
+    within("the producer's process", sent.growth, PRODUCER + OTHER_MEMORY, &sent.memory);
+    within("the stalled consumer's process", held.growth, CONSUMER + OTHER_MEMORY, &held.memory);
     outcome.check(&flood);
 }
 
-/// The value that a process printed after this word.
+/// Waits for the value that a child process prints after this label.
 fn answer<T: DeserializeOwned>(process: &Process, word: &str) -> T {
-    role::answer(process, word, PATIENCE)
+    child_role::answer(process, word, TIMEOUT)
 }
 
-/// Roles of this test in processes of their own.
+/// The entry point of this test's child processes.
 #[test]
 fn role() {
-    role::play(|runtime, words, told| match *words {
+    child_role::run(|runtime, words, told| match *words {
         ["source", network, items, lag] => {
             let (network, items) = (network.into(), items.parse().expect("a number"));
             let lag = Duration::from_millis(lag.parse().expect("milliseconds"));
-            let mut source = runtime.block_on(Source::open(network, lag));
+            let mut source = runtime.block_on(ProducerNode::open(network, lag));
             say("address", source.address());
             for line in told {
                 match line.as_str() {
@@ -237,7 +236,7 @@ fn role() {
         }
         ["never", network, address] => {
             let address = address.parse().expect("an address");
-            let mut never = runtime.block_on(NeverReader::open(network.into(), address));
+            let mut never = runtime.block_on(StalledConsumer::open(network.into(), address));
             for line in told {
                 match line.split_once(' ') {
                     Some((_, items)) => {
@@ -266,13 +265,13 @@ async fn a_consumer_that_never_reads_in_a_process_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "the full form: see the top of this file"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn a_million_items_in_one_process() {
     in_one_process(FULL).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "the full form: see the top of this file"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn a_million_items_in_three_processes() {
     in_three_processes(FULL).await;
 }

@@ -1,20 +1,16 @@
-//! Groups over real links: one history, through faults of members, machines and stores.
+//! Integration tests of groups over real connections, with failing members, state machines and
+//! storage.
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../support/scratch.rs"]
-mod scratch;
-
-mod answers;
-mod counter;
+mod background_commands;
+mod basic_operations;
+mod command_results;
 mod durable;
+mod fault_injection;
 mod faults;
-mod forming;
-mod fragile;
-mod ids;
-mod machines;
+mod identity;
 mod members;
 mod recovery;
 mod singleton;
+mod slow_state_machines;
 mod snapshots;
-mod upkeep;
+mod status_api;

@@ -1,4 +1,4 @@
-//! Members of a group: handles, observers, founders, tickets, operators.
+//! Tests group membership: handles, observers, initial members, tickets and operator requests.
 
 use futures::future::join_all;
 use mosaik::{
@@ -6,43 +6,40 @@ use mosaik::{
     *,
 };
 
-use crate::{
-    common::{LIMIT, Pass, eventually, nodes, quiet, soon, within},
-    counter::{Counter, brisk, counters, join, leader_of, value},
+use crate::common::{
+    Pass, assert_pending,
+    counter::{
+        Counter, join, join_fast, leader_of, member, online, online_counters, status_where, value,
+    },
+    eventually, nodes, soon, strong_read,
 };
 
-async fn online(groups: &[Group<Counter>]) {
-    join_all(groups.iter().map(|group| soon(group.when().online()))).await;
-}
-
 fn observe(node: &Network, key: GroupKey) -> Group<Counter> {
-    let machine = Counter { observes: true, ..Counter::default() };
-    let builder = node.groups().with_key(key).with_state_machine(machine);
-    builder.with_consensus_config(brisk()).join()
+    join_fast(node, key, Counter { observes: true, ..Counter::default() })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_without_a_machine_elects_a_leader() {
+async fn a_group_without_a_state_machine_elects_a_leader() {
     let nodes = nodes::<3>().await;
     let key = GroupKey::random();
     let groups: Vec<Group<NoOp>> =
         nodes.iter().map(|node| node.groups().with_key(key).join()).collect();
     join_all(groups.iter().map(|group| soon(group.when().leader_elected()))).await;
-    // Two members that met late may have founded a history each.
+    // Members that connected late may each have bootstrapped a cluster.
     eventually(|| groups.iter().all(|group| group.leader() == groups[0].leader())).await;
-    soon(groups[0].execute(())).await.expect("nothing, in force");
+    soon(groups[0].execute(())).await.expect("the unit command commits");
 }
 
 /// With one thread for everything, a lock held across an await would block for ever.
 #[tokio::test(flavor = "current_thread")]
-async fn joining_and_leaving_while_bonds_are_made_stops_nobody() {
+async fn joining_and_leaving_during_handshakes_does_not_deadlock() {
     let nodes = nodes::<3>().await;
     let keys: Vec<_> = (0..8).map(|_| GroupKey::random()).collect();
     for round in 0..6 {
         let mut groups = Vec::new();
         for key in &keys {
             groups.extend(nodes.iter().map(|node| join(node, *key)));
-            // Other members are still making their bonds; some handles go before theirs have any.
+            // Drop some handles before their members have connected to the others.
             for _ in 0..round {
                 tokio::task::yield_now().await;
             }
@@ -53,24 +50,24 @@ async fn joining_and_leaving_while_bonds_are_made_stops_nobody() {
     }
     let groups: Vec<_> = nodes.iter().map(|node| join(node, keys[0])).collect();
     online(&groups).await;
-    soon(groups[0].execute(1)).await.expect("in force");
+    soon(groups[0].execute(1)).await.expect("the command commits");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_handle_keeps_the_member_and_the_last_one_ends_it() {
+async fn a_member_leaves_when_its_last_handle_is_dropped() {
     let nodes = nodes::<2>().await;
     let key = GroupKey::random();
     let (first, other) = (join(&nodes[0], key), join(&nodes[1], key));
     let second = join(&nodes[0], key);
     let third = first.clone();
     soon(first.when().online()).await;
-    soon(first.execute(1)).await.expect("in force");
-    // Commands of a lone member in memory go with it, so wait for a second voter.
-    soon(first.when().status_is(|status| (status.voters.len() == 2).then_some(()))).await;
+    soon(first.execute(1)).await.expect("the command commits");
+    // A sole in-memory member loses its commands when it leaves, so wait for a second voter.
+    status_where(&first, |status| status.voters.len() == 2).await;
     let closed = first.when().closed();
     drop(first);
     drop(third);
-    soon(second.execute(1)).await.expect("the second handle goes on");
+    soon(second.execute(1)).await.expect("the second handle keeps working");
     assert_eq!(value(&second).await, 2);
     drop(second);
     soon(closed).await;
@@ -80,21 +77,21 @@ async fn every_handle_keeps_the_member_and_the_last_one_ends_it() {
     assert!(nodes[0].discovery().me().entry().groups().is_empty(), "not advertised any more");
     let again = join(&nodes[0], key);
     soon(again.when().online()).await;
-    assert_eq!(soon(again.query((), Strong)).await.expect("served"), 3);
+    assert_eq!(strong_read(&again).await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn observers_copy_and_read_but_neither_vote_nor_write() {
+async fn observers_replicate_and_read_but_neither_vote_nor_write() {
     let nodes = nodes::<3>().await;
     let key = GroupKey::random();
     let observer = observe(&nodes[2], key);
     let groups = [join(&nodes[0], key), join(&nodes[1], key)];
     online(&groups).await;
-    soon(groups[0].execute(5)).await.expect("in force");
+    soon(groups[0].execute(5)).await.expect("the command commits");
     soon(observer.when().online()).await;
-    assert_eq!(soon(observer.query((), Strong)).await.expect("served"), 5);
+    assert_eq!(strong_read(&observer).await, 5);
     soon(observer.when().committed().reaches(1)).await;
-    let refused = soon(observer.execute(1)).await.expect_err("it may only read");
+    let refused = soon(observer.execute(1)).await.expect_err("observers cannot write");
     assert!(matches!(refused, CommandError::Rejected(_, Rejection::ReadOnly)), "{refused:?}");
     let me = nodes[2].local().id();
     let leader = leader_of(&groups).await;
@@ -103,30 +100,28 @@ async fn observers_copy_and_read_but_neither_vote_nor_write() {
     assert!(!observer.status().can_vote);
     // A writer's handle upgrades the member.
     let writer = join(&nodes[2], key);
-    soon(writer.execute(1)).await.expect("in force");
-    soon(writer.when().status_is(|status| status.can_vote.then_some(()))).await;
+    soon(writer.execute(1)).await.expect("the command commits");
+    status_where(&writer, |status| status.can_vote).await;
     let refused = soon(observer.execute(1)).await.expect_err("this handle still reads only");
     assert!(matches!(refused, CommandError::Rejected(_, Rejection::ReadOnly)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn observers_alone_found_nothing() {
+async fn observers_do_not_bootstrap_a_group() {
     let nodes = nodes::<2>().await;
     let key = GroupKey::random();
     let groups = [observe(&nodes[0], key), observe(&nodes[1], key)];
-    // Three seconds are several times as long as founding takes.
-    quiet(std::time::Duration::from_secs(3), groups[0].when().online()).await;
+    // Three seconds is several times as long as a bootstrap takes.
+    assert_pending(std::time::Duration::from_secs(3), groups[0].when().online()).await;
     assert!(groups.iter().all(|group| group.leader().is_none()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_says_who_votes_and_who_is_how_far() {
-    let nodes = nodes::<3>().await;
-    let groups = counters(&nodes);
-    online(&groups).await;
+async fn the_status_lists_voters_and_their_progress() {
+    let (_nodes, groups) = online_counters::<3>().await;
     assert_eq!(groups[0].config().consensus().bootstrap_delay.as_secs(), 3);
     assert_eq!(groups[0].config().group_id(), groups[0].id());
-    soon(groups[0].execute(1)).await.expect("in force");
+    soon(groups[0].execute(1)).await.expect("the command commits");
     let leader = leader_of(&groups).await;
     let full = groups[leader].when().status_is(|status| {
         let known = status.voters.iter().all(|member| member.lag.is_some() && member.linked);
@@ -140,75 +135,65 @@ async fn the_status_says_who_votes_and_who_is_how_far() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_handed_over_on_request() {
-    let nodes = nodes::<3>().await;
-    let groups = counters(&nodes);
-    online(&groups).await;
-    soon(groups[0].execute(1)).await.expect("in force");
+async fn leadership_is_transferred_on_request() {
+    let (nodes, groups) = online_counters::<3>().await;
+    soon(groups[0].execute(1)).await.expect("the command commits");
     let leader = leader_of(&groups).await;
     let next = (leader + 1) % 3;
     let refused = soon(groups[next].transfer(None)).await;
     assert_eq!(refused, Err(OperatorError::NotLeader));
-    let voters = groups[leader].when().status_is(|s| (s.voters.len() == 3).then_some(()));
-    soon(voters).await;
-    soon(groups[leader].transfer(nodes[next].local().id())).await.expect("handed over");
+    status_where(&groups[leader], |status| status.voters.len() == 3).await;
+    soon(groups[leader].transfer(nodes[next].local().id()))
+        .await
+        .expect("leadership is transferred");
     soon(groups[next].when().is_leader()).await;
     soon(groups[leader].when().is_follower()).await;
-    soon(groups[leader].execute(1)).await.expect("in force");
+    soon(groups[leader].execute(1)).await.expect("the command commits");
     let refused = soon(groups[next].recover([nodes[leader].local().id()])).await;
-    assert!(refused.is_err(), "nobody is gone");
+    assert!(refused.is_err(), "there is nothing to recover");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn founders_that_are_missing_hold_commands_back() {
+async fn commands_wait_for_missing_founders() {
     let nodes = nodes::<3>().await;
     let key = GroupKey::random();
-    let found = |node: &Network| {
-        let builder = node.groups().with_key(key).with_state_machine(Counter::default());
-        builder.with_founders(3).join()
-    };
+    let found = |node: &Network| member(node, key, Counter::default()).with_founders(3).join();
     let mut groups = vec![found(&nodes[0]), found(&nodes[1])];
-    // The member that leads reports the missing founders.
+    // The leader reports that initial members are missing.
     let blocked = groups.iter().map(|group| {
         let waits = |status: &groups::Status| matches!(status.blocked, Some(Blocked::Founders));
         group.when().status_is(move |status| waits(status).then_some(()))
     });
     soon(futures::future::select_all(blocked)).await;
     let mut waits = groups[0].execute(1);
-    quiet(std::time::Duration::from_millis(300), &mut waits).await;
+    assert_pending(std::time::Duration::from_millis(300), &mut waits).await;
     groups.push(found(&nodes[2]));
-    soon(waits).await.expect("all are there");
+    soon(waits).await.expect("the command commits once all founders have joined");
     online(&groups).await;
     let leader = leader_of(&groups).await;
-    let voters = groups[leader].when().status_is(|s| (s.voters.len() == 3).then_some(()));
-    soon(voters).await;
+    status_where(&groups[leader], |status| status.voters.len() == 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_without_a_ticket_are_not_bonded() {
+async fn members_without_a_ticket_are_refused() {
     let nodes = nodes::<3>().await;
     let pass = Pass::new("members");
     let key = GroupKey::from(&pass);
-    let join = |node: &Network| {
-        let builder = node.groups().with_key(key).with_state_machine(Counter::default());
-        builder.require_ticket(pass).join()
-    };
-    for node in &nodes[..2] {
-        node.discovery().add_ticket(pass.ticket()).expect("room for a ticket");
-    }
+    let join = |node: &Network| member(node, key, Counter::default()).require_ticket(pass).join();
+    pass.grant(&nodes[..2]);
     let groups: Vec<_> = nodes.iter().map(join).collect();
     online(&groups[..2]).await;
-    soon(groups[0].execute(1)).await.expect("in force");
+    soon(groups[0].execute(1)).await.expect("the command commits");
     assert_eq!(groups[2].bonds().len(), 0);
     assert_eq!(groups[0].bonds().iter().count(), 1);
     nodes[2].discovery().add_ticket(pass.ticket()).expect("room for a ticket");
     eventually(|| groups[2].bonds().len() == 2).await;
     soon(groups[2].when().online()).await;
-    assert_eq!(soon(groups[2].query((), Strong)).await.expect("served"), 1);
+    assert_eq!(strong_read(&groups[2]).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bonds_say_when_they_change() {
+async fn bonds_notify_watchers_of_changes() {
     let nodes = nodes::<3>().await;
     let key = GroupKey::random();
     let first = join(&nodes[0], key);
@@ -221,13 +206,13 @@ async fn bonds_say_when_they_change() {
     let bond = bonds.get(&nodes[1].local().id()).expect("bonded");
     assert!(!bond.is_terminated());
     drop(_others);
-    within(LIMIT, bond.terminated()).await;
+    soon(bond.terminated()).await;
     while !bonds.is_empty() {
         soon(bonds.changed()).await;
     }
 }
 
 #[test]
-fn preferences_have_names() {
+fn leadership_preferences_have_names() {
     assert_eq!(LeadershipPreference::reluctant(), LeadershipPreference::Reluctant { factor: 3 });
 }

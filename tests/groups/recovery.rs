@@ -1,9 +1,6 @@
 //! Lost and damaged stores, and how a group recovers from them.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::PathBuf};
 
 use futures::future::join_all;
 use mosaik::{
@@ -12,33 +9,36 @@ use mosaik::{
 };
 
 use crate::{
-    common::{discover_all, quiet, shy, soon},
-    counter::{Counter, brisk, value},
-    scratch::Scratch,
+    common::{
+        assert_pending,
+        counter::{Counter, join_durable, online, status_where, value},
+        numbered_nodes, soon, strong_read,
+    },
+    support::{TempDir, files_below},
 };
 
-/// Three members with a directory each.
-struct Trio {
+/// A group of three members, each with its own data directory.
+struct ThreeMembers {
     id: NetworkId,
     key: GroupKey,
-    dirs: Scratch,
+    dirs: TempDir,
     nodes: Vec<Network>,
     groups: Vec<Group<Counter>>,
 }
 
-impl Trio {
+impl ThreeMembers {
     async fn start() -> Self {
         let mut trio = Self {
             id: NetworkId::random(),
             key: GroupKey::random(),
-            dirs: Scratch::new(),
+            dirs: TempDir::new(),
             nodes: Vec::new(),
             groups: Vec::new(),
         };
         trio.restart().await;
-        join_all(trio.groups.iter().map(|group| soon(group.when().online()))).await;
-        soon(trio.groups[0].execute_many([1; 10])).await.expect("in force");
-        trio.is_safe().await;
+        online(&trio.groups).await;
+        soon(trio.groups[0].execute_many([1; 10])).await.expect("the command commits");
+        trio.wait_until_redundant().await;
         trio
     }
 
@@ -48,18 +48,8 @@ impl Trio {
 
     /// Starts the nodes again, with their former keys and directories.
     async fn restart(&mut self) {
-        let node = |at: usize| {
-            let key = SecretKey::from_bytes(&[at as u8 + 1; 32]);
-            let builder = Network::builder(self.id).with_secret_key(key).with_discovery(shy());
-            soon(builder.build())
-        };
-        let nodes = join_all((0..3).map(node)).await;
-        self.nodes = nodes.into_iter().map(|node| node.expect("a node")).collect();
-        discover_all(&self.nodes).await;
-        let join = |(at, node): (usize, &Network)| {
-            let builder = node.groups().with_key(self.key).with_state_machine(Counter::default());
-            builder.with_data_dir(self.dir(at)).with_consensus_config(brisk()).join()
-        };
+        self.nodes = numbered_nodes(self.id, 3).await;
+        let join = |(at, node)| join_durable(node, self.key, &self.dir(at));
         self.groups = self.nodes.iter().enumerate().map(join).collect();
     }
 
@@ -69,22 +59,19 @@ impl Trio {
     }
 
     /// Waits until every member votes and has the whole log.
-    async fn is_safe(&self) {
+    async fn wait_until_redundant(&self) {
         let safe = |status: &Status| status.tolerates == 1 && status.voters.len() == 3;
-        let safe = |group: &Group<Counter>| {
-            soon(group.when().status_is(move |status| safe(status).then_some(())))
-        };
-        join_all(self.groups.iter().map(safe)).await;
+        join_all(self.groups.iter().map(|group| status_where(group, safe))).await;
     }
 
     fn seat_id(&self, at: usize) -> groups::SeatId {
-        self.groups[at].status().seat.expect("it takes part").id
+        self.groups[at].status().seat.expect("the member has a replica id").id
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_three_that_lost_their_stores_elect_nobody_until_an_operator_says_so() {
-    let mut trio = Trio::start().await;
+async fn losing_two_of_three_stores_blocks_elections_until_recovery() {
+    let mut trio = ThreeMembers::start().await;
     trio.stop().await;
     for lost in [1, 2] {
         fs::remove_dir_all(trio.dir(lost)).expect("deleted");
@@ -98,52 +85,39 @@ async fn two_of_three_that_lost_their_stores_elect_nobody_until_an_operator_says
     lost.sort();
     let mut named: Vec<_> = trio.nodes[1..].iter().map(|node| node.local().id()).collect();
     named.sort();
-    assert_eq!(lost, named, "status() says who is missed");
+    assert_eq!(lost, named, "the status names the lost voters");
     let waits = trio.groups[1].execute(1);
     let elected = trio.groups.iter().map(|group| group.when().leader_elected());
     let elected = futures::future::select_all(elected);
     // Three seconds are several times as long as an election takes.
-    quiet(std::time::Duration::from_secs(3), elected).await;
+    assert_pending(std::time::Duration::from_secs(3), elected).await;
 
     soon(trio.groups[0].recover(named)).await.expect("recovered");
     soon(trio.groups[0].when().online()).await;
-    assert_eq!(value(&trio.groups[0]).await, 10, "what the survivor had is in force");
+    assert_eq!(value(&trio.groups[0]).await, 10, "the survivor's state is kept");
     // The command that was waiting meanwhile ends as acknowledged or as failed.
     let sum = if soon(waits).await.is_ok() { 11 } else { 10 };
-    soon(trio.groups[2].execute(1)).await.expect("served again");
+    soon(trio.groups[2].execute(1)).await.expect("the group accepts writes again");
     for group in &trio.groups {
         soon(group.when().online()).await;
         // A weak query could miss a command that another member acknowledged just now.
-        let value: i64 = soon(group.query((), Strong)).await.expect("served").into();
+        let value: i64 = strong_read(group).await.into();
         assert_eq!(value, sum + 1);
     }
-    trio.is_safe().await;
-}
-
-/// All files below a directory that are not empty.
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let mut all = Vec::new();
-    for entry in fs::read_dir(dir).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            all.extend(files(&path));
-        } else if fs::metadata(&path).expect("its size").len() > 0 {
-            all.push(path);
-        }
-    }
-    all
+    trio.wait_until_redundant().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_byte_in_any_file_is_found_and_the_member_refilled() {
-    let mut trio = Trio::start().await;
+async fn a_flipped_byte_in_any_file_is_detected_and_the_member_catches_up() {
+    let mut trio = ThreeMembers::start().await;
     let (at, mut sum) = (2, 10);
-    // The place of the flipped byte in eighths of the file, from the first byte to the last.
+    // The position of the flipped byte, in eighths of the file.
     for place in [0, 1, 3, 4, 6, 8] {
         let before = trio.seat_id(at);
         trio.stop().await;
-        let all = files(&trio.dir(at));
-        assert!(!all.is_empty(), "it has a store");
+        let mut all = files_below(&trio.dir(at));
+        all.retain(|file| fs::metadata(file).expect("its size").len() > 0);
+        assert!(!all.is_empty(), "the member has files");
         for file in &all {
             let mut bytes = fs::read(file).expect("readable");
             let place = (bytes.len() - 1) * place / 8;
@@ -154,11 +128,11 @@ async fn a_flipped_byte_in_any_file_is_found_and_the_member_refilled() {
         let mut notices = trio.groups[at].notices().with_history();
         soon(trio.groups[at].when().online()).await;
         assert_eq!(value(&trio.groups[at]).await, sum, "{place}");
-        soon(trio.groups[at].execute(1)).await.expect("in force");
+        soon(trio.groups[at].execute(1)).await.expect("the command commits");
         sum += 1;
-        assert_ne!(trio.seat_id(at), before, "never adopted: {place}");
+        assert_ne!(trio.seat_id(at), before, "the corrupt store is not reused: {place}");
         let lost = soon(notices.recv()).await;
         assert!(matches!(lost, Ok(Notice::StoreLost(_))), "{place}: {lost:?}");
-        trio.is_safe().await;
+        trio.wait_until_redundant().await;
     }
 }

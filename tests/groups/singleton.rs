@@ -12,11 +12,11 @@ use mosaik::{groups::Index, *};
 
 use crate::{
     common::{discover_all, eventually, nodes, shy, soon},
-    scratch::Scratch,
+    support::TempDir,
 };
 
-/// One member runs the task; when its node ends another one begins it, with a higher number; a task that returns lets the
-/// next member run it.
+/// Only one member runs the task. When its node stops or the task returns, another member starts it
+/// with a higher fencing token.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_member_runs_the_task() {
     let nodes = nodes::<3>().await;
@@ -28,10 +28,10 @@ async fn one_member_runs_the_task() {
             let builder = node.groups().with_key(key).with_founders(3);
             let (me, ended) = (node.local().id(), node.closed());
             let work = builder.singleton(async |fence: Index| {
-                assert_eq!(running.fetch_add(1, SeqCst), 0, "nobody else runs it");
+                assert_eq!(running.fetch_add(1, SeqCst), 0, "no other member runs the task");
                 let _one = Guard(&running);
-                begun.lock().expect("nobody panics").push((me, fence));
-                if begun.lock().expect("nobody panics").len() < 2 {
+                begun.lock().expect("the lock is not poisoned").push((me, fence));
+                if begun.lock().expect("the lock is not poisoned").len() < 2 {
                     std::future::pending::<()>().await;
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -42,16 +42,18 @@ async fn one_member_runs_the_task() {
             }
         })
     });
-    let count = || begun.lock().expect("nobody panics").len();
+    let count = || begun.lock().expect("the lock is not poisoned").len();
     eventually(|| count() == 1).await;
-    let first = begun.lock().expect("nobody panics")[0].0;
-    let at = nodes.iter().position(|node| node.local().id() == first).expect("one of them");
+    let first = begun.lock().expect("the lock is not poisoned")[0].0;
+    let at =
+        nodes.iter().position(|node| node.local().id() == first).expect("a member runs the task");
     soon(nodes[at].shutdown()).await;
     eventually(|| count() == 3).await;
     let results = soon(futures::future::join_all(members)).await;
     let done = results.into_iter().filter(|done| matches!(done, Ok(Some(())))).count();
-    assert_eq!(done, 2, "both others ran it to its end, one after the other");
-    let fences: Vec<Index> = begun.lock().expect("nobody panics").iter().map(|(_, n)| *n).collect();
+    assert_eq!(done, 2, "the other two members ran the task to completion");
+    let fences: Vec<Index> =
+        begun.lock().expect("the lock is not poisoned").iter().map(|(_, n)| *n).collect();
     assert!(fences.is_sorted_by(|a, b| a < b), "{fences:?}");
 }
 
@@ -79,7 +81,7 @@ async fn durable_members_shut_down_one_by_one() {
 
 /// Each of three members leaves as soon as it runs the task. The last one must still get its turn.
 async fn leave_one_by_one(exit: Exit) {
-    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), Scratch::new());
+    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), TempDir::new());
     let mut nodes = Vec::new();
     for name in ["a", "b", "c"] {
         let builder = Network::builder(id).with_data_dir(dirs.path().join(name));
@@ -108,7 +110,7 @@ async fn leave_one_by_one(exit: Exit) {
     assert!(fences.len() == 3 && fences.is_sorted_by(|a, b| a < b), "{fences:?}");
 }
 
-/// Counts a run until it ends, however it does.
+/// Decrements the count of running tasks when it is dropped.
 struct Guard<'a>(&'a AtomicUsize);
 
 impl Drop for Guard<'_> {
@@ -118,12 +120,12 @@ impl Drop for Guard<'_> {
 }
 
 #[tokio::test]
-async fn tokens_rise_although_the_log_ends_with_each_run() {
+async fn fencing_tokens_increase_across_in_memory_runs() {
     let [node] = nodes().await;
     let mut tokens = Vec::new();
     for _ in 0..3 {
         let run = node.groups().singleton(GroupKey::from_secret("report"), async |token| token);
-        tokens.push(soon(run).await.expect("it runs"));
+        tokens.push(soon(run).await.expect("the process runs"));
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }

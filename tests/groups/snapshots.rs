@@ -1,56 +1,49 @@
-//! Snapshots: logs are compacted, and newcomers fetch what the log does not hold any more.
+//! Tests log compaction, and snapshot transfer to new members.
 
 use std::{error::Error, path::Path, time::Duration};
 
 use futures::future::join_all;
 use mosaik::{
     groups::{
-        ApplyContext, Blocked, Image, LogReplaySync, SnapshotMachine, SnapshotSync, StateMachine,
-        StateSync,
+        ApplyContext, Blocked, Image, LogReplaySync, SnapshotMachine, StateMachine, StateSync,
     },
     *,
 };
 
 use crate::{
-    common::{discover_all, shy, soon},
-    fragile::Full,
-    scratch::Scratch,
+    common::{
+        counter::{machine, member, online},
+        discover_all, numbered_node, numbered_nodes, soon, strong_read,
+    },
+    groups::fault_injection::DiskFaults,
+    support::TempDir,
 };
 
-/// Adds numbers; the text in its commands fills the log.
+/// A state machine that adds numbers. Its commands carry text to fill the log.
 #[derive(Clone, Debug, Default)]
 struct Sum {
     total: u64,
     commands: u64,
     /// Bytes that make the snapshots large.
-    ballast: Vec<u8>,
+    padding: Vec<u8>,
 }
 
 impl StateMachine for Sum {
-    /// The second part is text because that decodes at once.
+    /// A number and padding. The padding is a string because that decodes quickly.
     type Command = (u64, String);
-    type Query = ();
     type QueryResult = (u64, u64);
-    type StateSync = SnapshotSync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        id!("a sum with snapshots")
-    }
+    machine!(SnapshotSync, "a sum with snapshots");
 
     fn apply(&mut self, (by, load): (u64, String), _: &dyn ApplyContext) {
         self.total += by;
         self.commands += 1;
-        self.ballast.resize(3_000_000, 7);
-        let at = self.commands as usize * 1_000 % self.ballast.len();
-        self.ballast[at] = load.len() as u8;
+        self.padding.resize(3_000_000, 7);
+        let at = self.commands as usize * 1_000 % self.padding.len();
+        self.padding[at] = load.len() as u8;
     }
 
     fn query(&self, (): ()) -> (u64, u64) {
         (self.total, self.commands)
-    }
-
-    fn state_sync(&self) -> Self::StateSync {
-        SnapshotSync::default()
     }
 
     fn fresh(&self) -> Option<Self> {
@@ -58,7 +51,7 @@ impl StateMachine for Sum {
     }
 
     fn digest(&self) -> Option<Digest> {
-        Some(Digest::from_parts(&[&self.total.to_be_bytes()[..], &self.ballast]))
+        Some(Digest::from_parts(&[&self.total.to_be_bytes()[..], &self.padding]))
     }
 }
 
@@ -68,26 +61,20 @@ impl SnapshotMachine for Sum {
         Image::later(move |bytes| {
             bytes.extend(frozen.total.to_be_bytes());
             bytes.extend(frozen.commands.to_be_bytes());
-            bytes.extend(frozen.ballast);
+            bytes.extend(frozen.padding);
         })
     }
 
     fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let (total, rest) = bytes.split_first_chunk().ok_or("too short")?;
-        let (commands, ballast) = rest.split_first_chunk().ok_or("too short")?;
+        let (commands, padding) = rest.split_first_chunk().ok_or("too short")?;
         let (total, commands) = (u64::from_be_bytes(*total), u64::from_be_bytes(*commands));
-        Ok(Self { total, commands, ballast: ballast.to_vec() })
+        Ok(Self { total, commands, padding: padding.to_vec() })
     }
 }
 
-async fn node(id: NetworkId, name: u8) -> Network {
-    let key = SecretKey::from_bytes(&[name; 32]);
-    let builder = Network::builder(id).with_secret_key(key).with_discovery(shy());
-    soon(builder.build()).await.expect("a node")
-}
-
 fn join(node: &Network, key: GroupKey, dir: Option<&Path>) -> Group<Sum> {
-    let builder = node.groups().with_key(key).with_state_machine(Sum::default());
+    let builder = member(node, key, Sum::default());
     match dir {
         Some(dir) => builder.with_data_dir(dir).join(),
         None => builder.join(),
@@ -98,31 +85,30 @@ fn join(node: &Network, key: GroupKey, dir: Option<&Path>) -> Group<Sum> {
 async fn fill(group: &Group<Sum>) {
     for _ in 0..15 {
         let commands = (0..16).map(|by| (by, "x".repeat(200_000 + by as usize)));
-        soon(group.execute_many(commands)).await.expect("in force");
+        soon(group.execute_many(commands)).await.expect("the command commits");
     }
 }
 
 async fn applied(group: &Group<Sum>, commands: u64) -> (u64, u64) {
     soon(group.when().committed().reaches(commands)).await;
-    soon(group.query((), Weak)).await.expect("weak queries need nobody").into()
+    soon(group.query((), Weak)).await.expect("weak queries are local").into()
 }
 
-/// GRP-43: a newcomer gets the snapshot from members in memory that hold it, and the log after it.
+/// GRP-43: a new member fetches a snapshot from in-memory members, then the log after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newcomer_fetches_a_snapshot() {
+async fn a_new_member_fetches_a_snapshot() {
     let (id, key) = (NetworkId::random(), GroupKey::random());
-    let mut nodes = join_all((1..=3).map(|name| node(id, name))).await;
-    discover_all(&nodes).await;
+    let mut nodes = numbered_nodes(id, 3).await;
     let mut groups: Vec<_> = nodes.iter().map(|node| join(node, key, None)).collect();
     soon(groups[0].when().online()).await;
     fill(&groups[0]).await;
     let expected = applied(&groups[0], 240).await;
     assert_eq!(expected, (15 * 120, 240));
-    nodes.push(node(id, 4).await);
+    nodes.push(numbered_node(id, 4).await);
     discover_all(&nodes).await;
     groups.push(join(&nodes[3], key, None));
     assert_eq!(applied(&groups[3], 240).await, expected);
-    soon(groups[3].execute((5, String::new()))).await.expect("it writes");
+    soon(groups[3].execute((5, String::new()))).await.expect("the new member can write");
     for group in &groups {
         assert_eq!(applied(group, 241).await, (15 * 120 + 5, 241));
     }
@@ -131,15 +117,17 @@ async fn a_newcomer_fetches_a_snapshot() {
 /// GRP-41: a compacted store is restored after a restart, and each command is applied once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_store_is_restored() {
-    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), Scratch::new());
+    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), TempDir::new());
     let dir = |name: u8| dirs.path().join(name.to_string());
+    let start = async || {
+        let nodes = numbered_nodes(id, 3).await;
+        let groups = [1, 2, 3].map(|n| join(&nodes[usize::from(n) - 1], key, Some(&dir(n))));
+        (nodes, groups)
+    };
     for round in 1..=2 {
-        let nodes = join_all((1..=3).map(|name| node(id, name))).await;
-        discover_all(&nodes).await;
-        let groups: Vec<_> =
-            nodes.iter().zip(1..).map(|(node, name)| join(node, key, Some(&dir(name)))).collect();
-        join_all(groups.iter().map(|group| soon(group.when().online()))).await;
-        let before: (u64, u64) = soon(groups[1].query((), Strong)).await.expect("served").into();
+        let (nodes, groups) = start().await;
+        online(&groups).await;
+        let before: (u64, u64) = strong_read(&groups[1]).await.into();
         assert_eq!(before, ((round - 1) * 15 * 120, (round - 1) * 240));
         fill(&groups[1]).await;
         for group in &groups {
@@ -150,30 +138,23 @@ async fn a_compacted_store_is_restored() {
     }
     // The member whose directory was lost fetches a snapshot.
     std::fs::remove_dir_all(dir(2)).expect("deleted");
-    let nodes = join_all((1..=3).map(|name| node(id, name))).await;
-    discover_all(&nodes).await;
-    let groups: Vec<_> =
-        nodes.iter().zip(1..).map(|(node, name)| join(node, key, Some(&dir(name)))).collect();
+    let (_nodes, groups) = start().await;
     assert_eq!(applied(&groups[1], 480).await, (2 * 15 * 120, 480));
-    soon(groups[1].execute((1, String::new()))).await.expect("it writes");
+    soon(groups[1].execute((1, String::new()))).await.expect("the new member can write");
     for group in &groups {
         assert_eq!(applied(group, 481).await, (2 * 15 * 120 + 1, 481));
     }
 }
 
-/// GRP-41: a store that has no room for a snapshot keeps its log; the group does not notice.
+/// GRP-41: a store that cannot write a snapshot keeps its log, and the group is unaffected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_refuses_snapshots_keeps_its_log() {
-    let (id, key, full) = (NetworkId::random(), GroupKey::random(), Full::default());
-    let mut nodes = join_all((1..=3).map(|name| node(id, name))).await;
-    discover_all(&nodes).await;
+    let (id, key, full) = (NetworkId::random(), GroupKey::random(), DiskFaults::default());
+    let mut nodes = numbered_nodes(id, 3).await;
     full.refuse_snapshots(true);
     let groups: Vec<_> = nodes
         .iter()
-        .map(|node| {
-            let builder = node.groups().with_key(key).with_state_machine(Sum::default());
-            builder.with_log_storage(full.store()).join()
-        })
+        .map(|node| member(node, key, Sum::default()).with_log_storage(full.store()).join())
         .collect();
     soon(groups[0].when().online()).await;
     fill(&groups[0]).await;
@@ -186,17 +167,17 @@ async fn a_store_that_refuses_snapshots_keeps_its_log() {
     // Once there is room again the next snapshot is kept, and a newcomer gets it.
     full.refuse_snapshots(false);
     fill(&groups[2]).await;
-    nodes.push(node(id, 4).await);
+    nodes.push(numbered_node(id, 4).await);
     discover_all(&nodes).await;
     let group = join(&nodes[3], key, None);
     assert_eq!(applied(&group, 720).await, (3 * 15 * 120, 720));
 }
 
-/// The machine of [`Sum`] in a program that has no snapshots of it, or cannot read them.
+/// An older version of [`Sum`], which either does not support snapshots or cannot read them.
 #[derive(Clone, Debug, Default)]
 struct Older<const SNAPSHOTS: bool>(Sum);
 
-/// State sync of the older program.
+/// The `StateSync` implementation of the older version.
 #[derive(Clone, Copy, Debug)]
 struct OlderSync<const SNAPSHOTS: bool>;
 
@@ -234,10 +215,9 @@ impl<const SNAPSHOTS: bool> StateMachine for Older<SNAPSHOTS> {
     }
 }
 
-/// Joins with another program, and returns why that member does not go on.
+/// Joins with a different state machine, and returns the reason why the member is blocked.
 async fn blocked<M: StateMachine>(node: &Network, key: GroupKey, machine: M, dir: &Path) -> String {
-    let builder = node.groups().with_key(key).with_state_machine(machine);
-    let group = builder.with_data_dir(dir).join();
+    let group = member(node, key, machine).with_data_dir(dir).join();
     let why = group.when().status_is(|status| match &status.blocked {
         Some(why @ (Blocked::Snapshot(_) | Blocked::StoreFailed(_))) => Some(why.to_string()),
         _ => None,
@@ -247,18 +227,17 @@ async fn blocked<M: StateMachine>(node: &Network, key: GroupKey, machine: M, dir
     why
 }
 
-/// GRP-59: a machine that cannot restore the snapshot it needs is told why, be it fetched or in its
-/// own store. What is stored stays for a program that can.
+/// GRP-59: a member reports why it cannot restore a fetched or stored snapshot, and keeps its data
+/// for a version that can.
 #[tokio::test(flavor = "multi_thread")]
-async fn grp_59_who_cannot_restore_a_snapshot_says_so() {
-    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), Scratch::new());
+async fn grp_59_a_member_reports_a_snapshot_that_it_cannot_restore() {
+    let (id, key, dirs) = (NetworkId::random(), GroupKey::random(), TempDir::new());
     let (full, late) = (dirs.path().join("full"), dirs.path().join("late"));
-    let nodes = join_all((1..=2).map(|name| node(id, name))).await;
-    discover_all(&nodes).await;
+    let nodes = numbered_nodes(id, 2).await;
     let group = join(&nodes[0], key, Some(&full));
     fill(&group).await;
     let why = blocked(&nodes[1], key, Older::<false>::default(), &late).await;
-    assert!(why.contains("its state machine has no snapshots"), "{why}");
+    assert!(why.contains("its state machine does not support snapshots"), "{why}");
     let why = blocked(&nodes[1], key, Older::<true>::default(), &late).await;
     assert!(why.contains("this program is too old for it"), "{why}");
     let expected = applied(&group, 240).await;
@@ -272,7 +251,7 @@ async fn grp_59_who_cannot_restore_a_snapshot_says_so() {
 
 /// The configuration of mosaik 0.4 still compiles.
 #[test]
-fn replaying_the_log_is_configured_as_before() {
+fn the_log_replay_configuration_of_0_4_compiles() {
     struct Nothing;
     impl StateMachine for Nothing {
         type Command = u8;

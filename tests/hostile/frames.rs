@@ -1,5 +1,5 @@
-//! Admitted peers that break the protocol: on the control channel it ends their link, on a stream
-//! channel that channel (WIRE-08), and other peers notice nothing.
+//! Tests protocol violations by admitted peers. One on the control channel closes the link, one on
+//! a stream channel closes that channel (WIRE-08), and other peers are unaffected.
 
 use mosaik::{
     network::LinkLimits,
@@ -14,7 +14,7 @@ use mosaik::{
 
 use crate::{
     common::{Data2, eventually, soon},
-    peers::{
+    hostile::peers::{
         CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
         entries::item,
         memory,
@@ -28,10 +28,10 @@ const CREDIT: u8 = 2;
 const ACCEPT: u8 = 3;
 const ITEMS_OF_STREAM: u8 = 4;
 
-/// A wrong frame: its name, and its bytes.
+/// An invalid frame: its description and its bytes.
 type Case = (String, Vec<u8>);
 
-/// A well-formed payload of each kind of the control channel, and the limit of the kind.
+/// Returns a valid payload and the size limit for each kind of control frame.
 fn control_frames(me: &Hostile) -> Vec<(u8, Vec<u8>, u32)> {
     let version = PeerEntryVersion { incarnation: 7, counter: 7 };
     let other = SecretKey::generate().public();
@@ -79,7 +79,7 @@ fn wrong_control_frames(me: &Hostile) -> Vec<Case> {
     cases
 }
 
-/// WIRE-03, WIRE-04, DISC-22: any wrong control frame ends the link, and is counted.
+/// WIRE-03, WIRE-04, DISC-22: any invalid control frame closes the link and is counted.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_control_frames_end_the_link() {
     let victim = Victim::new().await;
@@ -100,7 +100,7 @@ async fn wrong_control_frames_end_the_link() {
     victim.was_undisturbed().await;
 }
 
-/// WIRE-01: a further channel is a stream or a group, or the end of the link.
+/// WIRE-01: a channel with an invalid protocol byte closes the link.
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_of_no_protocol_end_the_link() {
     let victim = Victim::new().await;
@@ -114,7 +114,7 @@ async fn channels_of_no_protocol_end_the_link() {
     victim.was_undisturbed().await;
 }
 
-/// Wrong frames of a consumer, each with the code that ends its channel.
+/// Returns invalid consumer frames, each with the expected close code.
 fn wrong_consumers(stream: &StreamId) -> Vec<(Case, CloseCode)> {
     let violation = CloseCode::PROTOCOL_VIOLATION;
     let good = subscribe(stream);
@@ -154,8 +154,8 @@ fn wrong_consumers(stream: &StreamId) -> Vec<(Case, CloseCode)> {
     cases.into_iter().map(|(what, bytes, code)| ((what.into(), bytes), code)).collect()
 }
 
-/// STR-03, STR-05, STR-17: a wrong subscription ends with its code; the link and other
-/// subscriptions stay.
+/// STR-03, STR-05, STR-17: an invalid subscription is closed with the right code, while the link
+/// and other subscriptions stay open.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_consumers_lose_their_channel() {
     let victim = Victim::new().await;
@@ -170,7 +170,7 @@ async fn wrong_consumers_lose_their_channel() {
         let expected = before + u64::from(code == CloseCode::PROTOCOL_VIOLATION);
         assert_eq!(counted(&victim.node, name, ""), expected, "{what}");
     }
-    // A position in the producer's own incarnation that it never reached.
+    // Resume from a sequence number that the producer has never reached.
     let mut channel = raw.stream(&subscribe(&stream)).await;
     let accepted = channel.next().await.expect("accepted");
     let (incarnation, ..): (u64, u64, u8) = wire::decode(&accepted.payload).expect("a position");
@@ -194,7 +194,7 @@ fn items(first: u64, count: u32, batch: &[u8]) -> Vec<u8> {
     frame(ITEMS_OF_STREAM, &payload)
 }
 
-/// Wrong frames of a producer.
+/// Returns invalid producer frames.
 fn wrong_producers() -> Vec<Case> {
     let then = |rest: Vec<u8>| [accept(5, 10), rest].concat();
     let long = [&[0x80, 0, 0xff, 0xff][..], &[7; 0xffff]].concat();
@@ -232,8 +232,8 @@ fn wrong_producers() -> Vec<Case> {
     cases.into_iter().map(|(what, bytes)| (what.into(), bytes)).collect()
 }
 
-/// STR-05, STR-09, STR-14, STR-17: a wrong producer loses its channel; a good one of the same
-/// stream is followed all the while.
+/// STR-05, STR-09, STR-14, STR-17: a misbehaving producer's channel is closed, while a correct
+/// producer of the same stream stays connected.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_producers_lose_their_channel() {
     let victim = Victim::new().await;
@@ -265,7 +265,7 @@ async fn wrong_producers_lose_their_channel() {
     victim.was_undisturbed().await;
 }
 
-/// STR-09: the largest numbers that the wire can carry, from a producer that keeps to the rules.
+/// STR-09: a consumer handles the largest sequence numbers that the wire format allows.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_numbers_are_only_numbers() {
     let victim = Victim::new().await;
@@ -290,7 +290,8 @@ async fn the_largest_numbers_are_only_numbers() {
     victim.was_undisturbed().await;
 }
 
-/// LINK-10, LINK-15: limits for channels without a first byte, and for channels in all.
+/// LINK-10, LINK-15: channels are refused above the total limit, and above the limit on those
+/// without a protocol byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn channels_above_the_limits_are_refused() {
     let limits =

@@ -1,4 +1,4 @@
-//! Peers that are wrong, silent or endless before they are admitted. A key is proved in all cases.
+//! Tests authenticated peers that send invalid data, stay silent or stall before they are admitted.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use mosaik::{
 };
 
 use crate::{
-    common::{eventually, soon, within},
-    peers::{
+    common::{eventually, soon},
+    hostile::peers::{
         CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
         counts::refused,
         entries::{Fields, hello, wall},
@@ -28,10 +28,12 @@ use crate::{
     },
 };
 
-/// A way to introduce oneself: its name, the bytes of the first channel, and the code that ends it.
+/// An invalid handshake: its description, the bytes of its first channel, and the expected close
+/// code.
 type Introduction = (&'static str, Vec<u8>, CloseCode);
 
-/// Wrong hellos, and first frames that are none (LINK-01, LINK-03, WIRE-01, WIRE-03, WIRE-04).
+/// Returns invalid hellos, and first frames that are not hellos (LINK-01, LINK-03, WIRE-01,
+/// WIRE-03, WIRE-04).
 fn introductions(me: &Hostile) -> Vec<Introduction> {
     let (network, key, entry) = (me.network, &me.key, me.entry());
     let with = |first: u8, rest: Vec<u8>| [vec![first], rest].concat();
@@ -110,13 +112,14 @@ fn reason(code: CloseCode) -> &'static str {
     }
 }
 
-/// Every wrong introduction is refused with its code, counted under its reason, and unknown to the
-/// catalog.
+/// Every invalid handshake is refused with the right code, is counted under its reason, and adds
+/// nothing to the catalog.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_introductions_are_refused_with_their_code() {
-    let victim = Victim::with(hasty()).await;
+    let victim = Victim::new().await;
     let me = Hostile::new(*victim.node.network_id());
     for (what, bytes, code) in introductions(&me) {
+        victim.expect_timeout(code == CloseCode::TIMEOUT);
         let before = refused(&victim.node, reason(code));
         let raw = me.connect(&victim.node).await;
         let mut control = raw.open_silent().await;
@@ -125,11 +128,13 @@ async fn wrong_introductions_are_refused_with_their_code() {
         assert_eq!(refused(&victim.node, reason(code)), before + 1, "{what}");
         assert!(victim.node.discovery().catalog().get(&me.id()).is_none(), "{what}");
     }
+    victim.expect_timeout(true);
     let before = refused(&victim.node, "timeout");
     let mute = me.connect(&victim.node).await;
     assert_eq!(mute.closed().await, CloseCode::TIMEOUT);
     assert_eq!(refused(&victim.node, "timeout"), before + 1);
     // The same peer is admitted once it behaves.
+    victim.expect_timeout(false);
     let (raw, _control) = me.join(&victim.node).await;
     eventually(|| victim.node.discovery().catalog().get(&me.id()).is_some()).await;
     raw.close();
@@ -166,17 +171,22 @@ async fn a_hello_byte_by_byte_is_a_hello() {
     victim.was_undisturbed().await;
 }
 
-/// An announced hello that trickles holds only the bytes that were sent, and not for long.
+/// A hello that arrives too slowly uses memory only for the bytes received, and times out.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hello_that_trickles_costs_what_it_sends() {
     let victim = Victim::with(hasty()).await;
     let before = memory();
     let peers: Vec<_> = (0..100).map(|_| Hostile::new(*victim.node.network_id())).collect();
+    // TLS handshakes take turns. A hundred at once would not finish within the timeout.
+    let turn = tokio::sync::Mutex::new(());
     let trickles = peers.iter().map(|me| async {
-        let raw = me.connect(&victim.node).await;
+        let raw = {
+            let _turn = turn.lock().await;
+            me.connect(&victim.node).await
+        };
         let mut control = raw.open(CONTROL).await;
         control.send(&announced(HELLO, limits::HELLO_BYTES)).await;
-        for _ in 0..20 {
+        for _ in 0..30 {
             control.send(&[0]).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -195,7 +205,7 @@ async fn a_hello_that_trickles_costs_what_it_sends() {
     victim.was_undisturbed().await;
 }
 
-/// DISC-04: an entry from the future admits a link but not the entry.
+/// DISC-04: a peer with a future-dated entry gets a link, but its entry is rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_comes_from_the_future_is_linked_and_not_believed() {
     let victim = Victim::new().await;
@@ -209,10 +219,10 @@ async fn who_comes_from_the_future_is_linked_and_not_believed() {
     victim.was_undisturbed().await;
 }
 
-/// Wrong answers to a dial are refused like wrong introductions (LINK-01, LINK-02).
+/// Invalid responses to a dial are refused like invalid incoming handshakes (LINK-01, LINK-02).
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_answers_are_refused_with_their_code() {
-    let victim = Victim::with(hasty()).await;
+    let victim = Victim::new().await;
     let network = *victim.node.network_id();
     for n in 0.. {
         // A new key each time, because no peer is dialled again at once.
@@ -228,6 +238,7 @@ async fn wrong_answers_are_refused_with_their_code() {
             "no protocol of ours" => CloseCode::TIMEOUT,
             _ => code,
         };
+        victim.expect_timeout(code == CloseCode::TIMEOUT);
         let before = refused(&victim.node, reason(code));
         let addr = discovery::EndpointAddr::new(me.id(), me.transport.local_addrs());
         victim.node.discovery().dial(addr).await;
@@ -246,10 +257,11 @@ async fn wrong_answers_are_refused_with_their_code() {
     victim.was_undisturbed().await;
 }
 
-/// LINK-16: TLS handshakes that never finish, from more sockets than one source has seats.
+/// LINK-16: stalled TLS handshakes from one source, beyond its limit, do not lock out other
+/// sources.
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_never_end_leave_room_for_others() {
-    let limits = LinkLimits { handshakes: 32, ..hasty() };
+    let limits = LinkLimits { handshakes: 32, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
     let to = victim.node.local().addr();
     let target =
@@ -274,18 +286,28 @@ async fn handshakes_that_never_end_leave_room_for_others() {
         relay.send_to(packet, target).await.expect("sent");
     }
     eventually(|| refused(&victim.node, "busy") >= 32).await;
-    // Another address gets a seat at once, this one when the first handshakes have timed out.
+    // Another address gets a handshake slot immediately, and this one after the first handshakes
+    // time out.
     let elsewhere = Hostile::bound(*victim.node.network_id(), [127, 0, 0, 2]);
     elsewhere.join(&victim.node).await;
     eventually(|| refused(&victim.node, "timeout") >= 16).await;
+    // Later packets of the burst may have taken the slots that became free.
+    soon(async {
+        while let Err(error) = me.try_connect(&victim.node).await {
+            assert_eq!(error, DialError::Closed(CloseCode::BUSY));
+            tokio::time::sleep(limits::REDIAL_MIN).await;
+        }
+    })
+    .await;
     me.join(&victim.node).await;
     victim.was_undisturbed().await;
 }
 
-/// With TLS finished and no hello, an address has half of the seats until they time out.
+/// An address that completes TLS but sends no hello holds at most half of the handshake slots,
+/// until they time out.
 #[tokio::test(flavor = "multi_thread")]
 async fn links_without_a_hello_leave_room_for_others() {
-    let wait = Duration::from_secs(2);
+    let wait = mosaik_testkit::scaled(Duration::from_secs(10));
     let limits = LinkLimits { handshakes: 32, handshake_timeout: wait, ..LinkLimits::default() };
     let victim = Victim::with(limits).await;
     let network = *victim.node.network_id();
@@ -302,6 +324,6 @@ async fn links_without_a_hello_leave_room_for_others() {
     for raw in &mute {
         assert_eq!(raw.closed().await, CloseCode::TIMEOUT);
     }
-    within(wait, Hostile::new(network).join(&victim.node)).await;
+    soon(Hostile::new(network).join(&victim.node)).await;
     victim.was_undisturbed().await;
 }

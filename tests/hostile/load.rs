@@ -2,12 +2,12 @@
 //! same for longer and more often, and print what it cost:
 //!
 //! ```text
-//! cargo test --release --test hostile load -- --ignored --nocapture --test-threads=1
+//! cargo test --release --test all hostile::load -- --ignored --nocapture --test-threads=1
 //! ```
 
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all, stream};
 use mosaik::{
     network::LinkLimits,
     proto::{discovery::frames, limits},
@@ -15,14 +15,15 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Data2, eventually, eventually_within, node, shy, soon, within},
-    peers::{
+    common::{Data2, eventually, node, shy, soon},
+    hostile::peers::{
         Hostile, Victim, counted,
         counts::refused,
         crowd::Crowd,
         memory,
         peer::{accept, announced, subscribe},
         report,
+        victim::patient,
     },
     support::alone::in_own_process,
 };
@@ -34,7 +35,15 @@ async fn forgets(victim: &Victim, links: usize) {
         let catalog = victim.node.discovery().catalog();
         catalog.signed_peers().filter(|peer| catalog.rtt(&peer.id()).is_some()).count()
     };
-    eventually_within(Duration::from_secs(30), || linked() == links).await;
+    eventually(|| linked() == links).await;
+}
+
+/// Checks that the victim has rejected no hello. Failed TLS handshakes are not checked, because they
+/// include the attempts that the honest peer abandons when it dials several addresses at once.
+fn assert_no_hello_rejected(victim: &Victim) {
+    for reason in ["different_network", "not_admitted", "protocol_violation", "version_mismatch"] {
+        assert_eq!(refused(&victim.node, reason), 0, "refused as {reason}");
+    }
 }
 
 /// Lets fresh keys connect, be admitted and drop, one after the other from several tasks.
@@ -56,6 +65,7 @@ async fn connect_and_drop(count: usize, limit: Duration) {
     println!("{made} fresh keys connected, were admitted and dropped in {:?}", start.elapsed());
     report("connect and drop", before);
     assert!(made > 0 && (made == count / 8 * 8 || start.elapsed() >= limit));
+    assert_no_hello_rejected(&victim);
     forgets(&victim, 1).await;
     victim.was_undisturbed().await;
 }
@@ -66,7 +76,7 @@ async fn some_fresh_keys_connect_and_drop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ten seconds of load: see above"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn as_many_fresh_keys_as_possible_in_ten_seconds() {
     connect_and_drop(10_000, Duration::from_secs(10)).await;
 }
@@ -74,7 +84,7 @@ async fn as_many_fresh_keys_as_possible_in_ten_seconds() {
 /// LINK-10: fresh keys connect and stay. Those above the limit are refused; the honest peer keeps
 /// its link, and the node still dials.
 async fn fill_the_links(links: usize, crowd: usize) {
-    let victim = Victim::with(LinkLimits { links, ..LinkLimits::default() }).await;
+    let victim = Victim::with(LinkLimits { links, ..patient() }).await;
     let (before, start) = (memory(), Instant::now());
     let strangers = Crowd::new(&victim.node);
     let (mut stay, mut busy) = (Vec::new(), 0);
@@ -111,39 +121,70 @@ async fn a_few_links_are_filled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a thousand links: see above"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn all_links_are_filled() {
     fill_the_links(limits::LINKS, 1_500).await;
 }
 
-/// LINK-16: three hundred peers at once from one address are more than it has seats for. All get
-/// in, some of them when they try again as nodes do.
+/// LINK-16: peers from one address are refused as busy while its handshake permits are taken, and
+/// all are admitted as permits are released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_hundred_of_one_address_get_in() {
-    // Unoptimised and beside other tests, so many handshakes may take longer than the default allows.
-    let handshake_timeout = limits::HANDSHAKE_TIMEOUT_MOST;
-    let victim = Victim::with(LinkLimits { handshake_timeout, ..LinkLimits::default() }).await;
-    let (crowd, start) = (Crowd::new(&victim.node), Instant::now());
-    let joins = (0..300).map(|_| async {
-        let mut refused = 0;
-        loop {
-            match crowd.join().await {
-                Ok(connection) => return (connection, refused),
-                Err(code) => assert_eq!(code, Some(CloseCode::BUSY)),
-            }
-            refused += 1;
-            tokio::time::sleep(limits::REDIAL_MIN).await;
+    const PERMITS: usize = 32;
+    let victim = Victim::with(LinkLimits { handshakes_per_ip: PERMITS, ..patient() }).await;
+    let crowd = Crowd::new(&victim.node);
+    let mut waiting = Vec::new();
+    for _ in 0..PERMITS {
+        waiting.push(crowd.connect().await.expect("a permit"));
+    }
+    for _ in 0..PERMITS {
+        assert_eq!(crowd.connect().await.err(), Some(Some(CloseCode::BUSY)));
+    }
+    let mut admitted = Vec::new();
+    for peer in waiting {
+        admitted.push(crowd.say_hello(peer).await.expect("admitted"));
+    }
+    // The peers share this process with the node. Without optimization, all their handshakes at once
+    // could keep a connection silent for longer than the idle timeout.
+    let joins = stream::iter(PERMITS..300).map(|_| join_with_retries(&crowd));
+    admitted.extend(joins.buffer_unordered(4).map(|(link, _)| link).collect::<Vec<_>>().await);
+    assert_no_hello_rejected(&victim);
+    drop(admitted);
+    crowd.close();
+    victim.was_undisturbed().await;
+}
+
+/// Joins, and retries as a node does when refused as busy. Also returns the number of refusals.
+async fn join_with_retries(crowd: &Crowd) -> (quinn::Connection, usize) {
+    let mut refused = 0;
+    loop {
+        match crowd.join().await {
+            Ok(connection) => return (connection, refused),
+            Err(code) => assert_eq!(code, Some(CloseCode::BUSY)),
         }
-    });
-    let in_time = within(Duration::from_secs(20), join_all(joins)).await;
+        refused += 1;
+        tokio::time::sleep(limits::REDIAL_MIN).await;
+    }
+}
+
+/// LINK-16: three hundred simultaneous peers from one address exceed its default handshake limit.
+/// All are admitted, some after retrying.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: `cargo xtask stress` runs it"]
+async fn three_hundred_of_one_address_get_in_at_once() {
+    let victim = Victim::with(patient()).await;
+    let (crowd, start) = (Crowd::new(&victim.node), Instant::now());
+    let joins = (0..300).map(|_| join_with_retries(&crowd));
+    let in_time = soon(join_all(joins)).await;
     let refused: usize = in_time.iter().map(|(_, refused)| refused).sum();
     println!("300 are in after {:?}, {refused} times refused", start.elapsed());
+    assert_no_hello_rejected(&victim);
     drop(in_time);
     crowd.close();
     victim.was_undisturbed().await;
 }
 
-/// Ends subscriptions as soon as they begin. No seat of `max_consumers` may be lost or won.
+/// Opens and immediately closes subscriptions, and checks that `max_consumers` stays exact.
 async fn subscribe_and_drop(count: usize) {
     let victim = Victim::new().await;
     let network = *victim.node.network_id();
@@ -171,7 +212,7 @@ async fn subscribe_and_drop(count: usize) {
     report("subscribe and drop", before);
     assert!(most <= 2, "{most} consumers of two");
     eventually(|| producer.consumers().count() == 1).await;
-    // Exactly one seat is free.
+    // Exactly one consumer slot is free.
     let mut first = raw.stream(&subscription).await;
     assert_eq!(first.next().await.expect("a seat").kind, 3);
     let mut second = raw.stream(&subscription).await;
@@ -186,7 +227,7 @@ async fn a_thousand_subscriptions_are_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ten thousand subscriptions: see above"]
+#[ignore = "long: `cargo xtask stress` runs it"]
 async fn ten_thousand_subscriptions_are_dropped() {
     subscribe_and_drop(10_000).await;
 }

@@ -1,9 +1,4 @@
-//! Hostile peers, one at a time and in numbers.
-
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../support/mod.rs"]
-mod support;
+//! Integration tests with malicious peers, alone and in large numbers.
 
 mod forged;
 mod frames;

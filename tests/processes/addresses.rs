@@ -1,4 +1,4 @@
-//! Addresses that nodes announce and dial, on hosts made for one test: network namespaces.
+//! Tests the addresses that nodes advertise and dial, each test in its own network namespace.
 
 use std::{
     collections::BTreeSet,
@@ -13,24 +13,26 @@ use mosaik::*;
 
 use crate::{
     common::{eventually, shy, soon},
-    support::alone::on_own_host,
+    support::alone::in_own_namespace,
 };
 
 const VETH: &str = "ip link set lo up && ip link add a0 type veth peer name b0 && \
                     ip link set a0 up && ip link set b0 up";
 
-/// Runs a test of this file on a host of its own; see [`on_own_host`].
-fn alone(test: &str, setup: &str) -> bool {
-    on_own_host(module_path!(), test, setup)
+/// Runs a test of this file in its own network namespace; see [`in_own_namespace`].
+fn in_namespace(test: &str, setup: &str) -> bool {
+    in_own_namespace(module_path!(), test, setup)
 }
 
 fn ip(args: &str) {
-    assert!(Command::new("ip").args(args.split(' ')).status().expect("it is there").success());
+    assert!(
+        Command::new("ip").args(args.split(' ')).status().expect("`ip` is installed").success()
+    );
 }
 
 #[tokio::test]
 async fn announced_addresses_follow_the_interfaces() {
-    if !alone("announced_addresses_follow_the_interfaces", VETH) {
+    if !in_namespace("announced_addresses_follow_the_interfaces", VETH) {
         return;
     }
     let outside: SocketAddr = "192.0.2.7:4433".parse().expect("an address");
@@ -46,7 +48,7 @@ async fn announced_addresses_follow_the_interfaces() {
     assert!(node.local().addr().addrs.contains(&outside));
 }
 
-/// The address of `a0` that only works with its scope, once the system has tried it out.
+/// Returns the link-local address of `a0`, once duplicate address detection has finished.
 async fn link_local(port: u16) -> SocketAddr {
     let mut found = None;
     eventually(|| {
@@ -63,13 +65,13 @@ async fn link_local(port: u16) -> SocketAddr {
         found.is_some()
     })
     .await;
-    found.expect("just seen")
+    found.expect("the value was present a moment ago")
 }
 
 #[tokio::test]
 async fn an_address_with_a_scope_is_dialled() {
     let setup = format!("test -e /proc/net/if_inet6 && {VETH}");
-    if !alone("an_address_with_a_scope_is_dialled", &setup) {
+    if !in_namespace("an_address_with_a_scope_is_dialled", &setup) {
         return;
     }
     let at = link_local(9_000).await;
@@ -85,14 +87,20 @@ async fn an_address_with_a_scope_is_dialled() {
         let dialler = dialler.build().await.expect("a node");
         let met = soon(dialler.discovery().sync_with((listener.local().id(), at))).await;
         assert_eq!(met, Ok(()), "dialled {at}");
-        assert!(!dialler.local().addr().to_string().contains('%'), "a scope is for nobody else");
+        assert!(
+            !dialler.local().addr().to_string().contains('%'),
+            "addresses with a scope are not advertised"
+        );
     }
 }
 
-/// A process without descriptors can still dial with the sockets that it has.
+/// A process that is out of file descriptors can still dial with its existing sockets.
 #[tokio::test]
-async fn who_is_out_of_descriptors_still_dials() {
-    if !alone("who_is_out_of_descriptors_still_dials", "ip link set lo up && ulimit -n 256") {
+async fn a_node_without_free_file_descriptors_still_dials() {
+    if !in_namespace(
+        "a_node_without_free_file_descriptors_still_dials",
+        "ip link set lo up && ulimit -n 256",
+    ) {
         return;
     }
     let [a, b] = [0; 2].map(|_| Network::builder("files").with_discovery(shy()).build());
@@ -115,25 +123,25 @@ async fn a_port_is_free_when_its_node_has_shut_down() {
     for _ in 0..30 {
         let node = build(at).build().await.expect("the port is free");
         at = *node.local().addr().addrs.first().expect("it is bound");
-        soon(node.discovery().sync_with(other.local().addr())).await.expect("they meet");
+        soon(node.discovery().sync_with(other.local().addr())).await.expect("the nodes connect");
         soon(node.shutdown()).await;
     }
 }
 
 #[tokio::test]
-async fn a_port_that_is_being_given_back_is_waited_for() {
+async fn a_node_waits_for_a_port_that_is_being_released() {
     let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
     let at = held.local_addr().expect("bound");
     let build = Network::builder("given-back").with_addresses([at]).with_discovery(shy()).build();
     let mut build = pin!(build);
-    assert!((&mut build).now_or_never().is_none(), "somebody has the port");
+    assert!((&mut build).now_or_never().is_none(), "the port is still in use");
     drop(held);
     let node = soon(build).await.expect("the port is free");
     assert!(node.local().addr().addrs.contains(&at));
 }
 
 #[tokio::test]
-async fn port_0_is_refused_where_it_is_given() {
+async fn port_0_is_refused_in_a_bootstrap_address() {
     let peer = discovery::EndpointAddr::from((
         SecretKey::generate().public(),
         SocketAddr::from(([127, 0, 0, 1], 0)),

@@ -1,8 +1,8 @@
-//! Three writers and two readers of a collection of every kind, with data directories, are killed at random: what was
-//! acknowledged is what a sequential program would have.
+//! Randomly kills three durable writers and two readers of every kind of collection, and checks
+//! that the acknowledged results match a sequential execution.
 //!
-//! This test takes some seconds. For three minutes run `cargo run --release -p mosaik-sim -- soak --collections
-//! --minutes 3`.
+//! This test takes a few seconds. For a three-minute run, use `cargo run --release -p mosaik-sim --
+//! soak --collections --minutes 3`.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use mosaik_sim::collections::soak::{Soak, Start};
 use crate::support::{RuntimeDir, example, unique};
 
 #[test]
-fn killed_members_lose_double_and_reorder_nothing() {
+fn killed_members_do_not_lose_duplicate_or_reorder_writes() {
     let (dir, program, name) = (RuntimeDir::new(), example("soak_collections"), unique("shared"));
     let time = Duration::from_secs(6);
     let soak = Soak { pauses: (1_500, 300), ..Soak::new(1, time, dir.path().to_owned()) };

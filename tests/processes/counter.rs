@@ -9,34 +9,28 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    scratch::Scratch,
-    support::{Process, RuntimeDir, example},
-};
+use crate::support::{Process, RuntimeDir, TempDir, example};
 
-/// Limit for steps on a busy machine: a dead peer is noticed within seconds, and dials back off.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of a step, which allows for failure detection and dial backoff on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One member, as a process.
+/// A group member that runs the counter example in a child process.
 struct Member {
     process: Process,
-    /// Number of answers that were read.
+    /// The number of output lines read so far.
     read: usize,
 }
 
 impl Member {
     fn start(place: usize, dirs: &Path, runtime: &RuntimeDir) -> Self {
         let mut command = Command::new(example("counter"));
-        command
-            .arg("--data-dir")
-            .arg(dirs.join(place.to_string()))
-            .env("MOSAIK_RUNTIME_DIR", runtime.path());
-        Self { process: Process::start(&format!("member {place}"), &mut command), read: 0 }
+        command.arg("--data-dir").arg(dirs.join(place.to_string()));
+        Self { process: runtime.start(&format!("member {place}"), &mut command), read: 0 }
     }
 
-    /// The next answer: the value, and how many voters keep it.
+    /// Reads the next response: the counter's value and the number of voters.
     fn answer(&mut self) -> (i64, usize) {
-        let (at, deadline) = (self.read, Instant::now() + PATIENCE);
+        let (at, deadline) = (self.read, Instant::now() + TIMEOUT);
         let line = self.process.find("an answer", deadline, |lines| lines.get(at).cloned());
         self.read += 1;
         let words: Vec<_> = line.split([' ', ',']).collect();
@@ -56,9 +50,9 @@ impl Member {
         self.value()
     }
 
-    /// Waits until all three members vote; before that, none may die.
-    fn secured(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits until all three members vote, after which one can be killed safely.
+    fn wait_for_three_voters(&mut self) {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.process.say("");
             if self.answer().1 == 3 {
@@ -74,8 +68,8 @@ impl Member {
 }
 
 #[test]
-fn the_value_survives_one_death_and_the_death_of_all() {
-    let (scratch, runtime) = (Scratch::new(), RuntimeDir::new());
+fn the_value_survives_a_crash_of_one_or_all_members() {
+    let (scratch, runtime) = (TempDir::new(), RuntimeDir::new());
     let start = |place| Member::start(place, scratch.path(), &runtime);
     let mut members: Vec<_> = (0..3).map(start).collect();
     assert_eq!(members.iter_mut().map(Member::value).collect::<Vec<_>>(), [0, 0, 0]);
@@ -84,19 +78,19 @@ fn the_value_survives_one_death_and_the_death_of_all() {
     assert_eq!(members[0].add(5), sum);
     // One of the killed members leads.
     for dies in 0..3 {
-        members[dies].secured();
+        members[dies].wait_for_three_voters();
         members.remove(dies).kill();
         sum += 10;
-        assert_eq!(members[1].add(10), sum, "two of three go on");
+        assert_eq!(members[1].add(10), sum, "two of three members keep working");
         members.insert(dies, start(dies));
-        assert_eq!(members[dies].value(), sum, "it is back, with what it missed");
+        assert_eq!(members[dies].value(), sum, "the restarted member catches up");
     }
 
-    members[0].secured();
+    members[0].wait_for_three_voters();
     members.drain(..).for_each(Member::kill);
     let mut members: Vec<_> = (0..3).map(start).collect();
     for member in &mut members {
-        assert_eq!(member.value(), sum, "all were dead");
+        assert_eq!(member.value(), sum, "the value survives a crash of all members");
     }
     assert_eq!(members[2].add(-sum), 0);
 }

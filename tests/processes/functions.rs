@@ -1,38 +1,30 @@
-//! Functions between real processes, of which one is killed again and again.
+//! Tests RPC between real processes while servers are repeatedly killed.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use crate::support::{Process, RuntimeDir, example};
+use crate::support::{Process, RuntimeDir};
 
-const PATIENCE: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 
-fn start(args: &[&str], host: &RuntimeDir) -> Process {
-    let mut command = Command::new(example("calculator"));
-    Process::start(args[0], command.args(args).env("MOSAIK_RUNTIME_DIR", host.path()))
-}
-
-fn shows(process: &Process, line: &str) {
-    process.find(line, Instant::now() + PATIENCE, |lines| {
+fn wait_for_line(process: &Process, line: &str) {
+    process.find(line, Instant::now() + TIMEOUT, |lines| {
         lines.iter().find(|it| it.contains(line)).map(drop)
     });
 }
 
-/// Every call is answered, and rightly, though servers die under them.
+/// Every call gets the correct response while servers are being killed.
 #[test]
-fn no_call_is_lost_with_its_server() {
+fn no_call_is_lost_when_a_server_is_killed() {
     let host = RuntimeDir::new();
-    let mut servers = [(); 3].map(|()| start(&["serve"], &host));
-    servers.iter().for_each(|server| shows(server, "serving"));
-    let asks = start(&["ask", "20000"], &host);
-    shows(&asks, "first answer");
+    let mut servers = [(); 3].map(|()| host.start_example("calculator", &["serve"]));
+    servers.iter().for_each(|server| wait_for_line(server, "serving"));
+    let asks = host.start_example("calculator", &["ask", "20000"]);
+    wait_for_line(&asks, "first answer");
     for round in 0..4 {
         let server = &mut servers[round % 3];
         server.signal("KILL");
-        *server = start(&["serve"], &host);
-        shows(server, "serving");
+        *server = host.start_example("calculator", &["serve"]);
+        wait_for_line(server, "serving");
     }
-    shows(&asks, "20000 of 20000 right");
+    wait_for_line(&asks, "20000 of 20000 correct");
 }

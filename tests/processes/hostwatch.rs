@@ -9,36 +9,29 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{
-    scratch::Scratch,
-    support::{Hosts, Process, RuntimeDir, example, unique},
-};
+use crate::support::{Hosts, Process, RuntimeDir, TempDir, example, hosts, unique};
 
-/// Limit for steps without a figure of their own.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout of each step. `sim/tests/worlds/latency_bounds.rs` checks the actual timing.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn after(seconds: u64) -> Instant {
-    Instant::now() + Duration::from_secs(seconds)
-}
-
-/// The hosts of the processes: this host or three others, always with one file system.
-struct Site {
+/// Where the processes run: on this host or in three network namespaces, with a shared file system.
+struct Deployment {
     network: String,
     runtime: RuntimeDir,
-    homes: Scratch,
+    homes: TempDir,
     hosts: Option<Hosts>,
-    /// True if processes find each other by the wire between the hosts, and not by files.
+    /// True if processes must discover each other over the network instead of through files.
     wire: bool,
 }
 
-impl Site {
+impl Deployment {
     fn new(hosts: Option<Hosts>) -> Self {
-        let (runtime, homes) = (RuntimeDir::new(), Scratch::new());
+        let (runtime, homes) = (RuntimeDir::new(), TempDir::new());
         Self { network: unique("hostwatch"), runtime, homes, hosts, wire: false }
     }
 
-    /// Starts one of three processes. Its home, and so its key, follows from the network and its
-    /// number.
+    /// Starts one of three processes. The network and the index determine its data directory and
+    /// key.
     fn start(&self, index: u8, bootstrap: Option<&str>) -> Hostwatch {
         self.start_in(&self.network, index, bootstrap)
     }
@@ -70,7 +63,7 @@ impl Site {
         Hostwatch { process: Process::start(&name, &mut command), name }
     }
 
-    /// The address by which others find this process, where hosts need one.
+    /// Returns a process's bootstrap address, or `None` if all processes run on one host.
     fn bootstrap(&self, watch: &Hostwatch, index: u8) -> Option<String> {
         let addr = self.hosts.as_ref()?.addr(index).to_string();
         Some(watch.address(&addr))
@@ -83,23 +76,24 @@ struct Hostwatch {
 }
 
 impl Hostwatch {
-    /// Waits until this many events of a process were printed; returns their number then.
-    fn sees(&self, event: &str, of: &str, times: usize, deadline: Instant) -> usize {
+    /// Waits until this event has been printed `times` times for process `of`, and returns the
+    /// count.
+    fn sees(&self, event: &str, of: &str, times: usize) -> usize {
         let what = format!("{event} {of}, {times} times");
-        self.process.find(&what, deadline, |lines| {
+        self.process.find(&what, Instant::now() + TIMEOUT, |lines| {
             let count = count(lines, event, of);
             (count >= times).then_some(count)
         })
     }
 
-    /// Number of such events of a process that were printed until now.
+    /// Returns how often this event has been printed for process `of`.
     fn count(&self, event: &str, of: &str) -> usize {
         self.process.find("", Instant::now(), |lines| Some(count(lines, event, of)))
     }
 
     /// The process's own `<peer>@<addr>` with an address that begins with `addr`.
     fn address(&self, addr: &str) -> String {
-        self.process.find_err(addr, Instant::now() + PATIENCE, |lines| {
+        self.process.find_err(addr, Instant::now() + TIMEOUT, |lines| {
             let mut words = lines.iter().flat_map(|line| line.split(' '));
             let at = format!("@{addr}");
             words.find(|word| word.contains(&at)).map(str::to_owned)
@@ -115,11 +109,11 @@ impl Hostwatch {
         names.collect()
     }
 
-    /// Ends the process by a signal on which it leaves in good order.
+    /// Stops the process with a signal, and checks that it exits gracefully.
     fn stop(mut self, signal: &str) {
         self.process.signal(signal);
-        let status = self.process.exited(Instant::now() + PATIENCE);
-        assert_eq!(status.code(), Some(0), "{} ends well", self.name);
+        let status = self.process.exited(Instant::now() + TIMEOUT);
+        assert_eq!(status.code(), Some(0), "{} exits with 0", self.name);
     }
 }
 
@@ -139,38 +133,34 @@ fn parse(line: &str) -> (String, String) {
 }
 
 /// Three processes find each other; one leaves, one dies and comes back.
-fn comings_and_goings(site: &Site) {
+fn check_join_leave_and_restart(site: &Deployment) {
     let first = site.start(0, None);
     let known = site.bootstrap(&first, 0);
     let second = site.start(1, known.as_deref());
     let third = site.start(2, known.as_deref());
-    let deadline = after(10);
     let names = [&first, &second, &third].map(|watch| watch.name.clone());
     for watch in [&first, &second, &third] {
         for name in &names {
-            watch.sees("reading", name, 1, deadline);
+            watch.sees("reading", name, 1);
             assert_eq!(watch.count("joined", name), 1, "{name} at {}", watch.name);
         }
     }
 
-    let deadline = after(3);
     third.process.signal("INT");
-    first.sees("left", &names[2], 1, deadline);
-    second.sees("left", &names[2], 1, deadline);
+    first.sees("left", &names[2], 1);
+    second.sees("left", &names[2], 1);
     third.stop("INT");
 
-    let deadline = after(15);
     second.process.signal("KILL");
-    first.sees("left", &names[1], 1, deadline);
+    first.sees("left", &names[1], 1);
     drop(second);
 
     let readings = first.count("reading", &names[1]);
     let second = site.start(1, known.as_deref());
-    let deadline = after(10);
-    first.sees("joined", &names[1], 2, deadline);
-    second.sees("joined", &names[0], 1, deadline);
-    // Events that come twice by mistake come while these readings arrive.
-    first.sees("reading", &names[1], readings + 4, Instant::now() + PATIENCE);
+    first.sees("joined", &names[1], 2);
+    second.sees("joined", &names[0], 1);
+    // Any duplicate events would arrive while waiting for these readings.
+    first.sees("reading", &names[1], readings + 4);
     for (watch, event, name, times) in [
         (&first, "joined", &names[1], 2),
         (&first, "left", &names[1], 1),
@@ -183,51 +173,46 @@ fn comings_and_goings(site: &Site) {
         assert_eq!(watch.count(event, name), times, "{} {event} {name}", watch.name);
     }
     second.stop("TERM");
-    first.sees("left", &names[1], 2, Instant::now() + PATIENCE);
+    first.sees("left", &names[1], 2);
     first.stop("INT");
 }
 
 #[test]
 fn three_processes_on_one_host() {
-    comings_and_goings(&Site::new(None));
+    check_join_leave_and_restart(&Deployment::new(None));
 }
 
 #[test]
 fn three_hosts_with_one_bootstrap_peer() {
-    match Hosts::new(3) {
-        Ok(hosts) => comings_and_goings(&Site::new(Some(hosts))),
-        Err(reason) => println!("skipped, no network namespaces here: {reason}"),
-    }
+    let Some(hosts) = hosts(3) else { return };
+    check_join_leave_and_restart(&Deployment::new(Some(hosts)));
 }
 
-/// Nobody is told of anybody, and the network is the only thing that the hosts share.
+/// Three hosts that share only a local network find each other without a seed.
 #[test]
-fn three_hosts_on_one_wire() {
-    let hosts = match Hosts::new(3) {
-        Ok(hosts) => hosts,
-        Err(reason) => return println!("skipped, no network namespaces here: {reason}"),
-    };
-    let site = Site { wire: true, ..Site::new(Some(hosts)) };
+fn three_hosts_on_one_lan() {
+    let Some(hosts) = hosts(3) else { return };
+    let site = Deployment { wire: true, ..Deployment::new(Some(hosts)) };
     let all = [0, 1, 2].map(|index| site.start(index, None));
     for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
-        one.sees("reading", &other.name, 1, Instant::now() + PATIENCE);
+        one.sees("reading", &other.name, 1);
     }
-    // Who dies is missed, and found again.
+    // A killed process is reported as gone, and is found again after a restart.
     let [first, second, third] = all;
     second.process.signal("KILL");
-    // A host that is back before an observer has detected its death never left, for that observer.
+    // Wait for every observer, because a quick restart would otherwise go unnoticed.
     for observer in [&first, &third] {
-        observer.sees("left", &second.name, 1, Instant::now() + PATIENCE);
+        observer.sees("left", &second.name, 1);
     }
     drop(second);
     let second = site.start(1, None);
-    third.sees("joined", &second.name, 2, Instant::now() + PATIENCE);
-    second.sees("reading", &first.name, 1, Instant::now() + PATIENCE);
+    third.sees("joined", &second.name, 2);
+    second.sees("reading", &first.name, 1);
 }
 
 #[test]
 fn networks_never_see_each_other() {
-    let site = Site::new(None);
+    let site = Deployment::new(None);
     let networks = [unique("red"), unique("blue")];
     let red = site.start_in(&networks[0], 0, None);
     // The blue node is even given the address of the red one.
@@ -236,8 +221,8 @@ fn networks_never_see_each_other() {
     let also_blue = site.start_in(&networks[1], 1, None);
     let sides = [[&red, &also_red], [&blue, &also_blue]];
     for [one, other] in sides {
-        one.sees("reading", &other.name, 4, Instant::now() + PATIENCE);
-        other.sees("reading", &one.name, 4, Instant::now() + PATIENCE);
+        one.sees("reading", &other.name, 4);
+        other.sees("reading", &one.name, 4);
     }
     for (ours, theirs) in [(sides[0], sides[1]), (sides[1], sides[0])] {
         for watch in ours {
@@ -249,12 +234,12 @@ fn networks_never_see_each_other() {
 
 /// One process on tokio and one on smol see each other's readings.
 #[test]
-fn runtimes_do_not_notice_each_other() {
-    let site = Site::new(None);
+fn tokio_and_smol_processes_interoperate() {
+    let site = Deployment::new(None);
     let start = |index, runtime| site.start_with(&site.network, index, &["--runtime", runtime]);
     let (tokio, smol) = (start(0, "tokio"), start(1, "smol"));
     for (one, other) in [(&tokio, &smol), (&smol, &tokio)] {
-        one.sees("reading", &other.name, 4, Instant::now() + PATIENCE);
+        one.sees("reading", &other.name, 4);
         assert_eq!(one.count("joined", &other.name), 1, "at {}", one.name);
     }
     if cfg!(target_os = "linux") {
@@ -264,23 +249,21 @@ fn runtimes_do_not_notice_each_other() {
         assert!(!here.iter().any(on_tokio), "{here:?}");
         assert!(here.iter().any(|name| name.starts_with("mosaik-smol")), "{here:?}");
     }
-    // Each node leaves in good order, and the other sees it leave.
-    let deadline = after(3);
+    // Each node shuts down gracefully, and the other sees it leave.
     smol.process.signal("TERM");
-    tokio.sees("left", &smol.name, 1, deadline);
+    tokio.sees("left", &smol.name, 1);
     smol.stop("TERM");
     let smol = start(1, "smol");
-    smol.sees("reading", &tokio.name, 1, Instant::now() + PATIENCE);
-    let deadline = after(3);
+    smol.sees("reading", &tokio.name, 1);
     tokio.process.signal("INT");
-    smol.sees("left", &tokio.name, 1, deadline);
+    smol.sees("left", &tokio.name, 1);
     tokio.stop("INT");
     smol.stop("INT");
 }
 
 #[test]
 fn the_secret_determines_the_peer() {
-    let site = Site::new(None);
+    let site = Deployment::new(None);
     let watch = site.start_with(&site.network, 0, &["--secret", "a secret"]);
     let peer = mosaik::SecretKey::from(mosaik::Digest::from("a secret")).public();
     assert!(watch.address("").starts_with(&format!("{peer}@")));

@@ -1,26 +1,21 @@
-//! Examples and nodes in processes of their own, which are killed, cut off and started again.
+//! Tests that run examples and nodes in child processes, which are killed, partitioned and
+//! restarted.
 
 #![cfg(unix)]
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../support/scratch.rs"]
-mod scratch;
-#[path = "../support/mod.rs"]
-mod support;
-
 mod addresses;
+mod chat_and_job_examples;
 mod collections;
 mod counter;
 mod custom_driver;
+mod data_dir;
+mod dht_and_port_mapping;
+mod eventual;
 mod functions;
-mod home;
 mod hostwatch;
+mod nat_traversal;
 mod offline;
-mod reach;
 mod readme;
-mod rendezvous;
 mod restart;
-mod rooms;
 mod soak;
 mod tickets;

@@ -1,32 +1,29 @@
-//! The programs of the README do what it says, started by hand again and again.
+//! Tests that the README's programs behave as documented when they are run repeatedly.
 
 #![cfg(unix)]
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
 };
 
-use crate::{
-    scratch::Scratch,
-    support::{Process, RuntimeDir, example},
-};
+use crate::support::{Process, RuntimeDir, TempDir, example, files_below};
 
-/// Limit for steps on a busy machine, where dials back off.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of a step on a busy machine, where dials back off.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A user with a working directory, and a runtime directory through which the user's programs find
 /// each other.
 struct User {
-    home: Scratch,
+    home: TempDir,
     runtime: RuntimeDir,
 }
 
 impl User {
     fn new() -> Self {
-        Self { home: Scratch::new(), runtime: RuntimeDir::new() }
+        Self { home: TempDir::new(), runtime: RuntimeDir::new() }
     }
 
     fn start(&self, program: &str) -> Process {
@@ -35,39 +32,42 @@ impl User {
 
     fn start_with(&self, program: &str, args: &[&str]) -> Process {
         let mut command = Command::new(example(program));
-        command.current_dir(self.home.path()).env("MOSAIK_RUNTIME_DIR", self.runtime.path());
-        Process::start(program, command.args(args))
+        self.runtime.start(program, command.current_dir(self.home.path()).args(args))
     }
 }
 
 fn finish(mut program: Process) {
-    let status = program.exited(Instant::now() + PATIENCE);
+    let status = program.exited(Instant::now() + TIMEOUT);
     assert!(status.success(), "{status}");
 }
 
-/// A program without its layout and its module comment.
-fn bare(program: &str) -> String {
-    let code = program.lines().filter(|line| !line.starts_with("//!"));
+/// Returns a program without its comments and formatting.
+fn without_comments(program: &str) -> String {
+    let code = program.lines().filter_map(|line| line.split("//").next());
     let text: String = code.flat_map(str::split_whitespace).collect();
     [",}", ",)", ",]"].iter().fold(text, |text, end| text.replace(end, &end[1..]))
 }
 
 #[test]
 fn the_examples_are_what_the_readme_shows() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let read = |path: &str| fs::read_to_string(here.join(path)).expect(path);
-    let readme = read("README.md");
+    let readme = read("README.md") + &read("docs/guides/groups.md");
     let mut shown = readme.split("```rust,no_run\n").skip(1);
     for program in ["measure", "show", "count"] {
-        let block = shown.next().expect("the README has three programs");
+        let block = shown.next().expect("the pages have three programs");
         let (block, _) = block.split_once("```").expect("a program ends");
-        assert_eq!(bare(&read(&format!("examples/{program}.rs"))), bare(block), "{program}");
+        assert_eq!(
+            without_comments(&read(&format!("examples/{program}.rs"))),
+            without_comments(block),
+            "{program}"
+        );
     }
     assert_eq!(shown.next(), None, "a program without an example is never run");
 }
 
-/// Processes that end at once send readings. The first reading must arrive too, also when both
-/// programs start anew.
+/// Every reading of a short-lived process arrives, including the first, also after both programs
+/// restart.
 #[test]
 fn every_reading_is_shown() {
     let user = User::new();
@@ -75,7 +75,7 @@ fn every_reading_is_shown() {
         let show = user.start("show");
         for sent in 1..=3 {
             finish(user.start("measure"));
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             let arrived = |lines: &[String]| {
                 let lines = lines.iter().filter(|line| *line == "21.5 degrees").count();
                 (lines >= sent).then_some(lines)
@@ -87,12 +87,12 @@ fn every_reading_is_shown() {
 }
 
 #[test]
-fn the_count_goes_on() {
+fn the_counter_resumes_after_a_restart() {
     let user = User::new();
     for sum in [5, 10, 15] {
         let count = user.start("count");
         let line = |lines: &[String]| lines.first().cloned();
-        assert_eq!(count.find("a sum", Instant::now() + PATIENCE, line), sum.to_string());
+        assert_eq!(count.find("a sum", Instant::now() + TIMEOUT, line), sum.to_string());
         finish(count);
     }
 }
@@ -104,8 +104,51 @@ fn every_counter_prints_a_number_with_or_without_the_others() {
         let counters: Vec<_> = dirs.iter().map(|dir| user.start_with("count", &[dir])).collect();
         for count in counters {
             let number = |lines: &[String]| lines.first()?.parse::<i64>().ok();
-            count.find("a number", Instant::now() + PATIENCE, number);
+            count.find("a number", Instant::now() + TIMEOUT, number);
             finish(count);
+        }
+    }
+}
+
+/// Returns the Markdown files in `dir` and below, with their text.
+fn pages(dir: &Path) -> Vec<(String, String)> {
+    let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
+    let read = |path: PathBuf| {
+        let name = path.file_name().expect("a file").to_string_lossy().into_owned();
+        (name, fs::read_to_string(&path).expect("a page"))
+    };
+    files_below(dir).into_iter().filter(is_page).map(read).collect()
+}
+
+#[test]
+fn every_rust_snippet_of_the_manual_is_a_doctest() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let included = include_str!("../../src/manual.rs");
+    for (name, text) in pages(&root.join("docs")) {
+        assert!(!text.contains("rust,ignore"), "{name} has a snippet that is not compiled");
+        let is_tested = !text.contains("```rust") || included.contains(&name);
+        assert!(is_tested, "add {name} to src/manual.rs");
+    }
+}
+
+#[test]
+fn the_links_of_the_guides_work_in_the_repository_and_in_rustdoc() {
+    let guides = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides");
+    let rustdoc = include_str!("../../src/manual/links.txt");
+    for (name, text) in pages(&guides) {
+        let mut inline = text.split("](").skip(1);
+        assert!(
+            inline.all(|to| to.starts_with('#') || to.starts_with("https:")),
+            "{name}: use reference-style links"
+        );
+        let definitions = text.lines().filter(|line| line.starts_with('['));
+        for (label, target) in definitions.filter_map(|line| line.split_once("]: ")) {
+            let file = target.split('#').next().unwrap_or(target);
+            assert!(guides.join(file).exists(), "{name}: {target} does not exist");
+            assert!(
+                rustdoc.contains(&format!("{label}]: ")),
+                "add {label}] to src/manual/links.txt"
+            );
         }
     }
 }

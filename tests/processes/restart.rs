@@ -1,26 +1,23 @@
-//! A producer that is killed in the middle of a stream and comes back with the same key: a process
-//! of its own, `kill -9`, again and again.
+//! Tests a producer process that is repeatedly killed mid-stream and restarted with the same key.
 
 #![cfg(unix)]
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mosaik::{discovery::EndpointAddr, streams::StreamEvent, *};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    common::{shy, soon, within},
-    support::{Process, role, unique},
+    common::{shy, soon},
+    support::{child_role, unique},
 };
 
 /// Name of the stream.
 const STREAM: &str = "restart";
-/// Times that the producer is killed.
-const DEATHS: u64 = 4;
-/// Items of one life that arrive before it ends; some more are under way then.
+/// The number of times that the producer is killed.
+const KILLS: u64 = 4;
+/// The number of items received from each run before it is killed, with more in flight.
 const ITEMS: u64 = 2_000;
-/// Limit for steps on a busy machine: a dead peer is noticed within seconds, and dials back off.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An item, with the run of the producer that sent it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,17 +27,17 @@ struct Item {
     body: Bytes,
 }
 
-/// Roles of this test in processes of their own.
+/// The entry point of this test's child processes.
 #[test]
 fn role() {
-    role::play(|runtime, words, _told| {
+    child_role::run(|runtime, words, _told| {
         let [network, secret, run, known] = *words else { panic!("no such role: {words:?}") };
         let (run, known) = (run.parse().expect("a number"), known.parse().expect("an address"));
         runtime.block_on(produce(network.into(), secret, run, known));
     });
 }
 
-/// Sends as fast as it may until it is killed.
+/// Sends items as fast as possible until the process is killed.
 async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr) {
     let node = Network::builder(network)
         .with_secret_key(Digest::from(secret))
@@ -49,7 +46,7 @@ async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr
         .await
         .expect("a node");
     let builder = node.streams().producer::<Item>().with_stream_id(STREAM);
-    let producer = builder.build().expect("the only one");
+    let producer = builder.build().expect("there is exactly one producer");
     for number in 0.. {
         let body = Bytes::from(vec![number as u8; 100]);
         producer.send(Item { run, number, body }).await.expect("sent");
@@ -57,7 +54,7 @@ async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_producer_comes_back_as_another() -> anyhow::Result<()> {
+async fn a_killed_producer_is_reported_as_restarted() -> anyhow::Result<()> {
     let network = NetworkId::random();
     let secret = unique("restart");
     let node = Network::builder(network).with_discovery(shy()).build().await?;
@@ -66,14 +63,14 @@ async fn a_killed_producer_comes_back_as_another() -> anyhow::Result<()> {
     let start = |run: u64| {
         let known = node.local().addr();
         let words = format!("{network} {secret} {run} {known}");
-        Process::start(&format!("run {run}"), &mut role::command(module_path!(), None, &words))
+        child_role::start(module_path!(), None, &words)
     };
     let (mut restarts, mut connections) = (0, 0);
     let mut producer = start(0);
-    for run in 0..=DEATHS {
+    for run in 0..=KILLS {
         let (mut next, mut killed) = (0, None);
         loop {
-            let item = within(PATIENCE, consumer.next()).await.expect("an item");
+            let item = soon(consumer.next()).await.expect("an item");
             while let Some(event) = events.try_recv()? {
                 match event {
                     StreamEvent::Restarted { .. } => restarts += 1,
@@ -83,15 +80,15 @@ async fn a_killed_producer_comes_back_as_another() -> anyhow::Result<()> {
                 }
             }
             if item.run != run {
-                // The next run has begun, so nothing of the old one comes any more.
-                let killed: Instant = killed.expect("it was not killed yet");
+                // The next run has started, so no more items of the old one arrive.
+                let killed: Instant = killed.expect("the run changes only after a kill");
                 println!(
                     "run {}: after {:.1?}, behind {next} of {run}",
                     item.run,
                     killed.elapsed()
                 );
-                assert_eq!((item.run, item.number), (run + 1, 0), "from its first item on");
-                assert_eq!(restarts, run + 1, "the consumer was told before");
+                assert_eq!((item.run, item.number), (run + 1, 0), "the new run starts at item 0");
+                assert_eq!(restarts, run + 1, "the restart is reported before the first new item");
                 break;
             }
             // The first item of a later run was already read: it ended the loop before.
@@ -99,17 +96,17 @@ async fn a_killed_producer_comes_back_as_another() -> anyhow::Result<()> {
             assert_eq!(item.number, expected, "without gap or duplicate in run {run}");
             assert_eq!(item.body[..], [item.number as u8; 100]);
             next = item.number + 1;
-            if next == ITEMS && run < DEATHS {
+            if next == ITEMS && run < KILLS {
                 producer.signal("KILL");
                 killed = Some(Instant::now());
                 producer = start(run + 1);
             }
-            if next == ITEMS && run == DEATHS {
+            if next == ITEMS && run == KILLS {
                 break;
             }
         }
     }
-    assert_eq!((restarts, connections), (DEATHS, DEATHS + 1));
+    assert_eq!((restarts, connections), (KILLS, KILLS + 1));
     assert_eq!(consumer.missed(), 0);
     drop(producer);
     soon(node.shutdown()).await;

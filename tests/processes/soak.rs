@@ -10,12 +10,13 @@ use std::{process::Command, time::Duration};
 
 use mosaik_sim::soak::{self, Cut, Options, Place};
 
-use crate::support::{Hosts, RuntimeDir, example, unique};
+use crate::support::{Hosts, RuntimeDir, example, hosts, unique};
 
-/// Members of the group.
+/// The number of members in the group.
 const MEMBERS: usize = 3;
 
-/// Options for a short run on a busy machine; the command measures how fast a group comes back.
+/// Returns the options for a short run on a busy machine. Only the `soak` command measures recovery
+/// time.
 fn options(seed: u64, dir: &RuntimeDir) -> Options {
     Options {
         members: MEMBERS,
@@ -58,12 +59,9 @@ fn killed_members_lose_nothing() {
 }
 
 #[test]
-fn members_that_are_cut_off_lose_nothing() {
+fn partitioned_members_lose_nothing() {
     let dir = RuntimeDir::new();
-    let hosts = match Hosts::new(MEMBERS as u8) {
-        Ok(hosts) => hosts,
-        Err(reason) => return println!("skipped, no network namespaces here: {reason}"),
-    };
+    let Some(hosts) = hosts(MEMBERS as u8) else { return };
     let options = Options { cut: Some(Cut::OneWay), ..options(2, &dir) };
     let summary = run(&options, Some(&hosts));
     assert!(summary.cuts >= 1, "{summary}");

@@ -1,57 +1,58 @@
-//! The example with tickets as real processes: they are renewed, end, and are revoked while a stream flows.
+//! Runs the ticket example as processes: tickets are renewed, expire and are revoked during a
+//! stream.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use crate::support::{Process, RuntimeDir, example};
+use crate::support::{Process, RuntimeDir};
 
-/// Limit for steps on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of a step on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn start(args: &[&str], host: &RuntimeDir) -> Process {
-    let mut command = Command::new(example("ticketed-stream"));
-    Process::start(args[0], command.args(args).env("MOSAIK_RUNTIME_DIR", host.path()))
-}
-
-/// Waits for a line that begins like this, from a line number on. Returns its number and its rest.
-fn shows(process: &Process, begin: &str, from: usize) -> (usize, String) {
-    process.find(begin, Instant::now() + PATIENCE, |lines| {
+/// Waits for a line with this prefix, at index `from` or later. Returns its index and the rest of
+/// the line.
+fn wait_for_line(process: &Process, begin: &str, from: usize) -> (usize, String) {
+    process.find(begin, Instant::now() + TIMEOUT, |lines| {
         let found = |(at, line): (usize, &String)| Some((at, line.strip_prefix(begin)?.to_owned()));
         lines.iter().enumerate().skip(from).find_map(found)
     })
 }
 
 #[test]
-fn tickets_are_renewed_end_and_are_revoked_while_a_stream_flows() {
+fn tickets_are_renewed_expire_and_are_revoked_during_a_stream() {
     let host = RuntimeDir::new();
-    let mut issuer = start(&["issuer", "--lifetime", "6"], &host);
-    let (_, key) = shows(&issuer, "the key of this issuer is ", 0);
-    let producer = start(&["producer", "--issuer", &key], &host);
-    let consumer = start(&["consumer"], &host);
-    let (_, line) = shows(&issuer, "", 1);
+    let mut issuer = host.start_example("ticketed-stream", &["issuer", "--lifetime", "6"]);
+    let (_, key) = wait_for_line(&issuer, "the key of this issuer is ", 0);
+    let producer = host.start_example("ticketed-stream", &["producer", "--issuer", &key]);
+    let consumer = host.start_example("ticketed-stream", &["consumer"]);
+    let (_, line) = wait_for_line(&issuer, "", 1);
     let reader = line.split(' ').next().expect("an id").to_owned();
-    let cut = format!("{reader} was cut off");
+    let cut = format!("{reader} was disconnected");
 
     issuer.say(&format!("grant {}", &reader[..8]));
-    let (mut at, _) = shows(&consumer, "reading ", 0);
-    // Twice as long as a ticket is good.
+    let (mut at, _) = wait_for_line(&consumer, "reading ", 0);
+    // Wait for twice a ticket's lifetime.
     for _ in 0..6 {
-        at = shows(&consumer, "a ticket", at + 1).0;
+        at = wait_for_line(&consumer, "a ticket", at + 1).0;
     }
-    let (at, _) = shows(&consumer, "reading ", at);
+    let (at, _) = wait_for_line(&consumer, "reading ", at);
     let cuts = |lines: &[String]| Some(lines.iter().filter(|line| line.starts_with(&cut)).count());
-    assert_eq!(producer.find("", Instant::now() + PATIENCE, cuts), 0, "renewal cuts nothing");
+    assert_eq!(
+        producer.find("", Instant::now() + TIMEOUT, cuts),
+        0,
+        "renewal does not disconnect the consumer"
+    );
 
     issuer.say(&format!("forget {reader}"));
-    let (at, _) =
-        shows(&consumer, "nothing to read: refused by the peer: the ticket has expired", at);
-    let (cut_at, _) = shows(&producer, &cut, 0);
+    let (at, _) = wait_for_line(
+        &consumer,
+        "nothing to read: refused by the peer: the ticket has expired",
+        at,
+    );
+    let (cut_at, _) = wait_for_line(&producer, &cut, 0);
 
     issuer.say(&format!("grant {reader}"));
-    let (at, _) = shows(&consumer, "reading ", at);
+    let (at, _) = wait_for_line(&consumer, "reading ", at);
     issuer.say(&format!("revoke {reader}"));
-    shows(&consumer, "nothing to read: refused by the peer: the ticket was revoked", at);
-    shows(&producer, &cut, cut_at + 1);
+    wait_for_line(&consumer, "nothing to read: refused by the peer: the ticket was revoked", at);
+    wait_for_line(&producer, &cut, cut_at + 1);
 }

@@ -1,11 +1,11 @@
-//! Stores that members of the released commit wrote, and what each holds.
+//! Checks that the current version opens the stores that a released commit wrote.
 //!
 //! ```text
-//! stores write          built at the released commit, writes them into this folder
-//! stores check FILE     built today, unpacks them here, opens them, and goes on with them
+//! stores write          built at the released commit: writes the stores into this folder
+//! stores check FILE     built now: unpacks them here, opens them and writes more
 //! ```
 //!
-//! Written against the released interface, like every program here.
+//! Like every program here, it uses only the released API.
 
 use std::{error::Error, path::Path, process::Command, time::Duration};
 
@@ -22,16 +22,16 @@ use mosaik::{
 use tokio::time::timeout;
 
 type Failure = Box<dyn Error + Send + Sync>;
-/// Numbers to add, with something that takes room.
+/// A command: a number to add, and padding.
 type Add = (i64, Vec<u8>);
 
 const KILLED: &str = "killed";
 
-/// A sum whose members keep the whole log.
+/// A state machine that adds numbers and keeps its whole log.
 #[derive(Debug, Default)]
 struct Sum(i64);
 
-/// A sum whose members keep a snapshot and the end of the log.
+/// A state machine that adds numbers and compacts its log with snapshots.
 #[derive(Debug, Default)]
 struct Short(i64);
 
@@ -91,10 +91,10 @@ struct Case {
     secret: &'static str,
     timing: ConsensusConfig,
     members: u8,
-    /// Numbers that were added, each with so many bytes.
+    /// The number of commands. `bytes` is the size of each one's padding.
     added: i64,
     bytes: usize,
-    /// A store of one's own with small segments, instead of a data directory.
+    /// The segment size of a custom store, or `None` to use a data directory.
     segment: Option<u64>,
 }
 
@@ -117,7 +117,7 @@ fn cases() -> Vec<Case> {
         plain.clone(),
         Case { name: "segments", added: 200, bytes: 100, segment: Some(4096), ..plain.clone() },
         Case { name: "timing", timing, ..plain.clone() },
-        // A secret as a file or an environment variable has it.
+        // A secret with a trailing newline, as read from a file or an environment variable.
         Case { name: "line", secret: "a secret\n", ..plain.clone() },
         Case {
             name: "digits",
@@ -125,12 +125,12 @@ fn cases() -> Vec<Case> {
             ..plain.clone()
         },
         Case { name: "three", members: 3, ..plain.clone() },
-        // Its process ended without a word.
+        // The process that wrote this store exited without a shutdown.
         Case { name: KILLED, ..plain.clone() },
     ]
 }
 
-/// The group of [`Short`], which is frozen after 32 MiB of log.
+/// Returns the case for [`Short`], which takes a snapshot after 32 MiB of log.
 fn compacted() -> Case {
     Case {
         name: "compacted",
@@ -141,7 +141,7 @@ fn compacted() -> Case {
     }
 }
 
-/// A member of a case, whose node is the same at every start.
+/// Starts one member of a case, with the same key at every start.
 async fn member<M: StateMachine<Command = Add, Query = (), QueryResult = i64> + Default>(
     case: &Case,
     number: u8,
@@ -164,7 +164,7 @@ async fn member<M: StateMachine<Command = Add, Query = (), QueryResult = i64> + 
     Ok((network, group))
 }
 
-/// Starts all members of a case, lets `act` work with the first one, and ends them in good order.
+/// Starts all members of a case, writes or checks its data, and shuts them down gracefully.
 async fn run<M: StateMachine<Command = Add, Query = (), QueryResult = i64> + Default>(
     case: Case,
     write: bool,
@@ -234,7 +234,7 @@ async fn main() -> Result<(), Failure> {
         println!("all are whole");
     }
     if write {
-        // Before anything can be put in order.
+        // Exit immediately, without a graceful shutdown.
         std::process::exit(0);
     }
     Ok(())

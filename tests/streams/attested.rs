@@ -1,4 +1,4 @@
-//! Streams for nodes that prove what they run. The hardware is made up; see `tee/tests/kit`.
+//! Tests streams that require TDX attestation, using the simulated hardware in `tee/tests/kit`.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},
@@ -15,11 +15,11 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Data1, eventually, nodes, quiet, soon},
-    kit::{DAY, Machine, Maker, Published},
+    common::{Data1, assert_pending, eventually, nodes, soon, streams::assert_delivers},
+    streams::kit::{DAY, Machine, Maker, Published},
 };
 
-/// A machine whose host answers.
+/// A quote provider for a simulated TDX machine, which counts its quotes.
 #[derive(Default)]
 struct Hardware {
     machine: Machine,
@@ -34,7 +34,7 @@ impl QuoteProvider for Hardware {
     }
 }
 
-/// Whoever runs the image of the machines here.
+/// Returns a validator that accepts the image of the simulated machines.
 fn attested() -> Tdx {
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
     let (issued, next) = (now - DAY, now + DAY);
@@ -52,35 +52,34 @@ fn quotes(network: &Network) -> NetworkTdxOps {
 }
 
 #[tokio::test]
-async fn only_a_node_with_a_quote_of_its_own_gets_in() -> anyhow::Result<()> {
+async fn only_a_node_with_its_own_quote_is_admitted() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let mut consumer = n1.streams().consume::<Data1>();
     let _thief = n2.streams().consume::<Data1>();
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
 
     let end = quotes(&n1).install_own_ticket()?;
     assert!(end > Expiration::in_6h() && end < Expiration::in_n_hours(25));
-    soon(producer.send(Data1("in".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("in".into())));
+    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
 
     // The ticket is public: it travels in the entry of its owner.
     let stolen: Vec<Ticket> = n1.discovery().me().tickets().values().cloned().collect();
     assert_eq!(stolen.len(), 1);
     n2.discovery().add_ticket(stolen[0].clone())?;
-    quiet(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
 
     let other = Machine { mrtd: [1; 48], ..Machine::default() };
     let other = Hardware { machine: other, ..Hardware::default() };
     n2.tdx().with_provider(other).install_own_ticket()?;
-    quiet(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
     quotes(&n2).install_own_ticket()?;
     soon(producer.when().subscribed().minimum_of(2)).await;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_ticket_is_renewed_until_the_node_ends() -> anyhow::Result<()> {
+async fn a_ticket_is_renewed_until_shutdown() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data1>().require_ticket(attested()).build()?;
     let _consumer = n1.streams().consume::<Data1>();
@@ -94,11 +93,31 @@ async fn a_ticket_is_renewed_until_the_node_ends() -> anyhow::Result<()> {
         TdxTicket::try_from(ticket).expect("a quote").valid_from()
     };
     let first = begin();
-    // The third ticket is made when the first one is over.
+    // The third ticket is issued when the first has expired.
     eventually(|| begin().0 >= first.0 + 4_000).await;
     assert!(!cut.is_finished(), "renewal leaves no gap");
     n1.shutdown().await;
     soon(keeping).await??;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_first_quote_is_retried_until_the_quote_service_is_up() -> anyhow::Result<()> {
+    struct Booting(AtomicU32);
+
+    impl QuoteProvider for Booting {
+        fn quote(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, ProviderError> {
+            match self.0.fetch_add(1, Ordering::Relaxed) {
+                0 => Err(ProviderError::Unavailable("the quote is empty".into())),
+                1 => Err(ProviderError::Busy),
+                _ => Hardware::default().quote(report_data),
+            }
+        }
+    }
+
+    let [node] = nodes().await;
+    tokio::spawn(node.tdx().with_provider(Booting(AtomicU32::new(0))).keep_ticket());
+    eventually(|| node.discovery().me().tickets_of(TICKET_CLASS).count() == 1).await;
     Ok(())
 }
 
@@ -108,7 +127,7 @@ async fn without_hardware_there_is_an_error() -> anyhow::Result<()> {
     let past = quotes(&n).ticket_with_expiration(Expiration::already_expired());
     assert!(matches!(past, Err(NetworkTdxError::ExpirationInThePast)));
     assert!(quotes(&n).available());
-    if !n.tdx().available() {
+    if tdx::local().is_err() {
         let missing = n.tdx().ticket();
         assert!(matches!(missing, Err(NetworkTdxError::Provider(_))), "{missing:?}");
         soon(n.tdx().keep_ticket()).await.expect_err("no first ticket");

@@ -1,4 +1,4 @@
-//! Views of subscriptions: state, lag, conditions; and settings at their limits.
+//! Tests the state, lag and conditions of subscriptions, and extreme settings.
 
 use std::time::Duration;
 
@@ -7,26 +7,27 @@ use mosaik::{
     *,
 };
 
-use crate::common::{Data2, eventually, is_ready, nodes, soon};
+use crate::common::{
+    Data2, eventually, is_ready, nodes, soon,
+    streams::{send_range, stream_pair, subscription},
+};
 
-/// Lag counts items that were accepted and not sent, or delivered and not taken.
+/// A producer's lag counts unsent items, and a consumer's lag counts received but unread items.
 #[tokio::test]
 async fn lag_counts_items_and_bytes() -> anyhow::Result<()> {
     const SIZE: u64 = 101;
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Vec<u8>>().with_tail(16, 1 << 20).build()?;
     let mut consumer = n1.streams().consumer::<Vec<u8>>().with_window(4, 1 << 20).build();
-    soon(producer.when().subscribed()).await;
-    soon(consumer.when().subscribed()).await;
-    let here = producer.consumers().next().expect("a consumer");
-    let there = consumer.producers().next().expect("a producer");
+    let [here, there] = subscription(&producer, &consumer).await;
     assert_eq!((here.lag(), there.lag()), (Lag::default(), Lag::default()));
     let lag = |items| Lag { items, bytes: items * SIZE };
     for n in 0..20 {
         // An item has 100 bytes and their length.
         producer.send(vec![n; 100]).await?;
     }
-    // The window allows four items to be sent; the rest waits in the log, and then in the lane.
+    // The window allows four items to be sent. The rest wait in the replay buffer and the send
+    // queue.
     eventually(|| here.lag() == lag(16)).await;
     eventually(|| there.lag() == lag(4)).await;
     for n in 0..20 {
@@ -43,14 +44,12 @@ async fn lag_counts_items_and_bytes() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A batch is taken item by item, and every item counts.
+/// Lag decreases with each item that is read from a batch.
 #[tokio::test]
 async fn lag_within_a_batch() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data2>().online_when(|c| c.minimum_of(0)).build()?;
-    for n in 0..100 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..100).await;
     let mut consumer = n1.streams().consumer::<Data2>().with_replay(Replay::Tail).build();
     soon(consumer.when().subscribed()).await;
     let there = consumer.producers().next().expect("a producer");
@@ -63,12 +62,10 @@ async fn lag_within_a_batch() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A handle of a channel shows the present state of that channel, however long it is kept.
+/// A `ChannelInfo` always shows its channel's current state, however long it is kept.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_state_of_a_channel_is_live() -> anyhow::Result<()> {
-    let [n0, n1] = nodes().await;
-    let producer = n0.streams().produce::<Data2>();
-    let consumer = n1.streams().consume::<Data2>();
+async fn the_state_of_a_channel_is_live() {
+    let ([_n0, n1], producer, consumer) = stream_pair::<Data2>().await;
     soon(producer.when().subscribed()).await;
     let here = producer.consumers().next().expect("a consumer");
     assert_eq!((here.state(), here.ended()), (State::Connected, None));
@@ -77,13 +74,12 @@ async fn the_state_of_a_channel_is_live() -> anyhow::Result<()> {
     drop(consumer);
     soon(over).await;
     assert!(here.state() == State::Terminated && !here.is_connected());
-    assert!(is_ready(here.disconnected()), "whoever asks later");
+    assert!(is_ready(here.disconnected()), "the future resolves at once after the disconnect");
     // A later channel to the same peer does not change the old one's state.
     let again = n1.streams().consume::<Data2>();
     soon(producer.when().subscribed()).await;
     assert!(is_ready(here.disconnected()) && here.lag() == Lag::default());
     drop(again);
-    Ok(())
 }
 
 /// STR-15: conditions and `online_when` see tags as they are now.
@@ -103,14 +99,14 @@ async fn conditions_see_tags_that_come_and_go() -> anyhow::Result<()> {
     n1.discovery().remove_tags("gold")?;
     soon(producer.when().offline()).await;
     soon(gold.unmet()).await;
-    assert_eq!(producer.consumers().count(), 1, "it consumes all the same");
+    assert_eq!(producer.consumers().count(), 1, "the consumer is still subscribed");
     drop(consumer);
     Ok(())
 }
 
-/// Requirements add up: all must hold, and a peer that fails the first is not asked the second.
+/// All requirements must hold, and the second is not evaluated for a peer that fails the first.
 #[tokio::test(flavor = "multi_thread")]
-async fn requirements_add_up() -> anyhow::Result<()> {
+async fn all_requirements_must_hold() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     n1.discovery().add_tags(["a", "b"])?;
     n2.discovery().add_tags("b")?;
@@ -128,7 +124,7 @@ async fn requirements_add_up() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Senseless settings do not panic: the nearest value that makes sense is taken.
+/// Out-of-range settings are clamped instead of causing a panic.
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_at_their_limits() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
@@ -161,7 +157,7 @@ async fn settings_at_their_limits() -> anyhow::Result<()> {
             soon(producer.when().unsubscribed()).await;
         }
     }
-    // A producer without places refuses every consumer.
+    // A producer with `max_consumers` of zero refuses every consumer.
     let nobody = n0.streams().producer::<Data2>().with_stream_id("nobody").with_max_consumers(0);
     let nobody = nobody.build()?;
     let consumer = n1.streams().consumer::<Data2>().with_stream_id("nobody");

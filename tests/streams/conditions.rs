@@ -10,10 +10,12 @@ use std::{
 
 use mosaik::*;
 
-use crate::common::{Data1, eventually, is_ready, nodes, quiet, soon};
+use crate::common::{
+    Data1, assert_pending, eventually, is_ready, nodes, soon, streams::assert_delivers,
+};
 
 #[tokio::test]
-async fn online_and_offline() -> anyhow::Result<()> {
+async fn online_and_offline() {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<Data1>();
     assert!(!producer.is_online() && !producer.when().is_online());
@@ -28,15 +30,15 @@ async fn online_and_offline() -> anyhow::Result<()> {
     assert!(!is_ready(producer.when().offline()));
     drop(consumer);
     soon(offline).await;
-    assert_eq!(producer.consumers().count(), 0, "offline means that nobody is listed");
+    assert_eq!(producer.consumers().count(), 0, "an offline producer lists no consumers");
     assert!(!producer.is_online());
     assert!(is_ready(producer.when().unsubscribed()));
-    Ok(())
 }
 
-/// Resolved futures and lists agree, however often a consumer comes and goes.
+/// The `when()` futures agree with the list of consumers, however often a consumer joins and
+/// leaves.
 #[tokio::test(flavor = "multi_thread")]
-async fn offline_is_never_ahead_of_the_list() {
+async fn offline_agrees_with_the_list_of_consumers() {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<Data1>();
     for _ in 0..30 {
@@ -52,7 +54,7 @@ async fn offline_is_never_ahead_of_the_list() {
 }
 
 #[tokio::test]
-async fn conditions_count() -> anyhow::Result<()> {
+async fn conditions_count_matching_peers() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     n1.discovery().add_tags(["a", "b"])?;
     n2.discovery().add_tags("b")?;
@@ -93,7 +95,7 @@ async fn conditions_can_be_awaited_again() {
     let mut subscribed = producer.when().subscribed();
     let mut unsubscribed = producer.when().unsubscribed();
     soon(&mut unsubscribed).await;
-    assert!(!is_ready(&mut unsubscribed), "no second time without a change");
+    assert!(!is_ready(&mut unsubscribed), "the future does not resolve again without a change");
     for _ in 0..3 {
         let consumer = n1.streams().consume::<Data1>();
         soon(&mut subscribed).await;
@@ -107,7 +109,7 @@ async fn conditions_can_be_awaited_again() {
 }
 
 #[tokio::test]
-async fn waiting_wakes_every_waiter() {
+async fn a_change_wakes_every_waiter() {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<Data1>();
     let waiters: Vec<_> = (0..50)
@@ -126,7 +128,7 @@ async fn waiting_wakes_every_waiter() {
 }
 
 #[tokio::test]
-async fn online_when_is_what_is_asked() -> anyhow::Result<()> {
+async fn online_when_defines_the_online_state() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     n2.discovery().add_tags("vip")?;
     let producer = n0
@@ -137,7 +139,7 @@ async fn online_when_is_what_is_asked() -> anyhow::Result<()> {
     let consumer = n1.streams().consumer::<Data1>().online_when(|c| c.minimum_of(1)).build();
     soon(producer.when().subscribed()).await;
     soon(consumer.when().online()).await;
-    assert!(!producer.is_online(), "nobody important listens");
+    assert!(!producer.is_online(), "no consumer has the required tag");
     assert!(producer.try_send(Data1(String::new())).is_err());
     let vip = n2.streams().consume::<Data1>();
     soon(producer.when().online()).await;
@@ -151,7 +153,7 @@ async fn online_when_is_what_is_asked() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_producer_admits_by_tags_as_they_are_now() -> anyhow::Result<()> {
+async fn a_producer_admits_consumers_by_their_current_tags() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0
         .streams()
@@ -160,22 +162,21 @@ async fn a_producer_admits_by_tags_as_they_are_now() -> anyhow::Result<()> {
         .require(|peer| !peer.tags().contains(&"out".into()))
         .build()?;
     let mut consumer = n1.streams().consume::<Data1>();
-    quiet(Duration::from_millis(300), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(300), producer.when().subscribed()).await;
     n1.discovery().add_tags("in")?;
     soon(producer.when().subscribed()).await;
     n1.discovery().add_tags("out")?;
     soon(producer.when().unsubscribed()).await;
     eventually(|| consumer.producers().all(|p| !p.is_connected())).await;
     n1.discovery().remove_tags("out")?;
-    soon(producer.send(Data1("back".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("back".into())));
+    assert_delivers(&producer, &mut consumer, Data1("back".into())).await;
     n1.discovery().remove_tags("in")?;
     soon(producer.when().offline()).await;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_consumer_chooses_by_tags_as_they_are_now() -> anyhow::Result<()> {
+async fn a_consumer_selects_producers_by_their_current_tags() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     n0.discovery().add_tags("good")?;
     let (good, other) = (n0.streams().produce::<Data1>(), n1.streams().produce::<Data1>());
@@ -185,7 +186,7 @@ async fn a_consumer_chooses_by_tags_as_they_are_now() -> anyhow::Result<()> {
         .require(|peer| peer.tags().contains(&"good".into()))
         .build();
     soon(good.when().subscribed()).await;
-    quiet(Duration::from_millis(200), other.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), other.when().subscribed()).await;
     assert_eq!(consumer.producers().count(), 1);
     n1.discovery().add_tags("good")?;
     soon(other.when().subscribed()).await;
@@ -208,30 +209,27 @@ async fn predicates_see_round_trip_times() -> anyhow::Result<()> {
     };
     let producer = n0.streams().producer::<Data1>().require(plausible).build()?;
     let mut consumer = n1.streams().consumer::<Data1>().require(plausible).build();
-    soon(producer.send(Data1("near".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("near".into())));
+    assert_delivers(&producer, &mut consumer, Data1("near".into())).await;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_slot_is_freed_and_taken() -> anyhow::Result<()> {
+async fn a_freed_consumer_slot_is_reused() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     let producer = n0.streams().producer::<Data1>().with_max_consumers(1).build()?;
     assert_eq!(producer.config().max_consumers, 1);
     let mut first = n1.streams().consume::<Data1>();
     soon(producer.when().subscribed()).await;
     let mut second = n2.streams().consume::<Data1>();
-    quiet(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
+    assert_pending(Duration::from_millis(300), producer.when().subscribed().minimum_of(2)).await;
     assert!(second.producers().all(|p| !p.is_connected()));
-    soon(producer.send(Data1("one".into()))).await?;
-    assert_eq!(soon(first.next()).await, Some(Data1("one".into())));
+    assert_delivers(&producer, &mut first, Data1("one".into())).await;
     let mut free = producer.when().unsubscribed();
     drop(first);
     soon(&mut free).await;
     soon(second.when().subscribed()).await;
     assert_eq!(producer.consumers().next().map(|c| c.peer().id()), Some(n2.local().id()));
-    soon(producer.send(Data1("two".into()))).await?;
-    assert_eq!(soon(second.next()).await, Some(Data1("two".into())));
+    assert_delivers(&producer, &mut second, Data1("two".into())).await;
     Ok(())
 }
 
@@ -253,7 +251,7 @@ async fn a_panicking_predicate_denies() -> anyhow::Result<()> {
     let consumer = n1.streams().consume::<Data1>();
     let picky = n2.streams().consumer::<Data1>().require(|_| panic!("deliberate")).build();
     eventually(|| calls.load(Relaxed) > 0).await;
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
     assert_eq!(picky.producers().count(), 0);
     drop((consumer, picky));
 

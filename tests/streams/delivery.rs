@@ -6,43 +6,40 @@ use mosaik::{
     streams::{StreamEvent, producer::Error},
     *,
 };
+use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::common::{Data2, eventually, is_ready, nodes, shy, soon};
+use crate::common::{Data2, eventually, is_ready, nodes, shy, soon, streams::send_range};
 
-/// Runs a node like a program of its own: nothing of it runs any more when `main` is over.
-fn program<F>(network: NetworkId, main: impl FnOnce(Network) -> F + Send + 'static)
+/// Runs a node that dials `peer` on its own runtime, which stops abruptly when `main` returns, as a
+/// process would.
+fn program<F>(peer: &Network, main: impl FnOnce(Network) -> F + Send + 'static) -> JoinHandle<()>
 where
     F: Future<Output = anyhow::Result<()>>,
 {
+    let (network, addr) = (*peer.network_id(), peer.local().addr());
     let program = std::thread::spawn(move || {
         let runtime = tokio::runtime::Runtime::new()?;
         let node = runtime.block_on(Network::builder(network).with_discovery(shy()).build())?;
+        runtime.block_on(node.discovery().dial(addr));
         let result = runtime.block_on(main(node));
         runtime.shutdown_background();
         result
     });
-    program.join().expect("no panic").expect("it went well");
+    spawn_blocking(|| program.join().expect("no panic").expect("the program succeeds"))
 }
 
-/// STR-24: the sender is not needed any more once `flush` returns.
+/// STR-24: items are delivered even if the sender exits as soon as `flush` returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_24_what_was_flushed_has_arrived() -> anyhow::Result<()> {
+async fn str_24_flushed_items_survive_the_senders_exit() -> anyhow::Result<()> {
     let [node] = nodes().await;
-    let (id, addr) = (*node.network_id(), node.local().addr());
     for round in 0..5 {
         let mut consumer = node.streams().consume::<Data2>();
-        let addr = addr.clone();
-        tokio::task::spawn_blocking(move || {
-            program(id, |network| async move {
-                network.discovery().dial(addr).await;
-                let producer = network.streams().produce::<Data2>();
-                for n in 0..100 {
-                    producer.send(Data2(n)).await?;
-                }
-                producer.flush().await?;
-                std::mem::forget(network);
-                Ok(())
-            });
+        program(&node, |network| async move {
+            let producer = network.streams().produce::<Data2>();
+            send_range(&producer, 0..100).await;
+            producer.flush().await?;
+            std::mem::forget(network);
+            Ok(())
         })
         .await?;
         for n in 0..100 {
@@ -52,27 +49,21 @@ async fn str_24_what_was_flushed_has_arrived() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// STR-27: a program may end once `shutdown` returns, whatever its consumers have taken by then.
+/// STR-27: a program may exit once `shutdown` returns, even if its consumers have not read
+/// everything.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_27_the_end_of_a_node_delivers_what_it_accepted() -> anyhow::Result<()> {
+async fn str_27_shutdown_delivers_accepted_items() -> anyhow::Result<()> {
     let [node] = nodes().await;
-    let (id, addr) = (*node.network_id(), node.local().addr());
     for round in 0..5 {
         let mut quick = node.streams().consume::<Data2>();
         let mut narrow = node.streams().consumer::<Data2>().with_window(3, 1_000).build();
-        let addr = addr.clone();
-        let program = tokio::task::spawn_blocking(move || {
-            program(id, |network| async move {
-                network.discovery().dial(addr).await;
-                let producer = network.streams().produce::<Data2>();
-                producer.when().subscribed().minimum_of(2).await;
-                for n in 0..100 {
-                    producer.send(Data2(n)).await?;
-                }
-                network.shutdown().await;
-                assert!(matches!(producer.send(Data2(100)).await, Err(Error::Closed(_))));
-                Ok(())
-            });
+        let program = program(&node, |network| async move {
+            let producer = network.streams().produce::<Data2>();
+            producer.when().subscribed().minimum_of(2).await;
+            send_range(&producer, 0..100).await;
+            network.shutdown().await;
+            assert!(matches!(producer.send(Data2(100)).await, Err(Error::Closed(_))));
+            Ok(())
         });
         for n in 0..100 {
             assert_eq!(soon(narrow.next()).await, Some(Data2(n)), "round {round}");
@@ -85,22 +76,20 @@ async fn str_27_the_end_of_a_node_delivers_what_it_accepted() -> anyhow::Result<
     Ok(())
 }
 
-/// STR-27: a shutdown waits for a consumer that takes nothing as long as the caller says, and
-/// reports what was missed.
+/// STR-27: a shutdown waits for a stalled consumer up to the given timeout, and reports the missed
+/// items.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_27_what_nobody_took_in_time_is_told() -> anyhow::Result<()> {
+async fn str_27_shutdown_reports_items_undelivered_at_its_deadline() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data2>().disconnect_lagging(false).build()?;
     let stuck = n1.streams().consumer::<Data2>().with_window(2, 1_000).build();
     soon(producer.when().subscribed()).await;
-    for n in 0..10 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..10).await;
     let info = producer.consumers().next().expect("a consumer");
     eventually(|| info.stats().datums() == 2).await;
     let (mut events, waits) = (producer.events(), producer.flush());
     let end = n0.shutdown_within(Duration::from_secs(3_600));
-    assert!(!is_ready(end), "there is time");
+    assert!(!is_ready(end), "the shutdown is still waiting");
     soon(n0.shutdown_within(Duration::ZERO)).await;
     assert!(matches!(soon(waits).await, Err(Error::Closed(None))));
     let peer = n1.local().id();
@@ -110,9 +99,10 @@ async fn str_27_what_nobody_took_in_time_is_told() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A node with nothing to deliver does not wait, and a producer that nobody reads delays nothing.
+/// A shutdown does not wait if there is nothing to deliver, even with a send pending on a producer
+/// without consumers.
 #[tokio::test]
-async fn an_end_without_deliveries_is_quick() -> anyhow::Result<()> {
+async fn shutdown_does_not_wait_without_pending_items() -> anyhow::Result<()> {
     let [n0, _n1] = nodes().await;
     let producer = n0.streams().produce::<Data2>();
     soon(producer.flush()).await?;

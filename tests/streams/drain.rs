@@ -1,55 +1,46 @@
 //! Accepted items outlive the producer's last handle.
 use mosaik::Bytes;
-use std::time::Duration;
 
-use crate::common::{Data2, eventually, nodes, soon};
+use crate::common::{
+    Data2, eventually, known_entry, nodes, soon,
+    streams::{expect_range, send_range},
+};
 
 /// Items accepted before the last handle was dropped are still delivered.
 #[tokio::test(flavor = "multi_thread")]
-async fn accepted_items_outlive_the_producer() -> anyhow::Result<()> {
+async fn accepted_items_outlive_the_producer() {
     const ITEMS: u64 = 500;
     let [n0, n1] = nodes().await;
     for round in 0..5 {
         let producer = n0.streams().produce::<Data2>();
         let mut consumer = n1.streams().consume::<Data2>();
         soon(producer.when().subscribed()).await;
-        for n in 0..ITEMS {
-            producer.send(Data2(n)).await?;
-        }
+        send_range(&producer, 0..ITEMS).await;
         drop(producer);
         for n in 0..ITEMS {
-            let next = tokio::time::timeout(Duration::from_secs(5), consumer.next()).await;
-            assert_eq!(next.ok().flatten(), Some(Data2(n)), "round {round}");
+            assert_eq!(soon(consumer.next()).await, Some(Data2(n)), "round {round}");
         }
         // The subscription ends after the last item.
         soon(consumer.when().unsubscribed()).await;
     }
-    Ok(())
 }
 
 /// Accepted items are delivered too if the consumer has room for only a part of them.
 #[tokio::test(flavor = "multi_thread")]
-async fn accepted_items_outlive_the_producer_of_a_slow_consumer() -> anyhow::Result<()> {
+async fn accepted_items_outlive_the_producer_of_a_slow_consumer() {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<Data2>();
     let mut consumer = n1.streams().consumer::<Data2>().with_window(8, 1_000).build();
     soon(producer.when().subscribed()).await;
-    for n in 0..200 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..200).await;
     let stream = *producer.stream_id();
     drop(producer);
     // The consumer's node knows of the end before anything is read.
-    let theirs = || n1.discovery().catalog().get(&n0.local().id()).cloned().expect("known");
-    eventually(|| !theirs().streams().contains(&stream)).await;
-    for n in 0..200 {
-        let next = tokio::time::timeout(Duration::from_secs(5), consumer.next()).await;
-        assert_eq!(next.ok().flatten(), Some(Data2(n)));
-    }
-    Ok(())
+    eventually(|| !known_entry(&n0, &n1).streams().contains(&stream)).await;
+    expect_range(&mut consumer, 0..200).await;
 }
 
-/// Accepted items are delivered too under load, while credit flows during the end.
+/// Accepted items are also delivered under load, when flow control continues during the close.
 #[tokio::test(flavor = "multi_thread")]
 async fn accepted_items_outlive_the_producer_under_load() -> anyhow::Result<()> {
     const ITEMS: u64 = 4_000;

@@ -1,5 +1,5 @@
-//! Values that nobody could read back are refused at the sender. Values that one consumer cannot
-//! read are reported at both ends.
+//! Tests that the sender refuses values that could never be decoded, and that both ends report
+//! values that one consumer cannot decode.
 
 use std::fmt::Debug;
 
@@ -13,7 +13,7 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::common::{eventually, nodes, quiet, soon};
+use crate::common::{assert_pending, eventually, nodes, soon};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct V1 {
@@ -40,7 +40,7 @@ struct Skips {
 async fn pair<P: Datum, C: Datum>(from: &Network, to: &Network) -> (Producer<P>, Consumer<C>) {
     let producer = from.streams().producer::<P>().with_stream_id("both").build();
     let consumer = to.streams().consumer::<C>().with_stream_id("both").build();
-    let producer = producer.unwrap_or_else(|_| panic!("the first"));
+    let producer = producer.unwrap_or_else(|_| panic!("the stream already has a producer"));
     soon(producer.when().subscribed()).await;
     (producer, consumer)
 }
@@ -48,23 +48,23 @@ async fn pair<P: Datum, C: Datum>(from: &Network, to: &Network) -> (Producer<P>,
 async fn refuses<D: Datum + Debug>(item: D) {
     let [n0, n1] = nodes().await;
     let (producer, _consumer) = pair::<D, D>(&n0, &n1).await;
-    let error = producer.send(item).await.expect_err("nobody could read it");
+    let error = producer.send(item).await.expect_err("the value cannot be decoded");
     let (words, back) = (error.to_string(), error.into_inner());
     assert!(words.contains("Cbor<T>") && words.contains("skip_serializing_if"), "{words}");
     assert!(back.is_some());
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_back_is_refused() {
+async fn undecodable_values_are_refused() {
     refuses(Skips { a: None, b: 1, c: vec![] }).await;
     // Without its first field this value would decode as another one.
     refuses(Skips { a: None, b: 1, c: vec![9, 0] }).await;
     refuses(serde_json::json!({ "a": 1 })).await;
 }
 
-/// The refusal comes without waiting for a consumer.
+/// An encoding error is returned without waiting for a consumer.
 #[tokio::test]
-async fn what_cannot_be_sent_does_not_wait() -> anyhow::Result<()> {
+async fn an_encoding_error_does_not_wait_for_a_consumer() {
     let [node] = nodes().await;
     let skips = node.streams().produce::<Skips>();
     let refused = soon(skips.send(Skips { a: None, b: 1, c: vec![] })).await;
@@ -72,12 +72,11 @@ async fn what_cannot_be_sent_does_not_wait() -> anyhow::Result<()> {
     let bytes = node.streams().produce::<Bytes>();
     let large = proto::limits::ITEM_BYTES + 1;
     assert!(matches!(soon(bytes.send(vec![0; large].into())).await, Err(Error::TooLarge(..))));
-    Ok(())
 }
 
-/// STR-25: both ends count what the consumer's version of the type cannot read, and go on.
+/// STR-25: both ends count the items that the consumer cannot decode, and the stream continues.
 #[tokio::test]
-async fn str_25_both_ends_hear_of_what_does_not_decode() -> anyhow::Result<()> {
+async fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (producer, mut consumer) = pair::<V1, V2>(&n0, &n1).await;
     let (mut theirs, mut ours) = (producer.events(), consumer.events());
@@ -85,7 +84,7 @@ async fn str_25_both_ends_hear_of_what_does_not_decode() -> anyhow::Result<()> {
         producer.send(V1 { id, name: "a".into() }).await?;
     }
     assert!(soon(producer.flush()).await.is_ok());
-    quiet(std::time::Duration::from_millis(50), consumer.next()).await;
+    assert_pending(std::time::Duration::from_millis(50), consumer.next()).await;
     assert_eq!(consumer.missed(), 3);
     eventually(|| producer.missed() == 3).await;
     let mut heard = [0, 0];
@@ -106,7 +105,7 @@ async fn str_25_both_ends_hear_of_what_does_not_decode() -> anyhow::Result<()> {
 
 /// Two versions of a type read each other in `Cbor`.
 #[tokio::test]
-async fn versions_read_each_other() -> anyhow::Result<()> {
+async fn cbor_versions_of_a_type_are_compatible() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (new, mut old) = pair::<Cbor<V2>, Cbor<V1>>(&n0, &n1).await;
     new.send(Cbor(V2 { id: 1, name: "a".into(), tags: vec!["t".into()] })).await?;

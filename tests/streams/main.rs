@@ -1,28 +1,28 @@
-//! Typed streams over real links, from the first item to the reason of an end.
+//! Integration tests of streams over real connections.
 
-#[path = "../common/mod.rs"]
-mod common;
 #[cfg(feature = "tdx")]
 #[path = "../../tee/tests/kit/mod.rs"]
 mod kit;
 
+mod application_faults;
 #[cfg(feature = "tdx")]
 mod attested;
+mod backpressure;
 mod channels;
+mod closing;
+#[cfg(feature = "tdx")]
+mod collateral_renewal;
 mod conditions;
 mod delivery;
 mod drain;
 mod encodings;
-mod endings;
-mod flow;
+mod end_reasons;
+mod local_producers;
 mod lossy;
-mod many;
-mod own;
-mod reasons;
+mod many_streams;
 mod replay;
-mod robust;
 mod sink;
 mod tickets;
-mod typed;
+mod typed_items;
 mod undelivered;
 mod workers;

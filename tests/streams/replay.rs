@@ -1,31 +1,21 @@
-//! Late joiners that ask for what the producer kept.
+//! Tests late consumers that request items from the producer's replay buffer.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mosaik::{
-    streams::{Replay, StreamEvent},
-    *,
+use mosaik::streams::{Replay, StreamEvent};
+
+use crate::common::{
+    Data2, gaps, nodes, soon,
+    streams::{read_gaps, send_range, take},
 };
 
-use crate::common::{Data2, gaps, nodes, soon};
-
-async fn take(consumer: &mut streams::Consumer<Data2>, items: u64) -> Vec<u64> {
-    let mut got = Vec::new();
-    for _ in 0..items {
-        got.push(soon(consumer.next()).await.expect("an item").0);
-    }
-    got
-}
-
-/// STR-19: replay begins at the tail, with the last few items, or live; both ends know where it
-/// began.
+/// STR-19: a consumer can start with the whole replay buffer, its last few items, or live items.
+/// Both ends know the starting point.
 #[tokio::test]
 async fn late_joiners_choose_where_to_begin() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data2>().online_when(|c| c.minimum_of(0)).build()?;
-    for n in 0..100 {
-        soon(producer.send(Data2(n))).await?;
-    }
+    send_range(&producer, 0..100).await;
     let streams = n1.streams();
     let mut joined = BTreeMap::new();
     for (first, replay) in [(0, Replay::Tail), (90, Replay::Last(10)), (100, Replay::Live)] {
@@ -45,7 +35,7 @@ async fn late_joiners_choose_where_to_begin() -> anyhow::Result<()> {
         assert_eq!(take(consumer, 1).await, [100]);
         assert_eq!(consumer.missed(), 0);
     }
-    // `Last(0)` is live, and more than there are is all.
+    // `Last(0)` starts with live items, and a count above the buffer's size replays everything.
     for (replay, first) in [(Replay::Last(0), 101), (Replay::Last(u64::MAX), 0)] {
         let consumer = streams.consumer::<Data2>().with_replay(replay).build();
         soon(consumer.when().subscribed()).await;
@@ -60,7 +50,7 @@ async fn a_restarted_producer_is_replayed_too() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let mut consumer = n1.streams().consumer::<Data2>().with_replay(Replay::Tail).build();
     for life in 0..3 {
-        // The first producer admits nobody; the second one is then heard from its first item.
+        // The first producer refuses all consumers. The second is replayed from its first item.
         let builder = n0.streams().producer::<Data2>().require(|_| false);
         let closed = builder.online_when(|c| c.minimum_of(0)).build()?;
         drop(closed);
@@ -78,10 +68,10 @@ async fn a_restarted_producer_is_replayed_too() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// STR-19: a consumer that joins for all that is kept and then reads nothing holds nobody. The live
-/// consumer gets everything at once.
+/// STR-19: a consumer that requests a replay and then stalls does not block the producer or the
+/// live consumer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_holds_nobody() -> anyhow::Result<()> {
+async fn a_replaying_consumer_applies_no_backpressure() -> anyhow::Result<()> {
     const KEPT: u64 = 1_000;
     let [n0, n1, n2] = nodes().await;
     let builder = n0.streams().producer::<Data2>().disconnect_lagging(false);
@@ -96,30 +86,20 @@ async fn a_replay_holds_nobody() -> anyhow::Result<()> {
     let mut late = late.build();
     let mut told = producer.events();
     soon(producer.when().subscribed().minimum_of(2)).await;
-    // With `disconnect_lagging(false)` a producer would wait for ever for a consumer that holds it.
+    // With `disconnect_lagging(false)`, any backpressure from the late consumer would block
+    // forever.
     for n in KEPT..5 * KEPT {
         soon(producer.send(Data2(n))).await?;
         assert_eq!(take(&mut live, 1).await, [n]);
     }
-    // The late consumer gets the items that are left, and both ends know the others.
-    let (mut next, mut missed) = (0, Vec::new());
+    // The late consumer gets the remaining items, and both ends know which it missed.
     let mut events = late.events().with_history();
-    while next < 5 * KEPT {
-        let Data2(n) = soon(late.next()).await.expect("an item");
-        if n > next {
-            missed.push((next, n - 1));
-        }
-        next = n + 1;
-    }
+    let missed = read_gaps(&mut late, 5 * KEPT).await;
     let missing: u64 = missed.iter().map(|(first, last)| last - first + 1).sum();
     assert!(missing > 0 && late.missed() == missing, "{missed:?}");
     assert_eq!([gaps(&mut events), gaps(&mut told)], [missed.clone(), missed]);
-    // A consumer that has caught up holds the producer like any other.
-    let sending = async {
-        for n in 5 * KEPT..7 * KEPT {
-            producer.send(Data2(n)).await.expect("sent");
-        }
-    };
+    // A consumer that has caught up applies backpressure like any other.
+    let sending = send_range(&producer, 5 * KEPT..7 * KEPT);
     let drain = async { take(&mut live, 2 * KEPT).await };
     let stuck =
         tokio::time::timeout(Duration::from_millis(300), async { tokio::join!(sending, drain) });

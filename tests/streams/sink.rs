@@ -1,11 +1,14 @@
 //! The contract of `Sink`, and predicates that misbehave in conditions.
 use futures::{Sink as _, SinkExt, StreamExt as _};
 use mosaik::{streams::producer, *};
-use std::{future::Future, pin::pin, task::Poll, time::Duration};
+use std::{future::Future, pin::pin, task::Poll};
 
-use crate::common::*;
+use crate::common::{
+    streams::{assert_delivers, expect_range, stream_pair, take},
+    *,
+};
 
-/// Sinks that share a lane never see it full: each waits for room.
+/// Sinks that share a send queue wait for space instead of failing with `Full`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn sinks_that_share_a_producer_never_see_full() {
     let [n0, n1] = nodes().await;
@@ -51,8 +54,7 @@ async fn a_panicking_online_condition_does_not_end_the_node() {
     assert!(!bad.is_online());
     let open = n0.streams().producer::<Data1>().with_stream_id("open").build().unwrap();
     let mut reader = n1.streams().consumer::<Data1>().with_stream_id("open").build();
-    within(Duration::from_secs(5), open.send(Data1("alive".into()))).await.unwrap();
-    assert_eq!(within(Duration::from_secs(5), reader.next()).await, Some(Data1("alive".into())));
+    assert_delivers(&open, &mut reader, Data1("alive".into())).await;
 }
 
 /// A panicking `online_when` of a consumer does not end its node either.
@@ -68,21 +70,18 @@ async fn a_panicking_online_condition_of_a_consumer() {
     soon(bad.when().subscribed()).await;
     assert!(!bad.is_online());
     let mut good = n1.streams().consume::<Data1>();
-    within(Duration::from_secs(5), producer.when().subscribed().minimum_of(2)).await;
-    within(Duration::from_secs(5), producer.send(Data1("alive".into()))).await.unwrap();
-    assert_eq!(within(Duration::from_secs(5), good.next()).await, Some(Data1("alive".into())));
+    soon(producer.when().subscribed().minimum_of(2)).await;
+    assert_delivers(&producer, &mut good, Data1("alive".into())).await;
 }
 
-/// A waiter's predicate runs under the lock of the status that it may want to read.
+/// A condition's predicate may read its producer's status without deadlocking.
 #[test]
-fn a_predicate_may_look_at_its_producer() {
+fn a_predicate_can_read_its_producers_status() {
     let (tell, told) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let rt = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         rt.block_on(async {
-            let [n0, n1] = nodes().await;
-            let producer = n0.streams().produce::<Data1>();
-            let _c = n1.streams().consume::<Data1>();
+            let (_nodes, producer, _c) = stream_pair::<Data1>().await;
             soon(producer.when().online()).await;
             let same = producer.clone();
             let condition =
@@ -90,7 +89,7 @@ fn a_predicate_may_look_at_its_producer() {
             tell.send(condition.is_condition_met()).unwrap();
         });
     });
-    assert_eq!(told.recv_timeout(Duration::from_secs(10)), Ok(true), "it deadlocks");
+    assert_eq!(told.recv_timeout(mosaik_testkit::timeout()), Ok(true), "the predicate deadlocked");
 }
 
 /// A waiting `send` is woken by everything that can end its wait.
@@ -107,18 +106,16 @@ async fn a_waiting_send_is_always_woken() -> anyhow::Result<()> {
     tokio::task::yield_now().await;
     let mut consumer = n1.streams().consumer::<Data2>().with_window(1, 100).build();
     soon(waiting).await??;
-    // Room ends it, once a reader takes items.
+    // Free buffer space ends the wait, once the consumer reads.
     let waiting: Vec<_> = (1..200).map(send).collect();
-    let mut got = Vec::new();
-    for _ in 0..200 {
-        got.push(soon(consumer.next()).await.map(|Data2(n)| n));
-    }
+    let mut got = take(&mut consumer, 200).await;
     for task in waiting {
         soon(task).await??;
     }
     got.sort_unstable();
-    assert_eq!(got, (0..200).map(Some).collect::<Vec<_>>());
-    // The end of the node ends it: for want of a consumer or of room, as a future or as a sink.
+    assert_eq!(got, (0..200).collect::<Vec<_>>());
+    // A shutdown ends the wait of both futures and sinks, whether they wait for a consumer or for
+    // space.
     let nobody = n0.streams().producer::<Data2>().with_stream_id("nobody").build()?;
     let mut waiting = vec![tokio::spawn(async move { nobody.send(Data2(7)).await })];
     waiting.extend((0..2_000).map(send));
@@ -163,20 +160,17 @@ async fn send_all_forward_feed_and_flush() -> anyhow::Result<()> {
         }
         SinkExt::flush(&mut sink).await?;
         SinkExt::close(&mut sink).await?;
-        assert!(SinkExt::send(&mut sink, Data2(0)).await.is_err(), "it is closed");
+        assert!(SinkExt::send(&mut sink, Data2(0)).await.is_err(), "the sink is closed");
         producer.send(Data2(3 * EACH)).await
     });
-    for n in 0..=3 * EACH {
-        assert_eq!(soon(consumer.next()).await, Some(Data2(n)));
-    }
+    expect_range(&mut consumer, 0..=3 * EACH).await;
     soon(sending).await??;
     Ok(())
 }
 
-/// A `send` or `next` may be dropped at any point: its item either was accepted and arrives, or
-/// does neither.
+/// `send` and `next` are cancel safe: an item arrives if, and only if, it was accepted.
 #[tokio::test(flavor = "multi_thread")]
-async fn futures_that_are_given_up_lose_nothing() -> anyhow::Result<()> {
+async fn cancelled_futures_lose_nothing() -> anyhow::Result<()> {
     const ITEMS: u64 = 5_000;
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data2>().with_buffer_size(2).build()?;
@@ -219,9 +213,9 @@ async fn futures_that_are_given_up_lose_nothing() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A place that `poll_ready` reserved is free again when the handle is dropped.
+/// A buffer slot that `poll_ready` reserved is released when the handle is dropped.
 #[tokio::test]
-async fn a_reserved_place_goes_back_with_its_handle() -> anyhow::Result<()> {
+async fn dropping_a_handle_releases_its_reserved_slot() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().producer::<Data2>().with_buffer_size(1).build()?;
     let mut consumer = n1.streams().consume::<Data2>();
@@ -231,7 +225,6 @@ async fn a_reserved_place_goes_back_with_its_handle() -> anyhow::Result<()> {
         soon(std::future::poll_fn(|cx| pin!(&mut sink).poll_ready(cx))).await?;
         assert!(matches!(producer.try_send(Data2(n)), Err(producer::Error::Full(_))));
     }
-    soon(producer.send(Data2(1_000))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data2(1_000)));
+    assert_delivers(&producer, &mut consumer, Data2(1_000)).await;
     Ok(())
 }

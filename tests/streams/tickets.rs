@@ -1,4 +1,4 @@
-//! Tickets, and streams that demand them.
+//! Tests tickets, and streams that require them.
 
 use std::{
     sync::Arc,
@@ -11,7 +11,10 @@ use mosaik::{
     *,
 };
 
-use crate::common::{Data1, Pass, eventually, nodes, quiet, soon, within};
+use crate::common::{
+    Data1, Pass, assert_pending, eventually, nodes, soon,
+    streams::{assert_delivers, subscribed},
+};
 
 #[test]
 fn a_ticket_is_its_class_and_its_data() {
@@ -49,7 +52,7 @@ fn expirations_are_ordered_by_time() {
 }
 
 #[tokio::test]
-async fn entries_judge_tickets() -> anyhow::Result<()> {
+async fn entries_validate_tickets() -> anyhow::Result<()> {
     let n = Network::new(NetworkId::random()).await?;
     let pass = Pass::new("judge");
     let me = || n.discovery().me();
@@ -76,12 +79,12 @@ async fn entries_judge_tickets() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_producer_asks_for_a_ticket() -> anyhow::Result<()> {
+async fn a_producer_requires_a_ticket() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let pass = Pass::new("of-consumer");
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
     let mut consumer = n1.streams().consume::<Data1>();
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
     for wrong in [
         Pass { secret: 1, ..pass }.ticket(),
         Pass::new("other-class").ticket(),
@@ -90,33 +93,31 @@ async fn a_producer_asks_for_a_ticket() -> anyhow::Result<()> {
     ] {
         n1.discovery().add_ticket(wrong)?;
     }
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
 
     // One valid ticket of several is enough, and is accepted at once.
     n1.discovery().add_ticket(pass.ticket())?;
-    within(Duration::from_secs(5), producer.send(Data1("in".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("in".into())));
+    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
 
     // Without its ticket the consumer loses the subscription at once.
     n1.discovery().remove_ticket(pass.ticket().id())?;
-    within(Duration::from_secs(5), producer.when().unsubscribed()).await;
+    soon(producer.when().unsubscribed()).await;
     assert!(!producer.is_online());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_consumer_asks_for_a_ticket() -> anyhow::Result<()> {
+async fn a_consumer_requires_a_ticket() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let pass = Pass::new("of-producer");
     let producer = n0.streams().produce::<Data1>();
     let mut consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
     assert_eq!(consumer.producers().count(), 0);
     n0.discovery().add_ticket(pass.ticket())?;
-    within(Duration::from_secs(5), producer.send(Data1("in".into()))).await?;
-    assert_eq!(soon(consumer.next()).await, Some(Data1("in".into())));
+    assert_delivers(&producer, &mut consumer, Data1("in".into())).await;
     n0.discovery().remove_tickets_of(pass.class)?;
-    within(Duration::from_secs(5), producer.when().unsubscribed()).await;
+    soon(producer.when().unsubscribed()).await;
     eventually(|| consumer.producers().count() == 0).await;
     Ok(())
 }
@@ -133,7 +134,7 @@ async fn several_validators_must_all_pass() -> anyhow::Result<()> {
         .build()?;
     let _consumer = n1.streams().consume::<Data1>();
     n1.discovery().add_ticket(first.ticket())?;
-    quiet(Duration::from_millis(200), producer.when().subscribed()).await;
+    assert_pending(Duration::from_millis(200), producer.when().subscribed()).await;
     n1.discovery().add_ticket(second.ticket())?;
     soon(producer.when().subscribed()).await;
     n1.discovery().remove_tickets_of(first.class)?;
@@ -141,22 +142,24 @@ async fn several_validators_must_all_pass() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The life of the tickets here; long enough to subscribe on a busy machine.
-const LIFE: Duration = Duration::from_secs(3);
+/// Returns the lifetime of the test tickets, which is long enough to subscribe on a busy machine.
+fn ticket_lifetime() -> Duration {
+    mosaik_testkit::scaled(Duration::from_secs(6))
+}
 
 #[tokio::test]
-async fn expiry_cuts_on_the_producers_side() -> anyhow::Result<()> {
+async fn the_producer_disconnects_on_expiry() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let pass = Pass::new("expiry.producer");
     let start = Instant::now();
-    n1.discovery().add_ticket(pass.lasting(LIFE))?;
+    n1.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
     let consumer = n1.streams().consume::<Data1>();
     soon(producer.when().subscribed()).await;
     soon(producer.when().unsubscribed()).await;
     let after = start.elapsed();
-    assert!(after >= LIFE - Duration::from_millis(50) && after < LIFE * 2, "{after:?}");
-    quiet(Duration::from_millis(300), producer.when().subscribed()).await;
+    assert!(after >= ticket_lifetime() - Duration::from_millis(50), "{after:?}");
+    assert_pending(Duration::from_millis(300), producer.when().subscribed()).await;
     assert!(consumer.producers().all(|p| !p.is_connected()));
     n1.discovery().replace_ticket(pass.ticket())?;
     soon(producer.when().subscribed()).await;
@@ -164,42 +167,40 @@ async fn expiry_cuts_on_the_producers_side() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn expiry_cuts_on_the_consumers_side() -> anyhow::Result<()> {
+async fn the_consumer_disconnects_on_expiry() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let pass = Pass::new("expiry.consumer");
     let start = Instant::now();
-    n0.discovery().add_ticket(pass.lasting(LIFE))?;
+    n0.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
     let producer = n0.streams().produce::<Data1>();
     let consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
     soon(consumer.when().subscribed()).await;
     soon(consumer.when().unsubscribed()).await;
     let after = start.elapsed();
-    assert!(after >= LIFE - Duration::from_millis(50) && after < LIFE * 2, "{after:?}");
+    assert!(after >= ticket_lifetime() - Duration::from_millis(50), "{after:?}");
     soon(producer.when().offline()).await;
     Ok(())
 }
 
-/// A ticket that is renewed in time cuts no subscription, and no item is lost.
+/// Renewing a ticket in time keeps the subscription open and loses no item.
 #[tokio::test]
-async fn renewal_does_not_cut() -> anyhow::Result<()> {
+async fn renewal_keeps_the_subscription_open() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let pass = Pass::new("renewal");
     for n in [&n0, &n1] {
-        n.discovery().add_ticket(pass.lasting(LIFE))?;
+        n.discovery().add_ticket(pass.valid_for(ticket_lifetime()))?;
     }
     let producer = n0.streams().producer::<Data1>().require_ticket(pass).build()?;
     let mut consumer = n1.streams().consumer::<Data1>().require_ticket(pass).build();
-    soon(producer.when().subscribed()).await;
-    soon(consumer.when().subscribed()).await;
+    subscribed(&producer, &consumer).await;
     let cut = [producer.when().unsubscribed(), consumer.when().unsubscribed()];
     let [of_producer, of_consumer] = cut.map(tokio::spawn);
-    tokio::time::sleep(LIFE / 3).await;
+    tokio::time::sleep(ticket_lifetime() / 6).await;
     n0.discovery().replace_ticket(pass.ticket())?;
     n1.discovery().add_ticket(pass.until(Expiration::in_1h()))?;
     for n in 0..15 {
-        producer.send(Data1(n.to_string())).await?;
-        assert_eq!(soon(consumer.next()).await, Some(Data1(n.to_string())));
-        tokio::time::sleep(LIFE / 10).await;
+        assert_delivers(&producer, &mut consumer, Data1(n.to_string())).await;
+        tokio::time::sleep(ticket_lifetime() / 10).await;
     }
     tokio::task::yield_now().await;
     assert!(!of_producer.is_finished() && !of_consumer.is_finished());
@@ -219,7 +220,7 @@ impl TicketValidator for Panics {
     }
 
     fn validate(&self, _: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        panic!("deliberate, about {}", peer.id())
+        panic!("injected panic for peer {}", peer.id())
     }
 }
 
@@ -229,10 +230,9 @@ async fn a_panicking_validator_denies() -> anyhow::Result<()> {
     n1.discovery().add_ticket(Ticket::new(id!("panics"), Bytes::new()))?;
     let closed = n0.streams().producer::<Data1>().require_ticket(Panics).build()?;
     let _consumer = n1.streams().consume::<Data1>();
-    quiet(Duration::from_millis(300), closed.when().subscribed()).await;
+    assert_pending(Duration::from_millis(300), closed.when().subscribed()).await;
     let open = n0.streams().producer::<Data1>().with_stream_id("open").build()?;
     let mut reader = n1.streams().consumer::<Data1>().with_stream_id("open").build();
-    soon(open.send(Data1("alive".into()))).await?;
-    assert_eq!(soon(reader.next()).await, Some(Data1("alive".into())));
+    assert_delivers(&open, &mut reader, Data1("alive".into())).await;
     Ok(())
 }

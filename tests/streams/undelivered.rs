@@ -1,21 +1,21 @@
-//! Items that a producer accepted and nobody got.
+//! Tests the reporting of items that a producer accepted but no consumer received.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
+use std::sync::{Arc, Mutex};
+
+use crate::common::{
+    Data2, eventually, nodes, soon,
+    streams::{assert_delivers, send_range},
 };
 
-use crate::common::{Data2, eventually, nodes, soon};
+pub(super) type Seen = Arc<Mutex<Vec<u64>>>;
 
-type Seen = Arc<Mutex<Vec<u64>>>;
-
-fn sink() -> (Seen, impl Fn(Data2) + Send + Sync + 'static) {
+pub(super) fn sink() -> (Seen, impl Fn(Data2) + Send + Sync + 'static) {
     let seen = Seen::default();
     let push = Arc::clone(&seen);
     (seen, move |Data2(n)| push.lock().expect("no panic").push(n))
 }
 
-fn sorted(seen: &Seen) -> Vec<u64> {
+pub(super) fn sorted(seen: &Seen) -> Vec<u64> {
     let mut seen = seen.lock().expect("no panic").clone();
     seen.sort_unstable();
     seen
@@ -23,20 +23,17 @@ fn sorted(seen: &Seen) -> Vec<u64> {
 
 /// STR-20: each item goes to a consumer or to the sink.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_got_is_told() -> anyhow::Result<()> {
+async fn undelivered_items_reach_the_sink() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (seen, sink) = sink();
     let builder = n0.streams().producer::<Data2>().online_when(|c| c.minimum_of(0));
     let producer = builder.with_undelivered_sink(sink).build()?;
-    for n in 0..5 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..5).await;
     eventually(|| sorted(&seen) == [0, 1, 2, 3, 4]).await;
     let mut consumer = n1.streams().consume::<Data2>();
     soon(producer.when().subscribed()).await;
     for n in 5..10 {
-        producer.send(Data2(n)).await?;
-        assert_eq!(soon(consumer.next()).await, Some(Data2(n)));
+        assert_delivers(&producer, &mut consumer, Data2(n)).await;
     }
     drop(consumer);
     soon(producer.when().unsubscribed()).await;
@@ -45,19 +42,17 @@ async fn what_nobody_got_is_told() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The sink also gets items that wait when the producer or its node ends: in the lane, for a
-/// consumer that reads nothing, or while the producer is offline.
+/// The sink also gets the items that are pending when the producer or its node closes: queued,
+/// waiting for a stalled consumer, or waiting for any consumer.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_left_at_the_end_is_told() -> anyhow::Result<()> {
+async fn items_pending_at_close_reach_the_sink() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     // The producer ends after its consumer took two items and left.
     let (seen, sink) = sink();
     let producer = n0.streams().producer::<Data2>().with_undelivered_sink(sink).build()?;
     let consumer = n1.streams().consumer::<Data2>().with_window(2, 1_000).build();
     soon(producer.when().subscribed()).await;
-    for n in 0..10 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..10).await;
     let info = producer.consumers().next().expect("a consumer");
     eventually(|| info.stats().datums() == 2).await;
     drop(producer);
@@ -71,9 +66,7 @@ async fn what_is_left_at_the_end_is_told() -> anyhow::Result<()> {
     let consumer = n1.streams().consumer::<Data2>().with_stream_id("other").with_window(1, 99);
     let consumer = consumer.build();
     soon(producer.when().subscribed()).await;
-    for n in 0..4 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..4).await;
     let info = producer.consumers().next().expect("a consumer");
     eventually(|| info.stats().datums() == 1).await;
     drop(n0);
@@ -83,19 +76,16 @@ async fn what_is_left_at_the_end_is_told() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// STR-18, STR-20: the sink of a lossy stream gets the items that left the tail before they were
-/// sent.
+/// STR-18, STR-20: the sink of a lossy stream gets the items that left the replay buffer unsent.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lossy_stream_lost_is_told() -> anyhow::Result<()> {
+async fn items_evicted_from_a_lossy_stream_reach_the_sink() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let (seen, sink) = sink();
     let builder = n0.streams().producer::<Data2>().lossy().with_tail(10, 1 << 20);
     let producer = builder.with_undelivered_sink(sink).build()?;
     let mut stuck = n1.streams().consumer::<Data2>().with_window(4, 1_000).build();
     soon(producer.when().subscribed()).await;
-    for n in 0..1_000 {
-        soon(producer.send(Data2(n))).await?;
-    }
+    send_range(&producer, 0..1_000).await;
     let mut got = Vec::new();
     while got.last() != Some(&999) {
         got.push(soon(stuck.next()).await.expect("an item").0);
@@ -123,12 +113,10 @@ async fn a_sink_that_panics() -> anyhow::Result<()> {
             sink(Data2(n));
         })
         .build()?;
-    for n in 0..10 {
-        producer.send(Data2(n)).await?;
-    }
+    send_range(&producer, 0..10).await;
     drop(producer);
     eventually(|| sorted(&seen) == [0, 2, 4, 6, 8]).await;
     // The event loop still runs.
-    tokio::time::timeout(Duration::from_secs(5), n0.shutdown()).await?;
+    soon(n0.shutdown()).await;
     Ok(())
 }

@@ -1,9 +1,6 @@
-//! Workers that share a stream: what becomes of an item when its worker fails, ends, or is slow.
+//! Tests consumer groups: what happens to a job when its worker fails, stops or is slow.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
 use mosaik::{
     declare::stream,
@@ -11,7 +8,10 @@ use mosaik::{
     *,
 };
 
-use crate::common::{Data2, nodes, quiet, soon};
+use crate::{
+    common::{Data2, assert_pending, nodes, soon, streams::send_range},
+    streams::undelivered::{sink, sorted},
+};
 
 stream!(Tasks = Data2, "workers.tasks");
 
@@ -20,12 +20,13 @@ fn worker(network: &Network) -> Worker<Data2> {
 }
 
 async fn next(worker: &mut Worker<Data2>) -> Job<Data2> {
-    soon(worker.next()).await.expect("the node is there")
+    soon(worker.next()).await.expect("the node is running")
 }
 
-/// STR-31: a task that panics, is given up or returns an error drops its job, and another worker gets it.
+/// STR-31: a job is redelivered to another worker if its task panics, is cancelled or returns an
+/// error.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_31_a_job_whose_task_fails_goes_to_another() -> anyhow::Result<()> {
+async fn str_31_a_job_whose_task_fails_is_redelivered() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     let producer = Tasks::producer(&n0);
     let mut fails = Tasks::worker(&n1, "all");
@@ -37,20 +38,20 @@ async fn str_31_a_job_whose_task_fails_goes_to_another() -> anyhow::Result<()> {
     soon(producer.when().subscribed().minimum_of(2)).await;
     let panics = tokio::spawn(async move {
         let _job = job;
-        panic!("as it should");
+        panic!("injected panic");
     });
     assert!(panics.await.is_err());
     let job = next(&mut steady).await;
     assert_eq!((job.repeated(), job.deliveries(), job.sender().number), (true, 2, 0));
-    quiet(Duration::from_millis(100), producer.flush()).await;
+    assert_pending(Duration::from_millis(100), producer.flush()).await;
     assert_eq!(job.confirm(), Data2(7));
     soon(producer.flush()).await?;
     Ok(())
 }
 
-/// STR-31: what a worker confirmed is done, though its program ends at once.
+/// STR-31: an acknowledged job is not redelivered, even if its worker exits immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_31_the_last_words_of_a_worker_arrive() -> anyhow::Result<()> {
+async fn str_31_an_acknowledgement_survives_the_workers_exit() -> anyhow::Result<()> {
     let [n0, n1, n2] = nodes().await;
     let producer = Tasks::producer(&n0);
     let mut last = worker_of_tasks(&n2);
@@ -78,7 +79,7 @@ async fn str_31_the_last_words_of_a_worker_arrive() -> anyhow::Result<()> {
     soon(n1.shutdown()).await;
     other.confirm();
     soon(producer.flush()).await?;
-    assert!(last.try_next().is_err(), "nothing came back");
+    assert!(last.try_next().is_err(), "no job is redelivered");
     Ok(())
 }
 
@@ -87,9 +88,9 @@ fn worker_of_tasks(network: &Network) -> Worker<Data2> {
     tasks.with_window(1, 1_000).shared("all").build()
 }
 
-/// STR-32: workers that confirm nothing stop the producer, which says so; confirming lets it go on.
+/// STR-32: unacknowledged jobs apply backpressure to the producer until they are acknowledged.
 #[tokio::test(flavor = "multi_thread")]
-async fn str_32_who_confirms_nothing_holds_the_producer() -> anyhow::Result<()> {
+async fn str_32_unacknowledged_jobs_apply_backpressure() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer =
         n0.streams().producer::<Data2>().with_tail(16, 1_000_000).with_buffer_size(16).build()?;
@@ -105,7 +106,7 @@ async fn str_32_who_confirms_nothing_holds_the_producer() -> anyhow::Result<()> 
     }
     let name = producer.stream_id().to_string();
     soon(async {
-        while !n0.why(&name).await.to_string().contains("not confirmed") {
+        while !n0.why(&name).await.to_string().contains("unacknowledged") {
             tokio::task::yield_now().await;
         }
     })
@@ -122,16 +123,15 @@ async fn str_32_who_confirms_nothing_holds_the_producer() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// STR-33: a producer without handles goes on until all is confirmed; without workers its program is told.
+/// STR-33: a dropped producer keeps running until all jobs are acknowledged. If no worker is left,
+/// the remaining jobs are reported.
 #[tokio::test(flavor = "multi_thread")]
 async fn str_33_a_closed_producer_waits_for_its_workers() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<Data2>();
     let (mut fails, mut steady) = (worker(&n1), worker(&n1));
     soon(producer.when().subscribed().minimum_of(2)).await;
-    for number in 0..10 {
-        producer.send(Data2(number)).await?;
-    }
+    send_range(&producer, 0..10).await;
     drop(producer);
     let first = next(&mut fails).await;
     drop(fails);
@@ -144,21 +144,15 @@ async fn str_33_a_closed_producer_waits_for_its_workers() -> anyhow::Result<()> 
     assert!(done.into_iter().eq(0..10));
     soon(steady.when().unsubscribed()).await;
 
-    // All workers go, and then the node ends: what is left is told, and given back.
-    let left = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&left);
+    // All workers leave and the node shuts down. The remaining jobs are reported and returned.
+    let (left, sink) = sink();
     let builder = n0.streams().producer::<Data2>().with_stream_id("left");
-    let builder = builder.with_undelivered_sink(move |Data2(n)| {
-        sink.lock().expect("no panic").push(n);
-    });
-    let producer = builder.build()?;
+    let producer = builder.with_undelivered_sink(sink).build()?;
     let mut events = producer.events();
     let builder = n1.streams().consumer::<Data2>().with_stream_id("left").with_window(2, 1_000);
     let mut worker = builder.shared("all").build();
     soon(producer.when().subscribed()).await;
-    for number in 0..5 {
-        producer.send(Data2(number)).await?;
-    }
+    send_range(&producer, 0..5).await;
     next(&mut worker).await.confirm();
     let _kept = next(&mut worker).await;
     drop(worker);
@@ -171,8 +165,6 @@ async fn str_33_a_closed_producer_waits_for_its_workers() -> anyhow::Result<()> 
         }
     }
     assert_eq!(told, 4);
-    let mut left = left.lock().expect("no panic").clone();
-    left.sort_unstable();
-    assert_eq!(left, [1, 2, 3, 4]);
+    assert_eq!(sorted(&left), [1, 2, 3, 4]);
     Ok(())
 }

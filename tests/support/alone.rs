@@ -1,59 +1,79 @@
-//! Tests that need a process or a host of their own.
+//! Runs a test in its own process or network namespace.
 
 use std::{env, process::Command};
 
+use mosaik_testkit::skip;
+
 use super::RuntimeDir;
 
-const INSIDE: &str = "MOSAIK_TEST_INSIDE";
-/// Exit code of the shell if the host could not be made.
-const NO_HOST: i32 = 77;
+pub(super) const CHILD_MARKER: &str = "MOSAIK_TEST_INSIDE";
+/// The shell's exit code if the network namespace could not be set up.
+const NAMESPACE_SETUP_FAILED: i32 = 77;
 
-/// The name by which a test program knows a test: `module` is the `module_path!()` of its file.
+/// Returns a test's full name in the test binary. `module` is the `module_path!()` of its file.
 pub(crate) fn full_name(module: &str, test: &str) -> String {
     module.split_once("::").map_or_else(|| test.to_owned(), |(_, inner)| format!("{inner}::{test}"))
 }
 
-/// Runs a test in a process of its own. True in that process; false in the test itself, once that
-/// process has passed. For tests that set or measure what a whole process shares: its log, its
-/// recorder of metrics, its memory.
+/// Reruns a test in a child process. Returns true in the child, and false in the parent once the
+/// child has passed. Use it for tests of process-wide state, such as logs, metrics or memory.
 pub(crate) fn in_own_process(module: &str, test: &str) -> bool {
-    env::var_os(INSIDE).is_some()
-        || passed(Command::new(env::current_exe().expect("the test is a file")), module, test)
+    env::var_os(CHILD_MARKER).is_some()
+        || run_in_child(
+            Command::new(env::current_exe().expect("the test binary has a path")),
+            module,
+            test,
+        )
 }
 
-/// Runs a test as [`in_own_process`] does, on a host that `setup` prepares. Prints a note and skips
-/// where this user may not make hosts.
-pub(crate) fn on_own_host(module: &str, test: &str, setup: &str) -> bool {
-    if env::var_os(INSIDE).is_some() {
+/// Runs a test like [`in_own_process`], in a network namespace that `setup` prepares. Skips the
+/// test if this user may not create one.
+pub(crate) fn in_own_namespace(module: &str, test: &str, setup: &str) -> bool {
+    if env::var_os(CHILD_MARKER).is_some() {
         return true;
     }
-    let mut command = Command::new("unshare");
-    let setup = format!("({setup}) || exit {NO_HOST}; exec \"$0\" \"$@\"");
-    command.args(["--net", "sh", "-c", &setup]);
-    command.arg(env::current_exe().expect("the test is a file"));
-    passed(command, module, test)
+    let Some(mut command) = unshare_net() else { return false };
+    let setup = format!("({setup}) || exit {NAMESPACE_SETUP_FAILED}; exec \"$0\" \"$@\"");
+    command.args(["sh", "-c", &setup]);
+    command.arg(env::current_exe().expect("the test binary has a path"));
+    run_in_child(command, module, test)
+}
+
+/// A command that runs its arguments in a new network namespace, inside a user namespace if this
+/// user needs one. `None` if neither is allowed; the test is then skipped.
+pub(crate) fn unshare_net() -> Option<Command> {
+    fn unshare(flags: &str) -> Command {
+        let mut command = Command::new("unshare");
+        command.arg(flags);
+        command
+    }
+    let works =
+        |flags: &&str| unshare(flags).arg("true").output().is_ok_and(|it| it.status.success());
+    let flags = ["-n", "-rn"].into_iter().find(works);
+    if flags.is_none() {
+        skip("`unshare` cannot create a network namespace");
+    }
+    flags.map(unshare)
 }
 
 /// Runs one test with this command, which must pass. Always false, because the test has been run.
-fn passed(mut command: Command, module: &str, test: &str) -> bool {
+fn run_in_child(mut command: Command, module: &str, test: &str) -> bool {
     let home = RuntimeDir::new();
     command.args(["--exact", &full_name(module, test), "--nocapture", "--include-ignored"]);
-    command.env(INSIDE, "yes").env("MOSAIK_RUNTIME_DIR", home.path());
-    let output = match command.output() {
-        Ok(output) => output,
-        Err(error) => {
-            println!("skipped: {command:?}: {error}");
-            return false;
-        }
-    };
+    command.env(CHILD_MARKER, "yes").env("MOSAIK_RUNTIME_DIR", home.path());
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if err.starts_with("unshare:") || output.status.code() == Some(NO_HOST) {
-        println!("skipped: {err}");
+    if output.status.code() == Some(NAMESPACE_SETUP_FAILED) {
+        skip(format!("cannot set up the network namespace: {err}"));
         return false;
     }
     assert!(output.status.success(), "{out}{err}");
-    assert!(out.contains("1 passed"), "{test} is not there: {out}");
+    assert!(out.contains("1 passed"), "there is no test {test}: {out}");
     print!("{out}");
+    // The other process reports its skips only to this one.
+    err.lines()
+        .filter_map(|line| line.strip_prefix("SKIPPED ")?.split_once(": "))
+        .for_each(|(_, why)| skip(why));
     false
 }

@@ -1,6 +1,6 @@
-//! Memory of a process: its heap to the byte, and the pages that the system gave it.
+//! Measures a process's exact heap usage and its resident memory.
 
-#![allow(dead_code, reason = "every program that measures uses a part of it")]
+#![allow(dead_code, reason = "each binary uses only some of these items")]
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -11,11 +11,11 @@ use std::{
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
-/// The system's allocator with a counter. A program that measures makes it its `global_allocator`.
+/// The system allocator with a byte counter. Install it as the `global_allocator` to measure.
 #[derive(Debug)]
 pub(crate) struct Counting;
 
-fn grown(bytes: usize) {
+fn record_growth(bytes: usize) {
     let live = LIVE.fetch_add(bytes, Ordering::Relaxed) + bytes;
     PEAK.fetch_max(live, Ordering::Relaxed);
 }
@@ -23,13 +23,13 @@ fn grown(bytes: usize) {
 // SAFETY: every call goes to `System`, and counting does not allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        grown(layout.size());
+        record_growth(layout.size());
         // SAFETY: the caller's promises are passed on.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        grown(layout.size());
+        record_growth(layout.size());
         // SAFETY: the caller's promises are passed on.
         unsafe { System.alloc_zeroed(layout) }
     }
@@ -42,7 +42,7 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         LIVE.fetch_sub(layout.size(), Ordering::Relaxed);
-        grown(size);
+        record_growth(size);
         // SAFETY: the caller's promises are passed on.
         unsafe { System.realloc(at, layout, size) }
     }
@@ -53,20 +53,20 @@ unsafe impl GlobalAlloc for Counting {
 pub(crate) struct Memory {
     /// Bytes that are allocated now.
     pub(crate) heap: usize,
-    /// The most that was allocated since [`forget_peak`].
+    /// The peak heap size since [`reset_peak`].
     pub(crate) peak: usize,
-    /// Resident, by the system's count; 0 where it does not tell.
+    /// The resident set size, or 0 if the OS does not report it.
     pub(crate) resident: usize,
 }
 
 impl Memory {
-    /// Measures the present moment.
+    /// Measures the current memory usage.
     pub(crate) fn now() -> Self {
         let (heap, peak) = (LIVE.load(Ordering::Relaxed), PEAK.load(Ordering::Relaxed));
         Self { heap, peak: peak.max(heap), resident: resident() }
     }
 
-    /// The most that was allocated beyond the heap of an earlier moment.
+    /// Returns how far the peak heap size exceeded the heap size in `before`.
     pub(crate) const fn growth_since(&self, before: &Self) -> usize {
         self.peak.saturating_sub(before.heap)
     }
@@ -80,8 +80,8 @@ impl fmt::Display for Memory {
     }
 }
 
-/// Begins a new measurement of the peak.
-pub(crate) fn forget_peak() {
+/// Resets the peak heap size to the current size.
+pub(crate) fn reset_peak() {
     PEAK.store(LIVE.load(Ordering::Relaxed), Ordering::Relaxed);
 }
 

@@ -1,57 +1,90 @@
-//! Real processes, and hosts made of network namespaces, for acceptance tests.
+//! Test helpers for child processes, temporary directories and network namespaces.
 
-#![allow(dead_code, reason = "every test program uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only some of these items")]
 
 pub(crate) mod alone;
+pub(crate) mod child_role;
+pub(crate) mod hooked_store;
 pub(crate) mod process;
-pub(crate) mod role;
+pub(crate) mod skewed_clock;
 
 use std::{
     env, fs,
-    hash::{BuildHasher, RandomState},
     path::{Path, PathBuf},
+    process::Command,
 };
 
 #[allow(unused_imports, reason = "as above")]
 pub(crate) use self::process::Process;
 #[allow(unused_imports, reason = "as above")]
 pub(crate) use mosaik_sim::netns::Hosts;
+pub(crate) use mosaik_testkit::TempDir;
+#[allow(unused_imports, reason = "as above")]
+pub(crate) use mosaik_testkit::unique;
 
-/// A word that no other test uses, now or before.
-pub(crate) fn unique(what: &str) -> String {
-    format!("{what}-{:016x}", RandomState::new().hash_one(std::process::id()))
+/// True if a test started this process.
+pub(crate) fn is_child() -> bool {
+    [alone::CHILD_MARKER, child_role::ROLE].iter().any(|name| env::var_os(name).is_some())
 }
 
-/// An example of this package, as `cargo test` builds it next to the tests.
-///
-/// # Panics
-/// If it was not built: `cargo test --test …` alone does not.
+/// Creates hosts in network namespaces. Skips the test and returns `None` if that is not possible.
+pub(crate) fn hosts(count: u8) -> Option<Hosts> {
+    let skip = |reason| mosaik_testkit::skip(format!("no network namespaces: {reason}"));
+    Hosts::new(count).map_err(skip).ok()
+}
+
+/// The path of an example. `cargo test` builds the examples unless `--test` selects a test binary;
+/// in that case this builds a missing example.
 pub(crate) fn example(name: &str) -> PathBuf {
-    let test = env::current_exe().expect("the test is a file");
+    let test = env::current_exe().expect("the test binary has a path");
     let profile = test.ancestors().nth(2).expect("the test is in target/<profile>/deps");
     let path = profile.join("examples").join(name).with_extension(env::consts::EXE_EXTENSION);
-    assert!(path.exists(), "{path:?} is missing: cargo build --example {name}");
+    if !path.exists() {
+        let mut build = Command::new(env!("CARGO"));
+        build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+        build.args(["build", "--quiet", "--example", name]);
+        build.args(profile.ends_with("release").then_some("--release"));
+        // Build scripts that watch this package's variables would run again.
+        let ours =
+            |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(ours)) {
+            build.env_remove(name);
+        }
+        let built = build.status().is_ok_and(|status| status.success());
+        assert!(built && path.exists(), "{path:?} is missing, and {build:?} did not build it");
+    }
     path
 }
 
-/// A directory for `MOSAIK_RUNTIME_DIR` that is removed in the end. Its nodes find only each other.
+/// Returns the paths of all files in `dir` and below.
+pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
+}
+
+/// A directory for `MOSAIK_RUNTIME_DIR` that is removed on drop. Its nodes find only each other.
 #[derive(Debug)]
-pub(crate) struct RuntimeDir(PathBuf);
+pub(crate) struct RuntimeDir(TempDir);
 
 impl RuntimeDir {
-    /// A new directory. The first node creates it, with the rights that it wants.
+    /// Picks a new directory path. The first node creates it with the right permissions.
     pub(crate) fn new() -> Self {
-        Self(env::temp_dir().join(unique("mosaik-test")))
+        Self(TempDir::absent_in(env::temp_dir()))
     }
 
     /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }
-}
 
-impl Drop for RuntimeDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+    /// Starts a process whose nodes use this directory.
+    pub(crate) fn start(&self, name: &str, command: &mut Command) -> Process {
+        Process::start(name, command.env("MOSAIK_RUNTIME_DIR", self.path()))
+    }
+
+    /// Starts an example whose nodes use this directory.
+    pub(crate) fn start_example(&self, name: &str, args: &[&str]) -> Process {
+        self.start(&format!("{name} {}", args.join(" ")), Command::new(example(name)).args(args))
     }
 }

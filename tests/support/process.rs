@@ -1,4 +1,4 @@
-//! A process whose output can be waited for.
+//! A child process whose output lines a test can wait for.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -26,7 +26,7 @@ struct Output {
 }
 
 impl Process {
-    /// Starts a process; `name` is what failures call it.
+    /// Starts a process. `name` identifies it in failure messages.
     pub(crate) fn start(name: &str, command: &mut Command) -> Self {
         let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -38,13 +38,18 @@ impl Process {
 
     /// Writes a line to the standard input of the process, which ends when this process does.
     pub(crate) fn say(&mut self, line: &str) {
-        let input = self.input.as_mut().expect("it was not closed");
+        let input = self.input.as_mut().expect("standard input is open");
         writeln!(input, "{line}").unwrap_or_else(|error| panic!("{}: {error}", self.name));
     }
 
-    /// Closes the standard input of the process; one that plays a [role](super::role) ends with it.
-    pub(crate) fn hang_up(&mut self) {
+    /// Closes the process's standard input, which makes a [role](super::child_role) process exit.
+    pub(crate) fn close_stdin(&mut self) {
         self.input = None;
+    }
+
+    /// Returns what the process has written to standard error so far.
+    pub(crate) fn log(&self) -> String {
+        self.find_err("its log", Instant::now(), |lines| Some(lines.join("\n")))
     }
 
     /// Waits until `find` returns something for the lines on standard output.
@@ -75,6 +80,13 @@ impl Process {
         found.unwrap_or_else(|| panic!("{} did not print in time: {what}", self.name))
     }
 
+    /// Waits until a line on standard error contains `text`.
+    pub(crate) fn wait_for_log(&self, text: &str, timeout: Duration) {
+        self.find_err(text, Instant::now() + timeout, |lines| {
+            lines.iter().any(|line| line.contains(text)).then_some(())
+        });
+    }
+
     /// The process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
@@ -92,8 +104,9 @@ impl Process {
     /// # Panics
     /// After the deadline.
     pub(crate) fn exited(&mut self, deadline: Instant) -> ExitStatus {
+        let deadline = extended(deadline);
         loop {
-            if let Some(status) = self.child.try_wait().expect("our child") {
+            if let Some(status) = self.child.try_wait().expect("the child's status is readable") {
                 return status;
             }
             assert!(Instant::now() < deadline, "{} did not end in time", self.name);
@@ -133,6 +146,7 @@ impl Output {
         deadline: Instant,
         mut find: impl FnMut(&[String]) -> Option<T>,
     ) -> Option<T> {
+        let deadline = extended(deadline);
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             if let Some(found) = find(&lines) {
@@ -143,4 +157,10 @@ impl Output {
             lines = woken.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
+}
+
+/// Multiplies the time until a deadline by `TIME_FACTOR`.
+fn extended(deadline: Instant) -> Instant {
+    let now = Instant::now();
+    now + mosaik_testkit::scaled(deadline.saturating_duration_since(now))
 }

@@ -1,4 +1,4 @@
-//! TLS for peers of the tests: keys have the form of ours, and no certificate is checked.
+//! TLS configurations for test peers, which use our raw key format but verify nothing.
 
 use std::sync::Arc;
 

@@ -8,15 +8,16 @@ use std::{
     },
 };
 
-use futures::future::join_all;
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
 
 use crate::{
-    common::{eventually, nodes, soon},
-    counter::counters,
+    common::{
+        counter::{online_counters, status_where},
+        eventually, soon,
+    },
     support::alone::in_own_process,
 };
 
@@ -57,9 +58,9 @@ impl HistogramFn for Value {
 
 /// All metrics, by name and labels.
 #[derive(Clone, Debug, Default)]
-struct Board(Arc<Mutex<BTreeMap<String, Arc<Value>>>>);
+struct TestRecorder(Arc<Mutex<BTreeMap<String, Arc<Value>>>>);
 
-impl Board {
+impl TestRecorder {
     fn slot(&self, key: &Key) -> Arc<Value> {
         let mut labels: Vec<_> = key.labels().map(metrics::Label::key).collect();
         labels.sort_unstable();
@@ -74,7 +75,7 @@ impl Board {
     }
 }
 
-impl Recorder for Board {
+impl Recorder for TestRecorder {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -93,18 +94,16 @@ impl Recorder for Board {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_are_counted_under_the_promised_names() {
-    if !in_own_process(module_path!(), "groups_are_counted_under_the_promised_names") {
+async fn group_metrics_have_their_documented_names() {
+    if !in_own_process(module_path!(), "group_metrics_have_their_documented_names") {
         return;
     }
-    let board = Board::default();
+    let board = TestRecorder::default();
     metrics::set_global_recorder(board.clone()).expect("the only recorder of this process");
-    let nodes = nodes::<3>().await;
-    let groups = counters(&nodes);
-    join_all(groups.iter().map(|group| soon(group.when().online()))).await;
+    let (_nodes, groups) = online_counters::<3>().await;
     for group in &groups {
-        soon(group.execute(1)).await.expect("in force");
-        soon(group.when().status_is(|status| (status.tolerates == 1).then_some(()))).await;
+        soon(group.execute(1)).await.expect("the command commits");
+        status_where(group, |status| status.tolerates == 1).await;
     }
     let of_group = |name: &str| format!("mosaik.groups.{name}[\"group\", \"network\"]");
     let seen = |name: &str| board.get(&of_group(name));

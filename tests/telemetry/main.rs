@@ -1,15 +1,8 @@
-//! Logs and metrics. Both belong to the whole process, so each test has a process of its own.
+//! Tests of logs, metrics and traces. These are process-wide, so each test runs in its own process.
 
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../groups/counter.rs"]
-mod counter;
-#[path = "../support/mod.rs"]
-mod support;
-
-mod board;
-mod clocks;
+mod clock_skew;
+mod dashboard;
 mod groups;
 mod prometheus;
-mod told;
+mod stream_logs;
 mod traces;

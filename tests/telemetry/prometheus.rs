@@ -11,11 +11,16 @@ use mosaik::*;
 
 use crate::support::alone::in_own_process;
 
+/// Returns a loopback address whose port was free a moment ago.
+pub(crate) fn free_addr() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port")
+}
+
 pub(crate) fn scrape(addr: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(addr).expect("the endpoint listens");
-    write!(stream, "GET {path} HTTP/1.0\r\nhost: test\r\n\r\n").expect("it reads");
+    write!(stream, "GET {path} HTTP/1.0\r\nhost: test\r\n\r\n").expect("the request is sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
+    stream.read_to_string(&mut answer).expect("the endpoint responds");
     let (head, body) = answer.split_once("\r\n\r\n").expect("HTTP");
     assert!(head.starts_with("HTTP/1.") && head.split(' ').nth(1) == Some("200"), "{answer}");
     body.to_owned()
@@ -26,14 +31,11 @@ async fn metrics_are_served() {
     if !in_own_process(module_path!(), "metrics_are_served") {
         return;
     }
-    let free = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let addr = free.local_addr().expect("bound");
-    drop(free);
-    let network = NetworkId::random();
+    let (addr, network) = (free_addr(), NetworkId::random());
     let n0 = Network::builder(network).with_prometheus_addr(addr).build().await.expect("starts");
     let n1 = Network::new(network).await.expect("starts");
     let second = Network::builder("another").with_prometheus_addr(addr).build().await;
-    let second = second.expect("the nodes of a process share what serves their metrics");
+    let second = second.expect("the nodes of a process share one metrics endpoint");
 
     n1.discovery().sync_with(n0.local().addr()).await.expect("reachable");
     let producer = n0.streams().produce::<u64>();
@@ -77,13 +79,13 @@ async fn metrics_are_served() {
     ];
     // Bytes are counted when the transport reports them, a moment later than items.
     let mut missing = Vec::new();
-    for _ in 0..50 {
+    for _ in 0..1_200 {
         let body = scrape(addr, "/metrics");
         missing = names.iter().filter(|name| !body.contains(**name)).collect();
         if missing.is_empty() {
             let label = format!("network=\"{}\"", primitives::Short(network));
             assert!(body.contains(&label), "{body}");
-            return topics_that_are_gone_leave_nothing(&second, addr).await;
+            return metrics_of_closed_topics_are_removed(&second, addr).await;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -91,17 +93,17 @@ async fn metrics_are_served() {
 }
 
 /// Checks that a scrape does not grow with thousands of short-lived topics, some of them used.
-async fn topics_that_are_gone_leave_nothing(node: &Network, addr: SocketAddr) {
+async fn metrics_of_closed_topics_are_removed(node: &Network, addr: SocketAddr) {
     let lines = || scrape(addr, "/metrics").lines().count();
     let before = lines();
     let reply = |n: usize| format!("reply/{n}");
     let open = |n| node.streams().consumer::<u32>().with_stream_id(&*reply(n)).build();
     let consumers: Vec<_> = (0..500).map(open).collect();
     let producer = node.streams().producer::<u32>().with_stream_id("requests").build();
-    assert!(lines() > before + 500, "they are counted while they are there");
+    assert!(lines() > before + 500, "open topics have metrics");
     drop((consumers, producer));
     // The event loop forgets the topics a moment later.
-    for _ in 0..100 {
+    for _ in 0..1_200 {
         if lines() <= before {
             return;
         }

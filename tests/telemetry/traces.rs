@@ -12,7 +12,7 @@ use std::{
 
 use ::tracing::{Instrument as _, info_span};
 use mosaik::{
-    groups::{ApplyContext, LogReplaySync, StateMachine},
+    groups::{ApplyContext, StateMachine},
     opentelemetry::{
         global,
         trace::{Status, TraceContextExt as _, TracerProvider as _},
@@ -28,14 +28,16 @@ use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::{layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 use crate::{
-    common::{discover_all, eventually, nodes, soon},
-    counter,
-    support::{Process, RuntimeDir, alone::in_own_process, role},
+    common::{
+        counter::{self, machine, member},
+        discover_all, eventually, nodes, soon,
+    },
+    support::{Process, RuntimeDir, alone::in_own_process, child_role},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A span as the collector gets it.
+/// A span that the test's collector has received.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Collected {
     process: u32,
@@ -63,16 +65,17 @@ impl SpanExporter for Exporter {
             _ = writeln!(
                 self.0.lock().expect("no panic"),
                 "{}",
-                serde_json::to_string(&span).expect("plain data")
+                serde_json::to_string(&span).expect("the value serializes to JSON")
             );
         }
         Ok(())
     }
 }
 
-/// Sets this process up as `docs/traces.md` says.
+/// Configures span export for this process, as described in `docs/guides/traces.md`.
 fn export_to(collector: SocketAddr) {
-    let exporter = Exporter(TcpStream::connect(collector).expect("it listens").into());
+    let exporter =
+        Exporter(TcpStream::connect(collector).expect("the collector is listening").into());
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter).build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
     global::set_tracer_provider(provider);
@@ -121,9 +124,9 @@ impl Collector {
                 .cloned()
                 .collect();
             if found.len() >= N {
-                return found.try_into().expect("no more than that");
+                return found.try_into().expect("there are exactly N spans");
             }
-            let next = self.arriving.recv_timeout(PATIENCE);
+            let next = self.arriving.recv_timeout(TIMEOUT);
             self.spans.push(next.unwrap_or_else(|_| {
                 panic!("no {N} of {name} below {parent:?}: {:#?}", self.spans)
             }));
@@ -131,18 +134,13 @@ impl Collector {
     }
 }
 
-/// A machine that opens a span with the name that a command says.
+/// A state machine that opens a span named after each command.
 struct Ledger;
 
 impl StateMachine for Ledger {
     type Command = String;
-    type Query = ();
     type QueryResult = ();
-    type StateSync = LogReplaySync<Self>;
-
-    fn signature(&self) -> UniqueId {
-        id!("ledger")
-    }
+    machine!(LogReplaySync, "ledger");
 
     fn apply(&mut self, name: String, _: &dyn ApplyContext) {
         info_span!("", otel.name = name).in_scope(|| ());
@@ -150,48 +148,35 @@ impl StateMachine for Ledger {
 
     fn query(&self, (): ()) {}
 
-    fn state_sync(&self) -> LogReplaySync<Self> {
-        LogReplaySync::default()
-    }
-
     fn fresh(&self) -> Option<Self> {
         Some(Self)
     }
 }
 
-/// A member that executes one traced command between others that are not.
+/// Starts a node that finds the other members on this host.
+async fn start<L: driver::Launch>(builder: driver::NetworkBuilder<L>) -> driver::Network {
+    let eager = discovery::Config::builder().with_local_discovery(true);
+    (*builder.with_discovery(eager).build().await.expect("starts")).clone()
+}
+
+/// The entry point of a member process, which executes one traced command between untraced ones.
 #[test]
 fn role() {
-    role::play(|runtime, words, told| {
+    child_role::run(|runtime, words, told| {
         export_to(words[0].parse().expect("an address"));
         runtime.block_on(async {
-            let eager = discovery::Config::builder().with_local_discovery(true);
-            let node: driver::Network = match words[1] {
-                "smol" => (*mosaik_driver_smol::Network::builder("traces")
-                    .with_discovery(eager)
-                    .build()
-                    .await
-                    .expect("starts"))
-                .clone(),
-                _ => (*Network::builder("traces")
-                    .with_discovery(eager)
-                    .build()
-                    .await
-                    .expect("starts"))
-                .clone(),
+            let node = match words[1] {
+                "smol" => start(mosaik_driver_smol::Network::builder("traces")).await,
+                _ => start(Network::builder("traces")).await,
             };
-            let group = node
-                .groups()
-                .with_key(GroupKey::from_secret(id!("ledger")))
-                .with_state_machine(Ledger)
-                .with_founders(3)
-                .join();
+            let key = GroupKey::from_secret(id!("ledger"));
+            let group = member(&node, key, Ledger).with_founders(3).join();
             group.when().online().await;
-            role::say("online", ());
-            told.recv().expect("a word to begin");
+            child_role::say("online", ());
+            told.recv().expect("the parent sends a line to start");
             let before = group.execute_many(["plain".to_owned(), "plain".to_owned()]);
             let traced = info_span!("order").in_scope(|| group.execute("booked".to_owned()));
-            group.execute("plain".to_owned()).await.expect("in force");
+            group.execute("plain".to_owned()).await.expect("the command commits");
             assert!(before.await.is_ok() && traced.await.is_ok());
             std::future::pending::<()>().await;
         });
@@ -203,11 +188,10 @@ fn role() {
 fn trc_04_a_command_is_traced_through_three_processes() {
     let (mut collector, host) = (Collector::start(3), RuntimeDir::new());
     let mut members = ["tokio", "smol", "tokio"].map(|runtime| {
-        let mut command =
-            role::command(module_path!(), None, &format!("{} {runtime}", collector.addr));
-        Process::start(runtime, command.env("MOSAIK_RUNTIME_DIR", host.path()))
+        let words = format!("{} {runtime}", collector.addr);
+        host.start(runtime, &mut child_role::command(module_path!(), None, &words))
     });
-    members.iter().for_each(|member| role::answer(member, "online", PATIENCE));
+    members.iter().for_each(|member| child_role::answer(member, "online", TIMEOUT));
     members.iter_mut().for_each(|member| member.say("begin"));
     let all: BTreeSet<_> = members.iter().map(Process::pid).collect();
     for order in collector.find::<3>("order", None) {
@@ -259,8 +243,8 @@ async fn trc_02_items_and_jobs_carry_their_spans() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trc_03_a_call_leads_to_what_its_function_does() {
-    if !in_own_process(module_path!(), "trc_03_a_call_leads_to_what_its_function_does") {
+async fn trc_03_a_functions_spans_are_children_of_the_call() {
+    if !in_own_process(module_path!(), "trc_03_a_functions_spans_are_children_of_the_call") {
         return;
     }
     let mut collector = Collector::start(1);

@@ -1,4 +1,4 @@
-//! What a ticket says, read by one strict rule for every member.
+//! Strict parsing of JWT claims, so that every node reads a ticket in the same way.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -9,83 +9,116 @@ use serde::{
 };
 use serde_json::{Map, Value};
 
-/// The last second of the year 9999. Later times are mistakes, such as milliseconds for seconds.
-const LAST_SECOND: u64 = 253_402_300_799;
+use crate::rejection::quoted;
 
-/// The claims of a ticket.
+/// The last second of the year 9999. A later time is a mistake, such as milliseconds for seconds.
+const LAST_SECOND: f64 = 253_402_300_799.0;
+
+/// The claims of a JWT ticket.
 ///
-/// Times are whole seconds since 1970, up to the year 9999. A claim of the standard with a value of another type,
-/// and a name that comes twice, make the whole ticket unreadable: nothing that is there counts as absent.
+/// Times are Unix seconds up to the year 9999, and are rounded to a millisecond. A duplicate key, or
+/// a standard claim of the wrong type, makes the whole ticket malformed instead of being ignored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claims {
     all: Map<String, Value>,
     audience: Vec<String>,
-    expires: Option<u64>,
-    not_before: Option<u64>,
-    issued: Option<u64>,
+    expires: Option<UnixMillis>,
+    not_before: Option<UnixMillis>,
+    issued: Option<UnixMillis>,
 }
 
 impl Claims {
-    /// The claims in this JSON.
+    /// Parses the claims from a JSON object.
     pub(crate) fn read(json: &[u8]) -> Result<Self, String> {
-        Self::try_from(object(json)?).map_err(str::to_owned)
+        Self::check(object(json)?).map_err(|(name, expected, found)| {
+            format!("`{name}`: expected {expected}, found {}", quoted(&found.to_string()))
+        })
     }
 
-    /// Whose ticket it is: `sub`, as a rule the id of a peer.
+    /// Checks the types of the standard claims. An error has the claim, its expected type and its
+    /// value.
+    fn check(all: Map<String, Value>) -> Result<Self, (&'static str, &'static str, Value)> {
+        for name in ["iss", "sub", "jti"] {
+            if let Some(value) = all.get(name).filter(|value| !value.is_string()) {
+                return Err((name, "a string", value.clone()));
+            }
+        }
+        let time = |name| {
+            let Some(value) = all.get(name) else { return Ok(None) };
+            let seconds = value.as_f64().filter(|it| it.is_sign_positive() && *it <= LAST_SECOND);
+            let time = seconds.map(|seconds| Some(UnixMillis((seconds * 1e3).round() as u64)));
+            time.ok_or_else(|| (name, "Unix seconds up to the year 9999", value.clone()))
+        };
+        let audience = all.get("aud").map_or(Ok(Vec::new()), |value| {
+            let names = elements(value).iter().map(|name| name.as_str().map(str::to_owned));
+            let names: Option<_> = names.collect();
+            names.ok_or_else(|| ("aud", "a string or an array of strings", value.clone()))
+        })?;
+        Ok(Self {
+            audience,
+            expires: time("exp")?,
+            not_before: time("nbf")?,
+            issued: time("iat")?,
+            all,
+        })
+    }
+
+    /// Returns the subject (`sub`), which is normally a peer id.
     #[must_use]
     pub fn subject(&self) -> Option<&str> {
         self.text("sub")
     }
 
-    /// Who issued it: `iss`.
+    /// Returns the issuer (`iss`).
     #[must_use]
     pub fn issuer(&self) -> Option<&str> {
         self.text("iss")
     }
 
-    /// Whom it is meant for: `aud`; nobody in particular if this is empty.
+    /// Returns the audiences (`aud`), or an empty slice if the claim is absent.
     #[must_use]
     pub fn audience(&self) -> &[String] {
         &self.audience
     }
 
-    /// Its own name: `jti`.
+    /// Returns the token id (`jti`).
     #[must_use]
     pub fn token_id(&self) -> Option<&str> {
         self.text("jti")
     }
 
-    /// When it ends: `exp`.
+    /// Returns the expiry time (`exp`).
     #[must_use]
     pub fn expiration(&self) -> Expiration {
-        self.expires.map_or(Expiration::Never, |at| Expiration::at(millis(at)))
+        self.expires.map_or(Expiration::Never, Expiration::at)
     }
 
-    /// From when on it is good: `nbf`.
+    /// Returns the time at which the ticket becomes valid (`nbf`).
     #[must_use]
     pub fn not_before(&self) -> Option<UnixMillis> {
-        self.not_before.map(millis)
+        self.not_before
     }
 
-    /// When it was issued: `iat`.
+    /// Returns the time at which the ticket was issued (`iat`).
     #[must_use]
     pub fn issued_at(&self) -> Option<UnixMillis> {
-        self.issued.map(millis)
+        self.issued
     }
 
-    /// Any claim, if it is there and of this type.
+    /// Returns the claim `name`, or `None` if it is absent or does not deserialize as `T`.
+    /// Dots select a nested claim, as in [`Jwt::require_claim`](crate::Jwt::require_claim).
     #[must_use]
     pub fn get<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        T::deserialize(self.all.get(name)?).ok()
+        T::deserialize(self.value(name)?).ok()
     }
 
-    /// All claims, each as its JSON.
+    /// Iterates over the name and the JSON text of every claim.
     pub fn iter(&self) -> impl Iterator<Item = (&str, String)> {
         self.all.iter().map(|(name, value)| (name.as_str(), value.to_string()))
     }
 
     pub(crate) fn value(&self, name: &str) -> Option<&Value> {
-        self.all.get(name)
+        find(&self.all, name)
     }
 
     fn text(&self, name: &str) -> Option<&str> {
@@ -97,65 +130,55 @@ impl TryFrom<Map<String, Value>> for Claims {
     type Error = &'static str;
 
     fn try_from(all: Map<String, Value>) -> Result<Self, &'static str> {
-        for name in ["iss", "sub", "jti"] {
-            if all.get(name).is_some_and(|value| !value.is_string()) {
-                return Err("`iss`, `sub` and `jti` have to be text");
+        Self::check(all).map_err(|(name, ..)| match name {
+            "aud" => "`aud` must be a string or an array of strings",
+            "exp" | "nbf" | "iat" => {
+                "`exp`, `nbf` and `iat` must be Unix seconds, up to the year 9999"
             }
-        }
-        let time = |name| match all.get(name) {
-            None => Ok(None),
-            Some(value) => {
-                let time = value.as_u64().filter(|time| *time <= LAST_SECOND);
-                time.map(Some)
-                    .ok_or("a time has to be whole seconds since 1970, up to the year 9999")
-            }
-        };
-        let texts = |values: &[Value]| {
-            values.iter().map(|value| value.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
-        };
-        let audience = match all.get("aud") {
-            None => Some(Vec::new()),
-            Some(Value::Array(values)) => texts(values).filter(|values| !values.is_empty()),
-            Some(value) => texts(std::slice::from_ref(value)),
-        };
-        Ok(Self {
-            audience: audience.ok_or("`aud` has to be text or a list of texts")?,
-            expires: time("exp")?,
-            not_before: time("nbf")?,
-            issued: time("iat")?,
-            all,
+            _ => "`iss`, `sub` and `jti` must be strings",
         })
     }
 }
 
-/// All claims as they stand in the ticket.
+/// Serializes all claims as they appear in the ticket.
 impl Serialize for Claims {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.all.serialize(serializer)
     }
 }
 
-const fn millis(seconds: u64) -> UnixMillis {
-    UnixMillis(seconds.saturating_mul(1_000))
+/// Looks up a path such as `realm_access.roles`. Names can contain dots themselves, as in
+/// `kubernetes.io.namespace`, so the longest name that exists is used at each level.
+fn find<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    object.get(path).or_else(|| {
+        let mut dots = path.rmatch_indices('.').map(|(at, _)| at);
+        let (outer, at) = dots.find_map(|at| Some((object.get(&path[..at])?, at)))?;
+        find(outer.as_object()?, &path[at + 1..])
+    })
 }
 
-/// The members of a JSON object.
+/// Returns the elements of an array, or else the value itself.
+pub(crate) fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
+}
+
+/// Parses a JSON object, rejecting duplicate keys at any depth.
 pub(crate) fn object(json: &[u8]) -> Result<Map<String, Value>, String> {
     // Read twice, because only serde_json itself reads numbers right with all of its features.
-    let Distinct = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    let UniqueKeys = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     serde_json::from_slice(json).map_err(|error| error.to_string())
 }
 
-/// JSON without a name that comes twice in one object: readers disagree on which of the two counts.
-struct Distinct;
+/// A visitor that rejects duplicate object keys, because JSON parsers disagree on which one wins.
+struct UniqueKeys;
 
-impl<'de> Deserialize<'de> for Distinct {
+impl<'de> Deserialize<'de> for UniqueKeys {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(Self)
     }
 }
 
-impl<'de> Visitor<'de> for Distinct {
+impl<'de> Visitor<'de> for UniqueKeys {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -195,7 +218,7 @@ impl<'de> Visitor<'de> for Distinct {
         let mut names = BTreeSet::new();
         while let Some((name, Self)) = members.next_entry::<String, Self>()? {
             if !names.insert(name) {
-                return Err(A::Error::custom("a name comes twice"));
+                return Err(A::Error::custom("duplicate key in a JSON object"));
             }
         }
         Ok(self)

@@ -1,19 +1,19 @@
-//! This machine's clock, for those who do not say what time it is, and spans of time of both common types.
+//! The system clock, and a trait that accepts both `std` and `chrono` durations.
 
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
 use mosaik_proto::time::UnixMillis;
 
-/// The wall time of this machine.
+/// Returns the current wall-clock time.
 #[must_use]
 pub fn now() -> UnixMillis {
     UnixMillis(u64::try_from(Utc::now().timestamp_millis()).unwrap_or_default())
 }
 
-/// A span of time: a `Duration` of the standard library or of `chrono`.
+/// A duration: either `std::time::Duration` or `chrono::Duration`.
 pub trait Span {
-    /// The span, which may be negative.
+    /// Converts the duration to a signed `TimeDelta`.
     fn signed(self) -> TimeDelta;
 }
 
@@ -29,7 +29,7 @@ impl Span for TimeDelta {
     }
 }
 
-/// The span as a limit; a negative one is none at all.
+/// Converts to an unsigned duration. A negative duration becomes zero.
 pub(crate) fn limit(span: impl Span) -> Duration {
     span.signed().to_std().unwrap_or_default()
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use chrono::{DateTime, TimeDelta, Utc};
-use jsonwebtoken::Header;
 use mosaik_proto::{
     ids::{PeerId, TicketClass},
     tickets::{Expiration, Ticket},
@@ -37,17 +36,18 @@ use crate::{
 pub struct JwtTicketBuilder {
     key: SigningKey,
     class: TicketClass,
-    /// Claims in the order of their names, so that a token is the same whichever features `serde_json` was built with.
+    /// The claims, sorted by name so that the token does not depend on the features of
+    /// `serde_json`.
     claims: BTreeMap<String, Value>,
     audience: Vec<String>,
     expires_in: Option<TimeDelta>,
 }
 
 impl JwtTicketBuilder {
-    /// Issues tickets that this key signs.
+    /// Creates a builder that signs tickets with `key`.
     ///
-    /// They say for which peer they are and when they were issued. When they end has to be said: validators refuse
-    /// tickets without an end, unless told otherwise.
+    /// Tickets contain the peer's id and the issue time. Also set an expiry, because validators
+    /// reject non-expiring tickets by default.
     #[must_use]
     pub fn new(key: impl Into<SigningKey>) -> Self {
         Self {
@@ -59,39 +59,40 @@ impl JwtTicketBuilder {
         }
     }
 
-    /// Issues tickets of this class in place of [`Jwt::CLASS`].
+    /// Sets the ticket class. The default is [`Jwt::CLASS`].
     #[must_use]
     pub const fn for_class(mut self, class: TicketClass) -> Self {
         self.class = class;
         self
     }
 
-    /// Names the issuer (`iss`).
+    /// Sets the issuer (`iss`).
     #[must_use]
     pub fn issuer(self, issuer: impl Into<String>) -> Self {
         self.claim("iss", issuer.into())
     }
 
-    /// Names an audience (`aud`): whom the tickets are meant for. Several calls name several.
+    /// Adds an audience (`aud`). Call it repeatedly to add several.
     #[must_use]
     pub fn audience(mut self, audience: impl Into<String>) -> Self {
         self.audience.push(audience.into());
         self
     }
 
-    /// Names another subject (`sub`) than the peer. Read the warning at [`Jwt::require_subject`].
+    /// Sets a subject (`sub`) other than the peer's id. See the warning on
+    /// [`Jwt::require_subject`].
     #[must_use]
     pub fn subject(self, subject: impl Into<String>) -> Self {
         self.claim("sub", subject.into())
     }
 
-    /// Names the ticket (`jti`), so that it can be revoked by that name.
+    /// Sets the token id (`jti`), by which the ticket can be revoked.
     #[must_use]
     pub fn token_id(self, id: impl Into<String>) -> Self {
         self.claim("jti", id.into())
     }
 
-    /// Says when the tickets end (`exp`). Tickets know whole seconds only, so they end up to a second earlier.
+    /// Sets the expiry time (`exp`), rounded down to a whole second.
     #[must_use]
     pub fn expires_at(mut self, expiration: Expiration) -> Self {
         self.expires_in = None;
@@ -102,44 +103,43 @@ impl JwtTicketBuilder {
         }
     }
 
-    /// Says how long each ticket is good, from when it is built on. It lasts up to a second longer, because tickets
-    /// know whole seconds only.
+    /// Makes each ticket expire `lifetime` after it is built, rounded up to a whole second.
     #[must_use]
     pub fn expires_in(mut self, lifetime: impl Span) -> Self {
         self.expires_in = Some(lifetime.signed());
         self
     }
 
-    /// Says when the tickets were issued (`iat`), in place of when they are built.
+    /// Sets the issue time (`iat`). The default is the time at which the ticket is built.
     #[must_use]
     pub fn issued_at(self, at: DateTime<Utc>) -> Self {
         self.claim("iat", seconds(at))
     }
 
-    /// Says from when on the tickets are good (`nbf`).
+    /// Sets the time at which tickets become valid (`nbf`).
     #[must_use]
     pub fn not_before(self, at: DateTime<Utc>) -> Self {
         self.claim("nbf", seconds(at))
     }
 
-    /// Adds a claim of any name.
+    /// Sets a custom claim.
     ///
     /// # Panics
-    /// If the value has no form in JSON.
+    /// Panics if `value` cannot be serialized as JSON.
     #[must_use]
     pub fn claim(mut self, name: impl Into<String>, value: impl Serialize) -> Self {
-        let value = serde_json::to_value(value).expect("a claim has a form in JSON");
+        let value = serde_json::to_value(value).expect("a claim must be serializable as JSON");
         self.claims.insert(name.into(), value);
         self
     }
 
-    /// A ticket for this peer, by this machine's clock.
+    /// Signs a ticket for `peer`, issued at the current system time.
     #[must_use]
     pub fn build(&self, peer: &PeerId) -> Ticket {
         self.build_at(peer, now())
     }
 
-    /// A ticket for this peer that is issued at this moment.
+    /// Signs a ticket for `peer`, issued at `now`.
     #[must_use]
     pub fn build_at(&self, peer: &PeerId, now: UnixMillis) -> Ticket {
         let mut claims = self.claims.clone();
@@ -154,15 +154,15 @@ impl JwtTicketBuilder {
             let end = now.0.saturating_add_signed(lifetime.num_milliseconds());
             claims.insert("exp".into(), end.div_ceil(1_000).into());
         }
-        let header = Header::new(self.key.jwt_algorithm());
-        let signed = format!("{}.{}", part(&header), part(&claims));
+        let signed = format!("{}.{}", part(&self.key.header()), part(&claims));
         let signature = URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()));
         Ticket::new(self.class, format!("{signed}.{signature}").into())
     }
 }
 
 fn part(content: &impl Serialize) -> String {
-    URL_SAFE_NO_PAD.encode(serde_json::to_vec(content).expect("a claim has a form in JSON"))
+    URL_SAFE_NO_PAD
+        .encode(serde_json::to_vec(content).expect("a claim must be serializable as JSON"))
 }
 
 fn seconds(at: DateTime<Utc>) -> u64 {

@@ -14,21 +14,22 @@ use serde::Serialize;
 use crate::{
     claims::Claims,
     clock::{Span, limit, now},
-    fields::Fields,
+    field_hasher::FieldHasher,
     keys::{self, KeySet, VerifyingKey, constant, trim},
+    rejection::Rejection,
     revocations::Revocations,
     rules::Rules,
     token::{TOKEN_BYTES, Token, Unreadable},
 };
 
-/// Accepts the JWT tickets of an issuer.
+/// A ticket validator that accepts the JWTs of an issuer.
 ///
-/// It has to know a key of the issuer. What else it asks for:
-/// - The ticket is for the peer that shows it: `sub` is the peer's id. Tickets are public, so one that is not bound
-///   to a peer can be copied by all who see it.
-/// - It says when it ends, and has not ended. There is no leeway unless one is [set](Self::leeway).
-/// - It is good already (`nbf`).
-/// - If it names an audience, then one that is [allowed](Self::allow_audience).
+/// A ticket is valid if one of the validator's keys verifies its signature, and:
+/// - Its `sub`, or a [chosen claim](Self::peer_claim), is the id of the peer that presents it.
+///   Tickets are public, so one that is not bound to a peer can be copied by anyone who sees it.
+/// - It has an `exp` that has not passed.
+/// - Its `nbf`, if present, is at most a minute away; see [`leeway`](Self::leeway).
+/// - Its `aud`, if present, contains an [allowed](Self::allow_audience) audience.
 ///
 /// ```
 /// use mosaik_proto::crypto::SecretKey;
@@ -46,19 +47,19 @@ use crate::{
 /// # Ok::<(), mosaik_tickets::Refusal>(())
 /// ```
 ///
-/// Clones remember together which signatures were good.
+/// Clones share a cache of verified signatures.
 #[derive(Clone)]
 pub struct Jwt {
     class: TicketClass,
     keys: Keys,
     rules: Rules,
     revocations: Option<Revocations>,
-    checked: Arc<Mutex<Checked>>,
+    checked: Arc<Mutex<SignatureCache>>,
 }
 
-/// Looks at tickets whose signature was known to be good. Resolved at the first one, when a program that counts has
-/// said so.
-static KNOWN: LazyLock<Counter> = LazyLock::new(|| counter!("mosaik.tickets.known"));
+/// Counts hits in the signature cache. It is registered on first use, after the application has had
+/// time to install a recorder.
+static CACHE_HITS: LazyLock<Counter> = LazyLock::new(|| counter!("mosaik.tickets.known"));
 
 #[derive(Clone, Debug)]
 enum Keys {
@@ -66,14 +67,16 @@ enum Keys {
     Live(KeySet),
 }
 
-/// Outcomes of checked signatures. Good and bad ones do not push each other out.
-struct Checked {
+/// The cache of signature checks. Valid and invalid tickets do not evict each other.
+struct SignatureCache {
     good: Recent<Arc<Signed>>,
-    /// With the keys of that time, none of which fitted.
+    /// Tickets with an invalid signature, each with the keys that were tried.
     bad: Recent<Arc<[VerifyingKey]>>,
+    /// The last logged reason for each rejected ticket, and the rate limit of that log.
+    logged: Recent<Refusal>,
 }
 
-/// A ticket whose signature is good.
+/// The claims of a ticket with a valid signature, and the key that verified it.
 struct Signed {
     claims: Claims,
     key: VerifyingKey,
@@ -81,13 +84,13 @@ struct Signed {
 }
 
 impl Jwt {
-    /// The class of JWT tickets, unless another one is [agreed on](Self::for_class): the id of
-    /// `mosaik.tickets.jwt.v1`.
+    /// The default class of JWT tickets: the id of `mosaik.tickets.jwt.v1`. Use
+    /// [`for_class`](Self::for_class) to change it.
     pub const CLASS: TicketClass = TicketClass::from_bytes(constant(
         "4586eafab50d29f2ad5212e08f84d0a789cd6a565ce8d344652b1b7b60973d8c",
     ));
-    /// Signatures that are remembered as good, and as many as bad.
-    const REMEMBERED: usize = 4_096;
+    /// The capacity of each cache.
+    const CACHE_CAPACITY: usize = 4_096;
 
     /// Accepts tickets that this key verifies.
     #[must_use]
@@ -95,15 +98,18 @@ impl Jwt {
         Self::new(Keys::Fixed([key.into()].into()))
     }
 
-    /// Accepts tickets that a key of this set verifies, and follows the set when it changes.
+    /// Accepts tickets that any key in `keys` verifies. Later changes to the set take effect.
     #[must_use]
     pub fn with_keys(keys: &KeySet) -> Self {
         Self::new(Keys::Live(keys.clone()))
     }
 
     fn new(keys: Keys) -> Self {
-        let checked =
-            Checked { good: Recent::new(Self::REMEMBERED), bad: Recent::new(Self::REMEMBERED) };
+        let checked = SignatureCache {
+            good: Recent::new(Self::CACHE_CAPACITY),
+            bad: Recent::new(Self::CACHE_CAPACITY),
+            logged: Recent::new(Self::CACHE_CAPACITY),
+        };
         Self {
             class: Self::CLASS,
             keys,
@@ -113,9 +119,10 @@ impl Jwt {
         }
     }
 
-    /// Accepts tickets of one more key. To exchange keys while nodes run, take a [`KeySet`]: this adds to it.
+    /// Also accepts tickets that `key` verifies. If the validator uses a [`KeySet`], which allows
+    /// key rotation at run time, the key is added to that set.
     ///
-    /// A ticket with a wrong signature costs one check for each key of its algorithm.
+    /// An invalid signature costs one check for each key of its algorithm and `kid`.
     #[must_use]
     pub fn add_key(mut self, key: impl Into<VerifyingKey>) -> Self {
         match &mut self.keys {
@@ -125,51 +132,71 @@ impl Jwt {
         self
     }
 
-    /// Judges tickets of this class in place of [`CLASS`](Self::CLASS). Their issuer says the same.
+    /// Validates tickets of `class` instead of [`CLASS`](Self::CLASS). The issuer must use the same
+    /// class.
     #[must_use]
     pub const fn for_class(mut self, class: TicketClass) -> Self {
         self.class = class;
         self
     }
 
-    /// Accepts this issuer (`iss`). Without a call any will do, who has the key.
+    /// Adds an accepted issuer (`iss`). By default, any issuer is accepted.
     #[must_use]
     pub fn allow_issuer(mut self, issuer: impl Into<String>) -> Self {
         self.rules.issuers.insert(issuer.into());
         self
     }
 
-    /// Accepts tickets for this audience (`aud`), and no more those for nobody in particular.
+    /// Adds an accepted audience (`aud`). Tickets without an audience are then rejected.
     #[must_use]
     pub fn allow_audience(mut self, audience: impl Into<String>) -> Self {
         self.rules.audiences.insert(audience.into());
         self
     }
 
-    /// Accepts tickets with this subject (`sub`) in place of the peer's own id.
+    /// Requires this subject (`sub`) instead of the id of the peer that presents the ticket.
     ///
-    /// **Such a ticket is a password that everybody can read**: tickets travel in the public entry of their owner,
-    /// and any peer that sees this one can put it into its own entry. Only a network that strangers cannot enter
-    /// makes it safe.
+    /// **Such a ticket is a bearer token that every peer can read.** Tickets are published in their
+    /// owner's peer record, so any peer can copy this one. It is safe only in a network that
+    /// untrusted nodes cannot join.
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
         self.rules.subject = Some(subject.into());
         self
     }
 
-    /// Asks for a claim with exactly this value.
+    /// Binds tickets to peers by the claim `name` instead of `sub`, for identity providers that
+    /// choose the subject themselves. The claim must be the peer's id or a list that contains it,
+    /// and can be [nested](Self::require_claim).
+    ///
+    /// The subject can then be anything, unless you also call
+    /// [`require_subject`](Self::require_subject). With `"aud"`, the peer's id need not be an
+    /// [allowed](Self::allow_audience) audience.
+    #[doc(alias("bind_peer", "bind_by"))]
+    #[must_use]
+    pub fn peer_claim(mut self, name: impl Into<String>) -> Self {
+        self.rules.peer_claim = Some(name.into());
+        self
+    }
+
+    /// Requires the claim `name` to equal `value`, or to be a list that contains it. If `value` is
+    /// a list, the claim must contain all of its elements. `scope` and `scp` can also be
+    /// space-separated lists.
+    ///
+    /// Dots select a nested claim, as in `realm_access.roles`. A claim whose own name contains dots
+    /// takes precedence. A second call with the same `name` replaces the first.
     ///
     /// # Panics
-    /// If the value has no form in JSON.
+    /// Panics if `value` cannot be serialized as JSON.
     #[must_use]
     pub fn require_claim(mut self, name: impl Into<String>, value: impl Serialize) -> Self {
-        let mut value = serde_json::to_value(value).expect("a claim has a form in JSON");
+        let mut value = serde_json::to_value(value).expect("a claim must be serializable as JSON");
         value.sort_all_objects();
         self.rules.claims.insert(name.into(), value);
         self
     }
 
-    /// Accepts tickets that do not end (no `exp`). They are good until their key is removed or they are
+    /// Accepts tickets without `exp`. They stay valid until their key is removed or they are
     /// [revoked](Self::revocations).
     #[must_use]
     pub const fn allow_non_expiring(mut self) -> Self {
@@ -177,105 +204,190 @@ impl Jwt {
         self
     }
 
-    /// Refuses tickets that are good for longer than this, from now on.
+    /// Rejects tickets whose remaining lifetime exceeds `longest` by a second or more.
     #[must_use]
     pub fn max_lifetime(mut self, longest: impl Span) -> Self {
         self.rules.max_lifetime = Some(limit(longest));
         self
     }
 
-    /// Refuses tickets that were issued (`iat`) longer ago than this, and those that do not say when. What a ticket
-    /// opened is cut when it gets too old.
+    /// Rejects tickets that were issued (`iat`) more than `oldest` ago, or that have no `iat`.
+    /// Connections and subscriptions that rely on a ticket are closed when it reaches that age.
     #[must_use]
     pub fn max_age(mut self, oldest: impl Span) -> Self {
         self.rules.max_age = Some(limit(oldest));
         self
     }
 
-    /// Forgives differences between the clocks of issuer and nodes: a ticket is good this much earlier and later
-    /// than it says. At most [`MAX_LEEWAY`](Self::MAX_LEEWAY).
+    /// Allows for clock skew: a ticket is accepted this long before its `nbf` and after its `exp`.
+    /// The value is capped at [`MAX_LEEWAY`](Self::MAX_LEEWAY).
+    ///
+    /// By default, a ticket is accepted one minute before its `nbf`, and not after its `exp`.
     #[must_use]
     pub fn leeway(mut self, leeway: impl Span) -> Self {
-        self.rules.leeway = limit(leeway).min(Self::MAX_LEEWAY);
+        self.rules.leeway = Some(limit(leeway).min(Self::MAX_LEEWAY));
         self
     }
 
-    /// The greatest [`leeway`](Self::leeway).
+    /// The maximum [`leeway`](Self::leeway): five minutes.
     pub const MAX_LEEWAY: std::time::Duration = std::time::Duration::from_secs(300);
 
-    /// Refuses what is on this list, at every moment.
+    /// Rejects the tickets in `revocations`, including those that are revoked later.
     #[must_use]
     pub fn revocations(mut self, revocations: &Revocations) -> Self {
         self.revocations = Some(revocations.clone());
         self
     }
 
-    /// The algorithm and the claims of a token. **Nothing of it is proven**: this is for people who look at a token,
-    /// and for messages.
+    /// Returns the algorithm and the claims of a token **without verifying it**. Use this only for
+    /// display and diagnostics.
     ///
     /// # Errors
-    /// [`Unreadable`] says what is wrong with the token.
+    /// Returns [`Unreadable`] if the token cannot be parsed.
     pub fn inspect(token: impl AsRef<[u8]>) -> Result<(&'static str, Claims), Unreadable> {
         Token::read(token.as_ref()).map(|token| (keys::name(token.algorithm), token.claims))
     }
 
-    /// The ticket with this token, as a file or a variable has it: blanks around it do not count.
+    /// Wraps a JWT string in a [`Ticket`], ignoring surrounding whitespace.
     #[must_use]
     pub fn ticket(token: &str) -> Ticket {
         Ticket::new(Self::CLASS, trim(token).to_owned().into())
     }
 
-    /// Judges a token that `peer` shows at `now`. The answer depends on nothing else, and nothing is remembered.
+    /// Parses a file that holds a token, without verifying it. Unlike [`ticket`](Self::ticket), this
+    /// detects a truncated token, and a key file that must not be published.
     ///
     /// # Errors
-    /// [`Refusal`] says why the token is not acceptable.
+    /// Returns [`Unreadable`] if the file does not hold one complete token.
+    pub fn read_ticket(file: &[u8]) -> Result<(Ticket, Claims), Unreadable> {
+        let ticket = Self::ticket(&keys::text(file).unwrap_or_default());
+        let token = Token::read(ticket.data())?;
+        token.check_complete()?;
+        let claims = token.claims;
+        Ok((ticket, claims))
+    }
+
+    /// Verifies a token that `peer` presents at `now`, and returns its claims. Does not use the
+    /// cache.
+    ///
+    /// # Errors
+    /// Returns the [`Refusal`] that explains why the token was rejected.
     pub fn verify(
         &self,
         token: impl AsRef<[u8]>,
         peer: &PeerId,
         now: UnixMillis,
     ) -> Result<Claims, Refusal> {
-        let keys = self.keys.now();
-        let token = self.read(token.as_ref(), &keys, peer, now)?;
-        let signed = self.check(token, &keys).ok_or(Refusal::Forged)?;
-        self.look(&signed, peer, now).map(|_| signed.claims)
+        Ok(self.explain(token, peer, now)?)
     }
 
-    /// Everything that costs little, so that only tickets which could be good cost more.
-    fn read<'a>(
+    /// Like [`verify`](Self::verify), but the error names the claim that failed, with its expected
+    /// and actual values.
+    ///
+    /// # Errors
+    /// Returns a [`Rejection`] if the token is not valid.
+    pub fn explain(
         &self,
-        token: &'a [u8],
-        keys: &[VerifyingKey],
+        token: impl AsRef<[u8]>,
         peer: &PeerId,
         now: UnixMillis,
-    ) -> Result<Token<'a>, Refusal> {
-        let token = Token::read(token).map_err(|error| error.refusal())?;
-        if !keys.iter().any(|key| key.is_for(token.algorithm)) {
-            return Err(Refusal::Unsupported);
+    ) -> Result<Claims, Rejection> {
+        let keys = self.keys.now();
+        let (token, keys) = self.read(token.as_ref(), &keys, peer, now)?;
+        let signed = self.check(token, &keys).ok_or_else(forged)?;
+        self.check_claims(&signed, peer, now).map(|_| signed.claims)
+    }
+
+    /// Verifies a token through the cache. `hash` is the token's hash.
+    fn verify_cached(
+        &self,
+        token: &[u8],
+        hash: Digest,
+        peer: &PeerId,
+        now: UnixMillis,
+    ) -> Result<Expiration, Rejection> {
+        let keys = self.keys.now();
+        let (good, bad) = self.checked(|known| (known.good.get(&hash), known.bad.get(&hash)));
+        if let Some(signed) = good.filter(|signed| keys.iter().any(|key| key.is_same(&signed.key)))
+        {
+            CACHE_HITS.increment(1);
+            return self.check_claims(&signed, peer, now);
         }
-        self.rules.judge(&token.claims, peer, now)?;
-        Ok(token)
+        if bad.is_some_and(|then| Arc::ptr_eq(&then, &keys)) {
+            return Err(forged());
+        }
+        let (token, candidates) = self.read(token, &keys, peer, now)?;
+        if !self.checked(|known| known.good.may_check(peer, now)) {
+            return Err(Rejection::new(
+                Refusal::TooMany,
+                "the peer presented too many new tickets",
+            ));
+        }
+        let Some(signed) = self.check(token, &candidates).map(Arc::new) else {
+            self.checked(|known| known.bad.insert(hash, keys.clone()));
+            return Err(forged());
+        };
+        self.checked(|known| known.good.insert(hash, signed.clone()));
+        self.check_claims(&signed, peer, now)
+    }
+
+    /// Parses the token, selects its keys and runs the cheap checks, so that only plausible tickets
+    /// cost a signature check.
+    fn read<'a, 'k>(
+        &self,
+        token: &'a [u8],
+        keys: &'k [VerifyingKey],
+        peer: &PeerId,
+        now: UnixMillis,
+    ) -> Result<(Token<'a>, Vec<&'k VerifyingKey>), Rejection> {
+        let token = Token::read(token)?;
+        let keys = token.candidates(keys)?;
+        self.rules.check(&token.claims, peer, now)?;
+        Ok((token, keys))
     }
 
     /// Checks the signature.
-    fn check(&self, token: Token<'_>, keys: &[VerifyingKey]) -> Option<Signed> {
-        let mut keys = keys.iter().filter(|key| key.is_for(token.algorithm));
-        let key = keys.find(|key| key.verify(token.signed, &token.signature))?.clone();
-        Some(Signed { ids: token.ids(self.class), claims: token.claims, key })
+    fn check(&self, token: Token<'_>, keys: &[&VerifyingKey]) -> Option<Signed> {
+        let mut keys = keys.iter().copied();
+        let key =
+            keys.find(|key| key.verify_as(token.algorithm, token.signed, &token.signature))?;
+        Some(Signed { ids: token.ids(self.class), claims: token.claims, key: key.clone() })
     }
 
-    /// Judges what changes with time and peer.
-    fn look(&self, signed: &Signed, peer: &PeerId, now: UnixMillis) -> Result<Expiration, Refusal> {
-        let until = self.rules.judge(&signed.claims, peer, now)?;
-        match &self.revocations {
-            Some(revocations) => revocations.judge(&signed.claims, &signed.ids).map(|()| until),
-            None => Ok(until),
+    /// Checks the claims and the revocation list, whose results cannot be cached.
+    fn check_claims(
+        &self,
+        signed: &Signed,
+        peer: &PeerId,
+        now: UnixMillis,
+    ) -> Result<Expiration, Rejection> {
+        let until = self.rules.check(&signed.claims, peer, now)?;
+        if let Some(revocations) = &self.revocations {
+            let bound = self.rules.peer_claim.as_ref().map(|_| peer);
+            let revoked = |refusal| Rejection::new(refusal, "it is on the revocation list");
+            revocations.check(&signed.claims, &signed.ids, bound).map_err(revoked)?;
+        }
+        Ok(until)
+    }
+
+    /// Logs a rejection once for each ticket and reason. All peers share one rate limit.
+    fn log(&self, rejection: &Rejection, hash: Digest, peer: &PeerId, now: UnixMillis) {
+        let (refusal, everyone) = (rejection.refusal(), PeerId::from_bytes([0; 32]));
+        if self.checked(|known| {
+            known.logged.get(&hash) != Some(refusal) && known.logged.may_check(&everyone, now)
+        }) {
+            self.checked(|known| known.logged.insert(hash, refusal));
+            tracing::info!(%peer, "rejected a JWT: {rejection}");
         }
     }
 
-    fn checked<T>(&self, on: impl FnOnce(&mut Checked) -> T) -> T {
+    fn checked<T>(&self, on: impl FnOnce(&mut SignatureCache) -> T) -> T {
         on(&mut self.checked.lock().unwrap_or_else(PoisonError::into_inner))
     }
+}
+
+fn forged() -> Rejection {
+    Rejection::new(Refusal::Forged, "it was modified, or signed with a different key")
 }
 
 impl Keys {
@@ -293,7 +405,7 @@ impl TicketValidator for Jwt {
     }
 
     fn signature(&self) -> UniqueId {
-        let mut fields = Fields::new("mosaik tickets: a validator of JWT");
+        let mut fields = FieldHasher::new("mosaik tickets: a validator of JWT");
         fields.bytes("class", self.class.as_bytes());
         match &self.keys {
             Keys::Live(keys) => _ = fields.text("keys", keys.name()),
@@ -329,25 +441,9 @@ impl TicketValidator for Jwt {
         if ticket.len() > TOKEN_BYTES {
             return Err(Refusal::TooLarge);
         }
-        let (keys, peer, hash) = (self.keys.now(), &peer.id(), Digest::hash(ticket));
-        let (good, bad) = self.checked(|known| (known.good.get(&hash), known.bad.get(&hash)));
-        if let Some(signed) = good.filter(|signed| keys.contains(&signed.key)) {
-            KNOWN.increment(1);
-            return self.look(&signed, peer, now);
-        }
-        if bad.is_some_and(|then| Arc::ptr_eq(&then, &keys)) {
-            return Err(Refusal::Forged);
-        }
-        let token = self.read(ticket, &keys, peer, now)?;
-        if !self.checked(|known| known.good.may_check(peer, now)) {
-            return Err(Refusal::TooMany);
-        }
-        let Some(signed) = self.check(token, &keys).map(Arc::new) else {
-            self.checked(|known| known.bad.insert(hash, keys));
-            return Err(Refusal::Forged);
-        };
-        self.checked(|known| known.good.insert(hash, signed.clone()));
-        self.look(&signed, peer, now)
+        let (peer, hash) = (&peer.id(), Digest::hash(ticket));
+        let verdict = self.verify_cached(ticket, hash, peer, now);
+        Ok(verdict.inspect_err(|rejection| self.log(rejection, hash, peer, now))?)
     }
 
     fn revocable(&self) -> bool {

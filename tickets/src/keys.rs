@@ -1,22 +1,26 @@
-//! Keys for tickets: what signs them and what verifies them.
+//! The keys that sign and verify JWT tickets.
 
-mod der;
 mod ecdsa;
 mod eddsa;
+mod encoding;
 mod error;
+mod file;
 mod hmac;
-mod saved;
+mod jwk;
+mod key;
+mod pkcs;
+mod rsa;
 mod set;
 
 use std::{fmt, sync::Arc};
 
-use jsonwebtoken::Algorithm;
+use jsonwebtoken::{Algorithm, Header};
 use mosaik_proto::ids::Digest;
 
-use self::{der::Curve, saved::Key};
+use self::key::{Key, Material};
 pub(crate) use self::{
-    ecdsa::twin,
-    saved::{constant, trim},
+    ecdsa::malleated_signature,
+    encoding::{constant, text, trim},
 };
 pub use self::{
     ecdsa::{Es256, Es256SigningKey, Es384, Es384SigningKey},
@@ -25,19 +29,24 @@ pub use self::{
     hmac::{Hs256, Hs384, Hs512},
     set::KeySet,
 };
-use crate::fields::Fields;
+use crate::field_hasher::FieldHasher;
 
-/// Verifies the tickets of one issuer. Made from the key of an algorithm, such as [`EdDsa`].
+/// A key of any algorithm that verifies tickets. Convert one from a specific type, such as
+/// [`EdDsa`].
 #[derive(Clone)]
-pub struct VerifyingKey(Arc<Verifier>);
+pub struct VerifyingKey {
+    verifier: Arc<Verifier>,
+    id: Option<Arc<str>>,
+}
 
 struct Verifier {
-    algorithm: Algorithm,
+    /// The accepted algorithms. Only an RSA key can have more than one.
+    algorithms: Box<[Algorithm]>,
     fingerprint: Digest,
     verify: Box<Verify>,
 }
 
-type Verify = dyn Fn(&[u8], &[u8]) -> bool + Send + Sync;
+type Verify = dyn Fn(Algorithm, &[u8], &[u8]) -> bool + Send + Sync;
 type Sign = dyn Fn(&[u8]) -> Vec<u8> + Send + Sync;
 
 impl VerifyingKey {
@@ -46,24 +55,33 @@ impl VerifyingKey {
         material: &[u8],
         verify: impl Fn(&[u8], &[u8]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let mut fields = Fields::new("mosaik tickets: a key");
-        fields.text("algorithm", name(algorithm)).bytes("key", material);
-        Self(Arc::new(Verifier {
-            algorithm,
-            fingerprint: fields.digest(),
-            verify: Box::new(verify),
-        }))
+        Self::for_algorithms(&[algorithm], material, move |_, message, signature| {
+            verify(message, signature)
+        })
     }
 
-    /// A key that verifies by a function of yours: RS256 of a company's identity provider, or a key that a device
-    /// keeps.
+    fn for_algorithms(
+        algorithms: &[Algorithm],
+        material: &[u8],
+        verify: impl Fn(Algorithm, &[u8], &[u8]) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let mut fields = FieldHasher::new("mosaik tickets: a key");
+        algorithms.iter().for_each(|algorithm| _ = fields.text("algorithm", name(*algorithm)));
+        let fingerprint = fields.bytes("key", material).digest();
+        let verifier =
+            Verifier { algorithms: algorithms.into(), fingerprint, verify: Box::new(verify) };
+        Self { verifier: Arc::new(verifier), id: None }
+    }
+
+    /// Creates a key that verifies with a custom function, for example for a key in a hardware
+    /// module.
     ///
-    /// `name` tells it from other keys, as the bytes of a public key do. The function gets what was signed and the
-    /// signature. It runs inside a protocol step and must be quick.
+    /// `name` must identify the key uniquely, as its public bytes would. `verify` receives the
+    /// signed message and the signature. It runs on the node's event loop and must not block.
     ///
     /// # Errors
-    /// [`KeyError::Kind`] if the algorithm is none of HS256 to HS512, ES256, ES384, EdDSA, RS256 to RS512, PS256 to
-    /// PS512.
+    /// Returns [`KeyError::Kind`] unless the algorithm is HS256 to HS512, ES256, ES384, EdDSA,
+    /// RS256 to RS512, or PS256 to PS512.
     pub fn custom(
         algorithm: &str,
         name: impl AsRef<[u8]>,
@@ -73,44 +91,114 @@ impl VerifyingKey {
         Ok(Self::new(algorithm, &[b"custom ", name.as_ref()].concat(), verify))
     }
 
-    /// The key in a file.
+    /// Parses a file with one key. For a JWKS, use [`read_all`](Self::read_all).
     ///
-    /// PEM and DER say themselves what they are for. For other text and bytes an algorithm has to be named.
+    /// JWK, PEM and DER keys identify their type. For hex, base64, raw bytes or a text secret,
+    /// `algorithm` is required. An RSA key accepts RS256 to RS512 and PS256 to PS512, unless
+    /// `algorithm` or its JWK names one. A shared secret in hex or base64 accepts tokens that were
+    /// signed with the decoded bytes or with the text itself.
     ///
     /// # Errors
-    /// [`KeyError`] if it holds no such key.
+    /// Returns [`KeyError`] if the input is not a valid key of that algorithm.
     pub fn read(file: &[u8], algorithm: Option<&str>) -> Result<Self, KeyError> {
-        match algorithm_of(file, algorithm)? {
-            Algorithm::HS256 => Hs256::read(file).map(Self::from),
-            Algorithm::HS384 => Hs384::read(file).map(Self::from),
-            Algorithm::HS512 => Hs512::read(file).map(Self::from),
-            Algorithm::ES256 => Es256::read(file).map(Self::from),
-            Algorithm::ES384 => Es384::read(file).map(Self::from),
-            Algorithm::EdDSA => EdDsa::read(file).map(Self::from),
-            _ => Err(KeyError::Kind),
-        }
+        Self::from_key(&Key::read(file)?, parse(algorithm)?)
     }
 
-    /// The algorithm, as tickets name it.
+    /// Parses every key in a file: a JWKS, several PEM blocks, or anything that
+    /// [`read`](Self::read) accepts. A private key stands for its public key.
+    ///
+    /// Keys that cannot verify tickets are skipped, as RFC 7517 recommends: encryption keys, keys of
+    /// an unknown type or invalid value, and keys that are not for `algorithm`.
+    ///
+    /// ```
+    /// use mosaik_tickets::{Jwt, KeySet, VerifyingKey};
+    ///
+    /// let jwks = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "2030-01",
+    ///                          "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+    /// let keys = KeySet::new("login.example");
+    /// keys.replace(VerifyingKey::read_all(jwks.as_bytes(), None)?);
+    /// let validator = Jwt::with_keys(&keys);
+    /// # Ok::<(), mosaik_tickets::KeyError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`KeyError`] if the file is damaged or has no usable key.
+    #[doc(alias("jwks", "from_jwks"))]
+    pub fn read_all(file: &[u8], algorithm: Option<&str>) -> Result<Vec<Self>, KeyError> {
+        let algorithm = parse(algorithm)?;
+        let public = |key: Key| match key.material {
+            Material::Private(..) => {
+                SigningKey::from_key(&key, algorithm)?.public.ok_or(KeyError::Private)
+            }
+            _ => Self::from_key(&key, algorithm),
+        };
+        let all: Vec<_> = Key::read_all(file)?.into_iter().map(|key| public(key?)).collect();
+        let usable = file::usable(all.clone())?;
+        for (key, position) in all.iter().zip(1..) {
+            if let Err(error) = key {
+                tracing::info!(position, %error, "skipped a key of a key file");
+            }
+        }
+        Ok(usable)
+    }
+
+    fn from_key(key: &Key, asked: Option<Algorithm>) -> Result<Self, KeyError> {
+        let public = match key.algorithm(asked)? {
+            Algorithm::HS256 => Hs256::verifying_key(key),
+            Algorithm::HS384 => Hs384::verifying_key(key),
+            Algorithm::HS512 => Hs512::verifying_key(key),
+            Algorithm::ES256 => Es256::from_key(key).map(Self::from),
+            Algorithm::ES384 => Es384::from_key(key).map(Self::from),
+            Algorithm::EdDSA => EdDsa::from_key(key).map(Self::from),
+            _ => rsa::verifying_key(key, asked.or(key.algorithm)),
+        };
+        Ok(Self { id: key.id.as_deref().map(Arc::from), ..public? })
+    }
+
+    /// Sets the key id. The key is then not tried for tokens with a different `kid`.
+    #[must_use]
+    pub fn with_id(self, id: &str) -> Self {
+        Self { id: Some(id.into()), ..self }
+    }
+
+    /// Returns the key id (`kid`), if the key has one.
+    #[must_use]
+    pub fn id(&self) -> Option<&str> {
+        self.id.as_deref()
+    }
+
+    /// Returns the name of the algorithm, as in a JWT's `alg` header. For an RSA key that accepts
+    /// several, this is RS256.
     #[must_use]
     pub fn algorithm(&self) -> &'static str {
-        name(self.0.algorithm)
+        name(self.algorithms()[0])
     }
 
-    /// What tells this key from others. It gives nothing of a secret away.
+    /// Returns a hash that identifies this key without revealing a secret.
     #[must_use]
     pub fn fingerprint(&self) -> &Digest {
-        &self.0.fingerprint
+        &self.verifier.fingerprint
     }
 
-    /// True if this key signed the message: `header.claims` of a token.
+    /// Returns true if `signature` is valid for `message`, the `header.claims` part of a token,
+    /// under this key's [`algorithm`](Self::algorithm).
     #[must_use]
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
-        (self.0.verify)(message, signature)
+        self.verify_as(self.algorithms()[0], message, signature)
     }
 
-    pub(crate) fn is_for(&self, algorithm: Algorithm) -> bool {
-        self.0.algorithm == algorithm
+    pub(crate) fn verify_as(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        self.algorithms().contains(&algorithm)
+            && (self.verifier.verify)(algorithm, message, signature)
+    }
+
+    pub(crate) fn algorithms(&self) -> &[Algorithm] {
+        &self.verifier.algorithms
+    }
+
+    /// Returns true if the keys are equal and also have the same id.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self == other && self.id == other.id
     }
 }
 
@@ -128,10 +216,12 @@ impl fmt::Debug for VerifyingKey {
     }
 }
 
-/// Signs tickets. Made from the key of an algorithm, such as [`EdDsaSigningKey`].
+/// A key of any algorithm that signs tickets. Convert one from a specific type, such as
+/// [`EdDsaSigningKey`].
 #[derive(Clone)]
 pub struct SigningKey {
     algorithm: Algorithm,
+    id: Option<String>,
     public: Option<VerifyingKey>,
     sign: Arc<Sign>,
 }
@@ -142,14 +232,14 @@ impl SigningKey {
         public: Option<VerifyingKey>,
         sign: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static,
     ) -> Self {
-        Self { algorithm, public, sign: Arc::new(sign) }
+        Self { algorithm, id: None, public, sign: Arc::new(sign) }
     }
 
-    /// A key that signs by a function of yours, such as one that asks a device. The function gets what is to be
-    /// signed.
+    /// Creates a key that signs with a custom function, for example one that calls a hardware
+    /// module. `sign` receives the message and returns the signature.
     ///
     /// # Errors
-    /// [`KeyError::Kind`] if no ticket can name the algorithm.
+    /// Returns [`KeyError::Kind`] if `algorithm` is not a known JWT algorithm.
     pub fn custom(
         algorithm: &str,
         sign: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static,
@@ -157,36 +247,64 @@ impl SigningKey {
         Ok(Self::new(algorithm.parse().map_err(|_| KeyError::Kind)?, None, sign))
     }
 
-    /// The key in a file, as [`VerifyingKey::read`] reads it.
+    /// Parses the contents of a key file, in the formats of [`VerifyingKey::read`]. An RSA key
+    /// signs with RS256, unless `algorithm` or its JWK names a different one.
     ///
     /// # Errors
-    /// [`KeyError`] if it holds no such key.
+    /// Returns [`KeyError`] if the input is not a valid private key or shared secret.
     pub fn read(file: &[u8], algorithm: Option<&str>) -> Result<Self, KeyError> {
-        match algorithm_of(file, algorithm)? {
-            Algorithm::HS256 => Hs256::read(file).map(Self::from),
-            Algorithm::HS384 => Hs384::read(file).map(Self::from),
-            Algorithm::HS512 => Hs512::read(file).map(Self::from),
-            Algorithm::ES256 => Es256SigningKey::read(file).map(Self::from),
-            Algorithm::ES384 => Es384SigningKey::read(file).map(Self::from),
-            Algorithm::EdDSA => EdDsaSigningKey::read(file).map(Self::from),
-            _ => Err(KeyError::Kind),
-        }
+        Self::from_key(&Key::read(file)?, parse(algorithm)?)
     }
 
-    /// The algorithm, as tickets name it.
+    /// Parses a shared secret as most JWT libraries use it: the text itself is the secret, even if
+    /// it is valid hex or base64. Surrounding whitespace is ignored.
+    ///
+    /// # Errors
+    /// Returns [`KeyError`] if the text is too short or is a key in another format, or if
+    /// `algorithm` is not HS256, HS384 or HS512.
+    pub fn read_text_secret(file: &[u8], algorithm: &str) -> Result<Self, KeyError> {
+        let mut key = Key::read(file)?;
+        let Material::Text { text, .. } = key.material else {
+            return Err(KeyError::Invalid("use as a text secret"));
+        };
+        key.material = Material::Secret(text.into_bytes());
+        Self::from_key(&key, parse(Some(algorithm))?)
+    }
+
+    fn from_key(key: &Key, asked: Option<Algorithm>) -> Result<Self, KeyError> {
+        let private = match key.algorithm(asked)? {
+            Algorithm::HS256 => Hs256::from_key(key).map(Self::from),
+            Algorithm::HS384 => Hs384::from_key(key).map(Self::from),
+            Algorithm::HS512 => Hs512::from_key(key).map(Self::from),
+            Algorithm::ES256 => Es256SigningKey::from_key(key).map(Self::from),
+            Algorithm::ES384 => Es384SigningKey::from_key(key).map(Self::from),
+            Algorithm::EdDSA => EdDsaSigningKey::from_key(key).map(Self::from),
+            _ => rsa::signing_key(key, asked.or(key.algorithm)),
+        };
+        Ok(key.id.as_deref().into_iter().fold(private?, Self::with_id))
+    }
+
+    /// Sets the key id, which tickets name in their `kid` header. The default is the `kid` of a JWK.
+    #[must_use]
+    pub fn with_id(self, id: &str) -> Self {
+        Self { id: Some(id.into()), public: self.public.map(|key| key.with_id(id)), ..self }
+    }
+
+    /// Returns the name of the algorithm, as in a JWT's `alg` header.
     #[must_use]
     pub fn algorithm(&self) -> &'static str {
         name(self.algorithm)
     }
 
-    /// The key that verifies what this one signs; `None` for a [`custom`](Self::custom) one.
+    /// Returns the matching verifying key, or `None` for a [`custom`](Self::custom) key.
     #[must_use]
     pub const fn verifying_key(&self) -> Option<&VerifyingKey> {
         self.public.as_ref()
     }
 
-    pub(crate) const fn jwt_algorithm(&self) -> Algorithm {
-        self.algorithm
+    /// Returns the header of the tokens that this key signs.
+    pub(crate) fn header(&self) -> Header {
+        Header { kid: self.id.clone(), ..Header::new(self.algorithm) }
     }
 
     pub(crate) fn sign(&self, message: &[u8]) -> Vec<u8> {
@@ -200,14 +318,11 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// The algorithm that a file names, else the one that was asked for.
-fn algorithm_of(file: &[u8], asked: Option<&str>) -> Result<Algorithm, KeyError> {
-    let named = Key::read(file)?.curve.map(Curve::algorithm);
-    let algorithm = asked.or(named).ok_or(KeyError::Unnamed)?;
-    algorithm.parse().map_err(|_| KeyError::Kind)
+fn parse(algorithm: Option<&str>) -> Result<Option<Algorithm>, KeyError> {
+    algorithm.map(str::parse).transpose().map_err(|_| KeyError::Kind)
 }
 
-/// The name of an algorithm, as tickets spell it.
+/// Returns the name of an algorithm, as in a JWT's `alg` header.
 pub(crate) const fn name(algorithm: Algorithm) -> &'static str {
     match algorithm {
         Algorithm::HS256 => "HS256",

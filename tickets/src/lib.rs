@@ -1,25 +1,28 @@
-//! JWT tickets: issued by whoever holds a key, judged by every node that has the other half.
+//! JWT tickets: signed credentials that an issuer creates and every node can verify.
 //!
-//! A ticket binds what it says to the id of one peer. The peer puts it into its entry, where all can read it, and
-//! nobody else can use it. [`JwtTicketBuilder`] issues tickets, [`Jwt`] judges them wherever something requires
-//! tickets, [`Revocations`] takes them back, and a [`KeySet`] exchanges the keys while nodes run.
+//! A ticket binds its claims to one peer id. The peer publishes it in its peer record, where all
+//! nodes can read it but no other peer can use it. [`JwtTicketBuilder`] issues tickets, [`Jwt`]
+//! validates them, [`Revocations`] revokes them, and [`KeySet`] rotates keys at run time.
 //!
 //! | algorithm | signs | verifies |
 //! |---|---|---|
 //! | HS256, HS384, HS512 | [`Hs256`], [`Hs384`], [`Hs512`] | the same |
 //! | ES256, ES384 | [`Es256SigningKey`], [`Es384SigningKey`] | [`Es256`], [`Es384`] |
 //! | EdDSA (Ed25519) | [`EdDsaSigningKey`] | [`EdDsa`] |
-//! | RS256 to RS512, PS256 to PS512 | [`SigningKey::custom`] | [`VerifyingKey::custom`] |
+//! | RS256 to RS512, PS256 to PS512 | [`SigningKey::read`] | [`VerifyingKey::read`] |
 //!
-//! ES512 is not supported. The format is that of the crate `jsonwebtoken`; signatures are checked without the
-//! process-wide provider of that crate, which stays the application's.
+//! [`VerifyingKey::read_all`] reads an identity provider's JWKS.
+//!
+//! ES512 is not supported. Tokens are compatible with the `jsonwebtoken` crate, but this crate does
+//! not use or install its process-wide crypto provider.
 
 mod claims;
 mod clock;
-mod fields;
+mod field_hasher;
 mod issuer;
 mod jwt;
 mod keys;
+mod rejection;
 mod revocations;
 mod rules;
 mod token;
@@ -34,5 +37,6 @@ pub use keys::{
     KeyError, KeySet, SigningKey, VerifyingKey,
 };
 pub use mosaik_proto::tickets::Refusal;
+pub use rejection::Rejection;
 pub use revocations::{Revocation, Revocations, RevocationsFull};
 pub use token::Unreadable;

@@ -1,4 +1,4 @@
-//! Tickets that are refused before they end.
+//! Revokes tickets before they expire.
 
 use std::{
     collections::BTreeSet,
@@ -13,25 +13,26 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{claims::Claims, fields::Fields};
+use crate::{claims::Claims, field_hasher::FieldHasher};
 
-/// Which tickets are revoked. It can be sent: on a stream, or in a collection that all nodes read.
+/// Selects the tickets to revoke. It is serializable, so it can be distributed on a stream or in a
+/// collection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Revocation {
     /// The tickets with this `jti`.
     TokenId(String),
-    /// The ticket with this id, as [`Ticket::id`] tells it.
+    /// The ticket with this [`Ticket::id`].
     Ticket(UniqueId),
-    /// All tickets of this subject, now and later.
+    /// All current and future tickets with this `sub`, or bound to the peer with this id.
     Subject(String),
-    /// All tickets that were issued before this moment, and those that do not say when. Tickets know whole seconds
-    /// only, so one that is issued later in the same second counts too.
+    /// All tickets issued before this time, and all without `iat`. Because `iat` has whole seconds,
+    /// this includes tickets issued later in the same second.
     Before(UnixMillis),
 }
 
 impl Revocation {
-    /// All tickets that are bound to this peer.
+    /// Selects all tickets that are bound to `peer`.
     #[must_use]
     pub fn peer(peer: &PeerId) -> Self {
         Self::Subject(peer.to_string())
@@ -44,10 +45,10 @@ impl From<&Ticket> for Revocation {
     }
 }
 
-/// The list of revocations that validators look at while they run. Clones are the same list.
+/// A revocation list that validators consult at run time. Clones share the same list.
 ///
-/// What is revoked is refused from then on, and what it had opened is cut within a second. The list is in memory:
-/// whoever starts again fills it again.
+/// A revoked ticket is rejected, and the connections and subscriptions that rely on it are closed
+/// within a second. The list is only in memory, so the application must refill it after a restart.
 ///
 /// ```
 /// use mosaik_tickets::{Hs256, Jwt, Revocation, Revocations};
@@ -62,31 +63,31 @@ pub struct Revocations(Arc<RwLock<List>>);
 
 #[derive(Default)]
 struct List {
-    /// Digests of what is revoked, so that long texts take no more room than short ones.
+    /// Hashes of the revoked ids and subjects, so that every entry has the same size.
     single: BTreeSet<Digest>,
     before: Option<UnixMillis>,
 }
 
-/// There are as many revocations as the list takes.
+/// The error returned when the revocation list has reached [`Revocations::LIMIT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the list of revocations is full; revoke all tickets before a moment, or exchange the key")]
+#[error("the revocation list is full; use `Revocation::Before`, or rotate the issuer's key")]
 pub struct RevocationsFull;
 
 impl Revocations {
-    /// The longest list. [`Revocation::Before`] revokes any number of tickets at once, and so does the removal of
-    /// a key from a [`KeySet`](crate::KeySet).
+    /// The maximum number of entries. To revoke more tickets, use [`Revocation::Before`] or remove
+    /// their key from a [`KeySet`](crate::KeySet).
     pub const LIMIT: usize = 65_536;
 
-    /// An empty list.
+    /// Creates an empty list.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds to the list. Of several moments the latest counts.
+    /// Adds a revocation. If there are several [`Revocation::Before`], the latest time applies.
     ///
     /// # Errors
-    /// [`RevocationsFull`] if the list has [`LIMIT`](Self::LIMIT) others.
+    /// Returns [`RevocationsFull`] if the list already has [`LIMIT`](Self::LIMIT) other entries.
     pub fn revoke(&self, revocation: impl Into<Revocation>) -> Result<(), RevocationsFull> {
         let mut list = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let digest = match revocation.into() {
@@ -105,14 +106,19 @@ impl Revocations {
         Ok(())
     }
 
-    /// Empties the list: what was revoked and has not ended is good again.
+    /// Removes all revocations. Revoked tickets that have not expired become valid again.
     pub fn clear(&self) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = List::default();
     }
 
-    /// Whether a ticket with these claims is revoked. It has several ids if its signature can be spelled in several
-    /// ways.
-    pub(crate) fn judge(&self, claims: &Claims, ids: &[UniqueId]) -> Result<(), Refusal> {
+    /// Fails if the ticket is revoked. An ECDSA ticket has two `ids`, one for each form of its
+    /// signature. `peer` is given if a claim other than `sub` binds the ticket to it.
+    pub(crate) fn check(
+        &self,
+        claims: &Claims,
+        ids: &[UniqueId],
+        peer: Option<&PeerId>,
+    ) -> Result<(), Refusal> {
         let list = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let early = |before| claims.issued_at().is_none_or(|issued| issued < before);
         if list.before.is_some_and(early) {
@@ -121,7 +127,12 @@ impl Revocations {
         if list.single.is_empty() {
             return Ok(());
         }
-        let texts = [("token", claims.token_id()), ("subject", claims.subject())];
+        let peer = peer.map(PeerId::to_string);
+        let texts = [
+            ("token", claims.token_id()),
+            ("subject", claims.subject()),
+            ("subject", peer.as_deref()),
+        ];
         let texts = texts.into_iter().filter_map(|(kind, text)| Some((kind, text?.as_bytes())));
         let ids = ids.iter().map(|id| ("ticket", &id.as_bytes()[..]));
         match texts.chain(ids).any(|(kind, name)| list.single.contains(&digest(kind, name))) {
@@ -132,7 +143,7 @@ impl Revocations {
 }
 
 fn digest(kind: &str, name: &[u8]) -> Digest {
-    Fields::new("mosaik tickets: a revocation").bytes(kind, name).digest()
+    FieldHasher::new("mosaik tickets: a revocation").bytes(kind, name).digest()
 }
 
 impl fmt::Debug for Revocations {

@@ -1,6 +1,6 @@
-//! A ticket's bytes, taken apart: `header.claims.signature`, each in URL-safe base64 without padding.
+//! Parses a JWT: `header.claims.signature`, each part in URL-safe base64 without padding.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::Algorithm;
@@ -12,23 +12,26 @@ use serde_json::Value;
 
 use crate::{
     claims::{Claims, object},
-    keys,
+    keys::{self, VerifyingKey},
+    rejection::{Rejection, any_of, quoted},
 };
 
-/// The longest token that is looked at. Those of identity providers that list a user's rights have a few KiB.
+/// The size limit for a token. Tokens that list a user's permissions can have a few KiB.
 pub(crate) const TOKEN_BYTES: usize = 16 * 1024;
 
-/// A token that can be read. Nothing in it is proven yet.
+/// A parsed but unverified JWT.
 #[derive(Clone, Debug)]
 pub(crate) struct Token<'a> {
     pub(crate) algorithm: Algorithm,
+    /// The `kid` of the header.
+    key_id: Option<String>,
     pub(crate) claims: Claims,
-    /// Header and claims as they stand there, which is what was signed.
+    /// The encoded header and claims, which the signature covers.
     pub(crate) signed: &'a [u8],
     pub(crate) signature: Vec<u8>,
 }
 
-/// What is wrong with a token that cannot be read.
+/// The error returned when a token cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{refusal}: {detail}")]
 pub struct Unreadable {
@@ -37,7 +40,7 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
-    /// The reason for which validators refuse it.
+    /// Returns the reason that a validator reports when it rejects this token.
     #[must_use]
     pub const fn refusal(&self) -> Refusal {
         self.refusal
@@ -52,53 +55,111 @@ impl Unreadable {
     }
 }
 
+impl From<Unreadable> for Rejection {
+    fn from(error: Unreadable) -> Self {
+        Self::new(error.refusal, error.detail)
+    }
+}
+
 impl<'a> Token<'a> {
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, Unreadable> {
         if bytes.len() > TOKEN_BYTES {
-            let detail = format!("it has {} bytes, and {TOKEN_BYTES} are accepted", bytes.len());
+            let detail = format!("{} bytes exceed the limit of {TOKEN_BYTES}", bytes.len());
             return Err(Unreadable { refusal: Refusal::TooLarge, detail: detail.into() });
+        }
+        if bytes.is_empty() {
+            return Err(Unreadable::malformed("expected a JWT, found no text"));
         }
         let mut parts = bytes.split(|byte| *byte == b'.');
         let (Some(head), Some(claims), Some(signature), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(Unreadable::malformed("a token has three parts with dots between them"));
+            return Err(Unreadable::malformed("expected three dot-separated parts"));
         };
-        let header = object(&plain(head)?).map_err(Unreadable::malformed)?;
+        let header = object(&decode_part(head)?).map_err(Unreadable::malformed)?;
         let Some(algorithm) = header.get("alg").and_then(Value::as_str) else {
-            return Err(Unreadable::malformed("the header names no algorithm"));
+            return Err(Unreadable::malformed("the header has no `alg`"));
         };
-        if let Some(name) = ASKS_FOR_MORE.iter().find(|name| header.contains_key(**name)) {
+        if let Some(name) = REJECTED_HEADERS.iter().find(|name| header.contains_key(**name)) {
             return Err(Unreadable::unsupported(format!("`{name}` in the header")));
         }
         let Ok(algorithm) = algorithm.parse() else {
-            return Err(Unreadable::unsupported(format!("the algorithm {algorithm:?}")));
+            return Err(Unreadable::unsupported(format!(
+                "the algorithm \"{}\"",
+                quoted(algorithm)
+            )));
         };
         Ok(Self {
             algorithm,
-            claims: Claims::read(&plain(claims)?).map_err(Unreadable::malformed)?,
+            key_id: header.get("kid").and_then(Value::as_str).map(str::to_owned),
+            claims: Claims::read(&decode_part(claims)?).map_err(Unreadable::malformed)?,
             signed: &bytes[..=head.len() + claims.len()],
-            signature: plain(signature)?,
+            signature: decode_part(signature)?,
         })
     }
 
-    /// The ids of the tickets that hold this token. With ECDSA there are two: from a signature everybody can make
-    /// another good one, which has to be as revoked as the first.
+    /// Fails if the signature is shorter than any of its algorithm, as in a half-written file.
+    pub(crate) fn check_complete(&self) -> Result<(), Unreadable> {
+        let found = self.signature.len();
+        let complete = match self.algorithm {
+            Algorithm::HS256 => found == 32,
+            Algorithm::HS384 => found == 48,
+            Algorithm::HS512 | Algorithm::ES256 | Algorithm::EdDSA => found == 64,
+            Algorithm::ES384 => found == 96,
+            _ => found >= 256 && found.is_multiple_of(64),
+        };
+        let detail = || format!("a signature of {found} bytes is truncated or damaged");
+        if complete { Ok(()) } else { Err(Unreadable::malformed(detail())) }
+    }
+
+    /// Returns the keys that may have signed this token, or explains why there are none.
+    pub(crate) fn candidates<'k>(
+        &self,
+        keys: &'k [VerifyingKey],
+    ) -> Result<Vec<&'k VerifyingKey>, Rejection> {
+        let mismatch = |name, expected, found: &str| {
+            Err(Rejection::mismatch(Refusal::Unsupported, name, expected, Some(&found.into())))
+        };
+        if keys.is_empty() {
+            return Err(Rejection::new(Refusal::Unsupported, "the key set is empty"));
+        }
+        let kid = self.key_id.as_deref();
+        let named = |key: &&VerifyingKey| key.id().zip(kid).is_none_or(|(id, kid)| id == kid);
+        let mut found: Vec<_> = keys.iter().filter(named).collect();
+        if found.is_empty() {
+            let ids = any_of(keys.iter().filter_map(VerifyingKey::id));
+            return mismatch("kid", ids, kid.unwrap_or_default());
+        }
+        found.retain(|key| key.algorithms().contains(&self.algorithm));
+        if found.is_empty() {
+            let accepted = keys.iter().filter(named).flat_map(VerifyingKey::algorithms);
+            let accepted: BTreeSet<_> = accepted.copied().map(keys::name).collect();
+            return mismatch("alg", any_of(accepted), keys::name(self.algorithm));
+        }
+        Ok(found)
+    }
+
+    /// Returns the ticket ids of this token. ECDSA gives two, because anyone can derive a second
+    /// valid signature from the first, and revocation must cover both.
     pub(crate) fn ids(&self, class: TicketClass) -> Vec<UniqueId> {
         let id = |signature: &[u8]| {
             let signature = URL_SAFE_NO_PAD.encode(signature);
             class.derive([self.signed, b".", signature.as_bytes()].concat())
         };
-        let twin = keys::twin(self.algorithm, &self.signature);
-        [Some(id(&self.signature)), twin.map(|twin| id(&twin))].into_iter().flatten().collect()
+        let malleated = keys::malleated_signature(self.algorithm, &self.signature);
+        [Some(id(&self.signature)), malleated.map(|signature| id(&signature))]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 
-/// Parameters of a header that want something which only some readers do: a key that the ticket brings along, an
-/// extension that must be understood, encryption, compression, a ticket within the ticket.
-const ASKS_FOR_MORE: [&str; 9] = ["jwk", "jku", "x5u", "x5c", "crit", "b64", "enc", "zip", "cty"];
+/// Header parameters that are rejected: an embedded key, critical extensions, encryption,
+/// compression and nested tokens. Providers often send `jku`, `x5u` and `x5c`, which are ignored.
+const REJECTED_HEADERS: [&str; 6] = ["jwk", "crit", "b64", "enc", "zip", "cty"];
 
-/// A part of a token without its base64. There is one spelling of it: no padding, no blanks, no bits left over.
-fn plain(part: &[u8]) -> Result<Vec<u8>, Unreadable> {
+/// Decodes one part of a token. Only canonical base64 is accepted: no padding, spaces or spare
+/// bits.
+fn decode_part(part: &[u8]) -> Result<Vec<u8>, Unreadable> {
     URL_SAFE_NO_PAD.decode(part).map_err(|error| Unreadable::malformed(error.to_string()))
 }

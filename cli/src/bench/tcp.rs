@@ -1,7 +1,7 @@
-//! The baseline of the link: one TCP connection without encryption or framing.
+//! The baseline of `mosaik bench`: one TCP connection without encryption or framing.
 //!
-//! A client begins with 8 bytes: the milliseconds for which the server is to count bytes, or 0 for an echo. After that
-//! time the server answers with the rate that it saw.
+//! The client first sends 8 bytes: the number of milliseconds for which the server should count
+//! bytes, or 0 for echo mode. After that time the server responds with the rate that it measured.
 
 use std::{
     io::{self, Read, Write},
@@ -10,24 +10,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{LONGEST, PATIENCE, PING_BYTES};
+use super::{MAX_DURATION, PING_BYTES, RESPONSE_TIMEOUT};
 
-/// Bytes of one read or write of bulk.
+/// The buffer size of each read and write in the throughput test.
 const CHUNK: usize = 128 * 1_024;
 
-/// Serves one client after the other, for ever.
+/// Serves clients one at a time, forever.
 pub(super) fn serve(listener: &TcpListener) {
     for client in listener.incoming().flatten() {
-        // Every measurement ends with a client that hangs up.
+        // Errors are expected: the client ends every measurement by closing the connection.
         let _ = prepared(client).and_then(answer);
     }
 }
 
 fn answer(mut client: TcpStream) -> io::Result<()> {
-    let time = Duration::from_millis(read_number(&client)?).min(LONGEST);
+    let time = Duration::from_millis(read_number(&client)?).min(MAX_DURATION);
     let (begun, mut buffer) = (Instant::now(), vec![0; CHUNK]);
     let mut counted = (!time.is_zero()).then_some(0);
-    while begun.elapsed() < LONGEST + PATIENCE {
+    while begun.elapsed() < MAX_DURATION + RESPONSE_TIMEOUT {
         let read @ 1.. = client.read(&mut buffer)? else { break };
         if time.is_zero() {
             client.write_all(&buffer[..read])?;
@@ -41,7 +41,7 @@ fn answer(mut client: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// The times of echoes, one after the other.
+/// Sends sequential echo requests for `time` and returns the latency of each.
 pub(super) fn round_trips(host: &str, time: Duration) -> io::Result<Vec<Duration>> {
     let mut server = connect(host, Duration::ZERO)?;
     let (begun, mut times, mut ping) = (Instant::now(), Vec::new(), [0; PING_BYTES]);
@@ -54,10 +54,10 @@ pub(super) fn round_trips(host: &str, time: Duration) -> io::Result<Vec<Duration
     Ok(times)
 }
 
-/// The bytes per second that arrive at the server.
+/// Measures the bytes per second that the server receives.
 pub(super) fn bulk(host: &str, time: Duration) -> io::Result<f64> {
     let (server, chunk) = (connect(host, time)?, vec![0; CHUNK]);
-    server.set_read_timeout(Some(time + PATIENCE))?;
+    server.set_read_timeout(Some(time + RESPONSE_TIMEOUT))?;
     thread::scope(|scope| {
         scope.spawn(|| while (&server).write_all(&chunk).is_ok() {});
         let rate = read_number(&server);
@@ -69,7 +69,7 @@ pub(super) fn bulk(host: &str, time: Duration) -> io::Result<f64> {
 fn connect(host: &str, count_for: Duration) -> io::Result<TcpStream> {
     let nowhere = Err(io::ErrorKind::AddrNotAvailable.into());
     let attempt = |before: io::Result<_>, addr| {
-        before.or_else(|_| TcpStream::connect_timeout(&addr, PATIENCE))
+        before.or_else(|_| TcpStream::connect_timeout(&addr, RESPONSE_TIMEOUT))
     };
     let mut server = prepared(host.to_socket_addrs()?.fold(nowhere, attempt)?)?;
     server.write_all(&(count_for.as_millis() as u64).to_be_bytes())?;
@@ -78,8 +78,8 @@ fn connect(host: &str, count_for: Duration) -> io::Result<TcpStream> {
 
 fn prepared(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
     Ok(stream)
 }
 

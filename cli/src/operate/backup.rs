@@ -16,9 +16,9 @@ use super::{
     target::{self, Plan, Target},
 };
 use crate::{
-    input::{self, Span},
+    format,
+    input::{self, DurationArg},
     process::{Fallible, Outcome},
-    words,
 };
 
 #[derive(Args)]
@@ -32,8 +32,8 @@ pub(crate) struct Backup {
     #[arg(long)]
     allow_stale: bool,
     /// Timeout for the response of a quorum
-    #[arg(long, value_name = "SPAN", default_value = Target::TIMEOUT)]
-    timeout: Span,
+    #[arg(long, value_name = "DURATION", default_value = Target::TIMEOUT)]
+    timeout: DurationArg,
 }
 
 #[derive(Args)]
@@ -75,7 +75,7 @@ impl Backup {
         {
             errln!("{}: not saved: it has no data in this directory", title(group));
         }
-        outln!("Saved {} to {:?}.", words::bytes(manifest.bytes as f64), self.file);
+        outln!("Saved {} to {:?}.", format::bytes(manifest.bytes as f64), self.file);
         Ok(ExitCode::SUCCESS)
     }
 
@@ -92,7 +92,7 @@ impl Backup {
         let groups = response.map_err(|why| format!("{why}. {ADVICE}"))?.groups;
         let plan: Plan = groups.iter().map(|group| (group.clone(), Operation::Sync)).collect();
         for (group, result) in groups.iter().zip(target.call(&client, &plan)?) {
-            result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), words::clean(&why)))?;
+            result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
         }
         Ok(groups)
     }
@@ -135,10 +135,14 @@ impl Restore {
     }
 }
 
-/// A line for each group in a backup.
+/// Returns one line of description for each group in a backup.
 fn contents(manifest: &Manifest) -> impl Iterator<Item = String> {
     manifest.groups.iter().map(|group| {
-        let (name, size) = (title(&target::closed(group)), words::bytes(group.bytes as f64));
-        format!("{name}: {size}, up to index {}", group.last.0)
+        let (name, size) = (title(&target::closed(group)), format::bytes(group.bytes as f64));
+        if group.eventual {
+            format!("{name}: {size}, eventual: merges with the other members after a restore")
+        } else {
+            format!("{name}: {size}, up to index {}", group.last.0)
+        }
     })
 }

@@ -10,7 +10,7 @@ use std::{
 use clap::Args;
 use mosaik::backup::Progress;
 
-use crate::{output, process::Fallible, words};
+use crate::{format, output, process::Fallible};
 
 /// The time between two lines of progress, and before the first.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,12 +51,12 @@ pub(super) fn progress() -> impl FnMut(Progress) {
     move |Progress { phase, done, total, .. }| {
         if shown.elapsed() >= INTERVAL {
             shown = Instant::now();
-            errln!("{phase:?}: {} of {}", words::bytes(done as f64), words::bytes(total as f64));
+            errln!("{phase:?}: {} of {}", format::bytes(done as f64), format::bytes(total as f64));
         }
     }
 }
 
-/// Runs `work`, and says what it waits for while it takes long.
+/// Runs `work`, and periodically prints "Waiting for `what`" until it returns.
 pub(super) fn waiting<T>(what: &str, work: impl FnOnce() -> T) -> T {
     thread::scope(|scope| {
         let (_working, finished) = mpsc::channel::<()>();

@@ -14,9 +14,9 @@ use super::{
     target::Target,
 };
 use crate::{
+    format,
     process::Outcome,
     table::{self, Column},
-    words,
 };
 
 #[derive(Args)]
@@ -75,7 +75,7 @@ impl Groups {
         if late.is_empty() {
             return Ok(ExitCode::SUCCESS);
         }
-        errln!("Timed out waiting for {}.", words::list(late));
+        errln!("Timed out waiting for {}.", format::list(late));
         Ok(ExitCode::FAILURE)
     }
 }
@@ -112,19 +112,20 @@ fn row(group: &GroupState) -> [String; 7] {
     let voters = group.voters().count();
     [
         title(group),
-        group.leader.map_or_else(|| "-".into(), words::short),
+        group.leader.map_or_else(|| "-".into(), format::short),
         match group.condition {
+            Condition::Eventual => "-".into(),
             Condition::Closed => voters.to_string(),
             _ => format!("{}/{voters}", voters - group.missing().len()),
         },
         group.committed.to_string(),
         group.last.to_string(),
-        group.lineage.map_or_else(|| "-".into(), |lineage| words::short(lineage.0)),
+        group.lineage.map_or_else(|| "-".into(), |lineage| format::short(lineage.0)),
         state(group).into(),
     ]
 }
 
-/// The condition of a group in one word.
+/// Returns the word that the STATE column shows for a group.
 pub(super) const fn state(group: &GroupState) -> &'static str {
     match group.condition {
         Condition::Redundant => "redundant",
@@ -133,6 +134,7 @@ pub(super) const fn state(group: &GroupState) -> &'static str {
         Condition::Waiting => "waiting",
         Condition::ReadOnly => "read-only",
         Condition::Closed => "closed",
+        Condition::Eventual => "eventual",
         Condition::Offline => "offline",
     }
 }
@@ -142,7 +144,7 @@ fn print_problems(group: &GroupState) {
         errln!("{}: unreachable voters: {}", title(group), join(group.missing()));
     }
     if let Some(why) = &group.blocked {
-        errln!("{}: {}", title(group), words::clean(why));
+        errln!("{}: {}", title(group), format::clean(why));
     }
 }
 

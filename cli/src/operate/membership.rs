@@ -13,7 +13,7 @@ use super::{
     select::{self, join, title},
     target::{Plan, Target},
 };
-use crate::{input, process::Outcome, words};
+use crate::{format, input, process::Outcome};
 
 #[derive(Args)]
 pub(crate) struct Remove {
@@ -134,5 +134,5 @@ fn votes(group: &GroupState, peer: PeerId) -> bool {
 
 fn remaining(group: &GroupState, leaving: Option<PeerId>) -> String {
     let others = group.voters().filter(|voter| Some(voter.id) != leaving);
-    format!("{}: remaining voters: {}", title(group), join(others.map(|it| words::short(it.id))))
+    format!("{}: remaining voters: {}", title(group), join(others.map(|it| format::short(it.id))))
 }

@@ -37,7 +37,7 @@ pub(crate) struct Recover {
 pub(crate) struct Yield {
     #[command(flatten)]
     target: Target,
-    /// The lineage to join; needed only if this cluster is not read-only
+    /// The id (lineage) of the cluster to join; needed only if this cluster is not read-only
     #[arg(long, value_name = "LINEAGE", requires = "group", value_parser = input::name)]
     to: Option<String>,
     #[command(flatten)]
@@ -73,12 +73,12 @@ impl Recover {
             return Err("no group to recover; nothing was changed".into());
         }
         self.consent.ask(WARNING, steps)?;
-        keep(target, client, &plan, "recover")?;
+        save_and_recheck(target, client, &plan, "recover")?;
         let code = target.execute(client, &plan, "recovered")?;
         Ok(if skipped { ExitCode::FAILURE } else { code })
     }
 
-    /// The groups, once their status can be trusted: it stays online for a few seconds after a crash.
+    /// Waits for failure detection and returns the groups, which look online briefly after a crash.
     fn settled(&self, client: &Client) -> Fallible<Vec<GroupState>> {
         let online = self.target.open(client)?.into_iter().filter(GroupState::is_online);
         let probes: Plan = online.map(|group| (group, Operation::Sync)).collect();
@@ -111,6 +111,7 @@ impl Recover {
                 Err("use `mosaik yield`, or name it with --group to stop the other cluster")
             }
             Condition::Online | Condition::Redundant => Err("it has a quorum"),
+            Condition::Eventual => Err("it needs no quorum"),
             Condition::Offline | Condition::Closed => Err("`mosaik groups` shows the reason"),
         }
     }
@@ -118,7 +119,11 @@ impl Recover {
     fn offline(&self) -> Outcome {
         let (target, me) = (&self.target, self.target.peer());
         target.stopped()?;
-        let groups = target.select(console::waiting("the disk", || target.stored())?)?;
+        let mut groups = target.select(console::waiting("the disk", || target.stored())?)?;
+        groups.retain(|group| group.condition != Condition::Eventual);
+        if groups.is_empty() {
+            return Err("eventual collections need no quorum; nothing was changed".into());
+        }
         let steps = groups.iter().map(|group| {
             let others = group.voters().map(|voter| voter.id).filter(|id| Some(*id) != me);
             format!("{}: {}", title(group), forced(group, &join(others)))
@@ -149,7 +154,7 @@ impl Yield {
             }
             let (own, last) = (join(group.lineage), group.last);
             steps.push(format!(
-                "{name}: discard {own} with its writes up to index {last}; join {to}"
+                "{name}: discard cluster {own} with its writes up to index {last}; join cluster {to}"
             ));
             plan.push((group, Operation::Yield(to)));
         }
@@ -162,7 +167,7 @@ impl Yield {
         }
         self.consent
             .ask("This discards acknowledged writes on every member of this cluster.", steps)?;
-        keep(target, &client, &plan, "yield")?;
+        save_and_recheck(target, &client, &plan, "yield")?;
         let code = target.execute(&client, &plan, "yielded")?;
         Ok(if skipped { ExitCode::FAILURE } else { code })
     }
@@ -185,7 +190,7 @@ fn forced(group: &GroupState, dropped: &str) -> String {
 
 /// Saves the state that a plan replaces, then checks that the plan still applies: the same request has
 /// another effect on a group whose condition changed while the user was deciding.
-fn keep(target: &Target, client: &Client, plan: &Plan, command: &str) -> Fallible<()> {
+fn save_and_recheck(target: &Target, client: &Client, plan: &Plan, command: &str) -> Fallible<()> {
     let file = target.dir.join(format!("before-{command}-{}.backup", mosaik_tickets::now().0));
     let saved = match backup::save(&target.dir, &file, console::progress()) {
         Ok(manifest) => {

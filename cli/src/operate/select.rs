@@ -4,23 +4,23 @@ use std::{collections::BTreeSet, fmt::Display};
 
 use mosaik::{PeerId, groups::control::GroupState};
 
-use crate::{process::Fallible, words};
+use crate::{format, process::Fallible};
 
 /// The shortest prefix of an id that is accepted, so that a host name such as `b` is not taken for one.
 const PREFIX_DIGITS: usize = 4;
 
 /// The escaped name and the short id of a group.
 pub(super) fn title(group: &GroupState) -> String {
-    format!("{}#{}", words::clean(group.name.as_deref().unwrap_or("")), words::short(group.id))
+    format!("{}#{}", format::clean(group.name.as_deref().unwrap_or("")), format::short(group.id))
 }
 
-/// All items, separated by commas.
+/// Joins the items with commas. Returns "none" if there are no items.
 pub(super) fn join(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
     if items.is_empty() { "none".into() } else { items.join(", ") }
 }
 
-/// The group with this name or title, or else with this id prefix.
+/// Finds the group whose name or title is `text`, or else whose id starts with `text`.
 pub(super) fn group(groups: &[GroupState], text: &str) -> Fallible<GroupState> {
     let named = |group: &&GroupState| group.name.as_deref() == Some(text) || title(group) == text;
     let mut found: Vec<_> = groups.iter().filter(named).collect();
@@ -29,17 +29,17 @@ pub(super) fn group(groups: &[GroupState], text: &str) -> Fallible<GroupState> {
     }
     match found[..] {
         [group] => Ok(group.clone()),
-        [] => Err(unknown("group", text, &words::list(groups.iter().map(title))).into()),
+        [] => Err(unknown("group", text, &format::list(groups.iter().map(title))).into()),
         _ => Err(ambiguous(text, found.into_iter().map(title)).into()),
     }
 }
 
-/// The voter whose id has this prefix.
+/// Finds the voter whose id starts with `text`.
 pub(super) fn voter(groups: &[GroupState], text: &str) -> Fallible<PeerId> {
     id("voter", groups.iter().flat_map(GroupState::voters).map(|voter| voter.id), text)
 }
 
-/// The one id that has this prefix.
+/// Finds the id that starts with `text`. Fails unless exactly one matches.
 pub(super) fn id<T: Copy + Ord + Display>(
     kind: &str,
     ids: impl IntoIterator<Item = T>,

@@ -18,15 +18,15 @@ use mosaik::{
 
 use super::{console, select};
 use crate::{
-    input::{self, Span},
+    format,
+    input::{self, DurationArg},
     process::{Fallible, Outcome},
-    words,
 };
 
 /// The time between two checks of a state that a command waits for.
 const POLL: Duration = Duration::from_millis(100);
 
-/// An operation for each of some groups.
+/// The groups that a command changes, each with the operation to run on it.
 pub(super) type Plan = Vec<(GroupState, Operation)>;
 
 #[derive(Args)]
@@ -38,14 +38,14 @@ pub(super) struct Target {
     #[arg(short, long, value_parser = input::name)]
     pub(super) group: Option<String>,
     /// Timeout for each step that waits for the cluster
-    #[arg(long, value_name = "SPAN", default_value = Target::TIMEOUT)]
-    pub(super) timeout: Span,
+    #[arg(long, value_name = "DURATION", default_value = Target::TIMEOUT)]
+    pub(super) timeout: DurationArg,
 }
 
 impl Target {
     pub(super) const TIMEOUT: &str = "15s";
 
-    /// The id of the node.
+    /// Reads the node's peer id from the data directory.
     pub(super) fn peer(&self) -> Option<PeerId> {
         fs::read_to_string(self.dir.join("key.pub")).ok()?.trim().parse().ok()
     }
@@ -70,13 +70,13 @@ impl Target {
         Err(format!("no node is running in {:?}; start it and retry", self.dir).into())
     }
 
-    /// Fails if a process has the directory. Call it after finding no control channel.
+    /// Fails if a process holds the directory's lock. Call it after finding no control channel.
     pub(super) fn stopped(&self) -> Fallible<()> {
         let Some(holder) = backup::holder(&self.dir)? else { return Ok(()) };
         Err(format!(
             "{:?} is in use by {}, which has no control channel: it is starting, stopping, or an older version",
             self.dir,
-            words::clean(&holder)
+            format::clean(&holder)
         )
         .into())
     }
@@ -155,7 +155,7 @@ impl Target {
             match result {
                 Ok(()) => outln!("{}: {done}", select::title(group)),
                 Err(why) => {
-                    errln!("{}: failed: {}", select::title(group), words::clean(&why));
+                    errln!("{}: failed: {}", select::title(group), format::clean(&why));
                     code = ExitCode::FAILURE;
                 }
             }
@@ -164,7 +164,7 @@ impl Target {
     }
 }
 
-/// The state of a group as its storage or a backup has it.
+/// Converts the stored or backed-up metadata of a group to the state of a closed group.
 pub(super) fn closed(group: &GroupInfo) -> GroupState {
     let voters = group.voters.iter().map(|&id| MemberState { id, voter: true, reachable: None });
     GroupState {
@@ -175,7 +175,7 @@ pub(super) fn closed(group: &GroupInfo) -> GroupState {
         committed: group.committed.0,
         last: group.last.0,
         members: voters.collect(),
-        condition: Condition::Closed,
+        condition: if group.eventual { Condition::Eventual } else { Condition::Closed },
         rival: None,
         blocked: None,
     }

@@ -1,4 +1,4 @@
-//! `mosaik tdx inspect`
+//! `mosaik tdx inspect`: prints the contents of a quote without verifying it.
 
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
@@ -6,7 +6,7 @@ use clap::Args;
 use mosaik_tee::tdx::Quote;
 use serde_json::json;
 
-use super::{Evidence, hexadecimal, measurements, moment, registers};
+use super::{Evidence, format_time, hexadecimal, measurements, registers};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -36,7 +36,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         Evidence::Quote(_) => None,
         Evidence::Ticket(ticket) => {
             let until = ticket.expiration().unix_millis();
-            Some((moment(ticket.valid_from()), until.map_or_else(|| "never".into(), moment)))
+            Some((
+                format_time(ticket.valid_from()),
+                until.map_or_else(|| "never".into(), format_time),
+            ))
         }
     };
     let platform = quote.fmspc().map(|fmspc| hexadecimal(&fmspc)).ok();
@@ -57,7 +60,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         );
         return Ok(ExitCode::SUCCESS);
     }
-    outln!("{:<12}{}", "platform", platform.as_deref().unwrap_or("not said"));
+    outln!("{:<12}{}", "platform", platform.as_deref().unwrap_or("unknown"));
     for (name, value) in registers(&quote.measurements()) {
         outln!("{name:<12}{value}");
     }
@@ -65,9 +68,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     outln!("{:<12}{}", "attributes", attributes(quote).join(", "));
     outln!("{:<12}{}", "report data", hexadecimal(&quote.report_data()));
     if let Some((from, until)) = times {
-        outln!("{:<12}{from}\n{:<12}{until}", "good from", "ends");
+        outln!("{:<12}{from}\n{:<12}{until}", "valid from", "expires");
     }
-    outln!("Nothing of this is proven: `mosaik tdx verify` judges the quote.");
+    outln!("Not verified. Run `mosaik tdx verify` to verify the quote.");
     Ok(ExitCode::SUCCESS)
 }
 

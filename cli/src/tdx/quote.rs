@@ -1,4 +1,4 @@
-//! `mosaik tdx quote`
+//! `mosaik tdx quote`: generates a quote or a TDX ticket on this machine.
 
 use std::{error::Error, fs, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -12,23 +12,23 @@ use mosaik_proto::{
 use mosaik_tee::tdx::{QuoteProvider, TdxTicket, local};
 use serde_json::json;
 
-use crate::input::Span;
+use crate::input::DurationArg;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The 64 bytes to put into the quote, in hexadecimal; shorter ones are followed by zeros
+    /// Report data for the quote, in hex; padded with zeros to 64 bytes
     #[arg(long, value_name = "HEX", conflicts_with = "peer")]
     report_data: Option<String>,
-    /// Make a ticket for this peer instead of a quote alone
+    /// Generate a ticket for this peer instead of a bare quote
     #[arg(long, value_name = "ID", requires = "network")]
     peer: Option<PeerId>,
     /// The network of the ticket: its name or id
     #[arg(long, value_name = "NAME", requires = "peer")]
     network: Option<String>,
-    /// How long the ticket lasts
-    #[arg(long, value_name = "SPAN", default_value = "1d", requires = "peer")]
-    lifetime: Span,
-    /// Write the bytes to this file, not hexadecimal digits to the standard output
+    /// How long the ticket is valid
+    #[arg(long, value_name = "DURATION", default_value = "1d", requires = "peer")]
+    lifetime: DurationArg,
+    /// Write binary to this file instead of hex to standard output
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Print a JSON object
@@ -45,7 +45,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
             .map_err(|error| format!("--report-data: {error}"))?;
         let mut data = [0; 64];
         data.get_mut(..chosen.len())
-            .ok_or("--report-data has at most 64 bytes")?
+            .ok_or("--report-data: expected at most 64 bytes")?
             .copy_from_slice(&chosen);
         hardware.tdx_quote(&data)?.as_bytes().to_vec()
     };
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The data of a ticket that begins now.
+/// Generates a ticket that is valid from now on, and returns its bytes.
 fn ticket(
     hardware: &dyn QuoteProvider,
     peer: &PeerId,

@@ -1,4 +1,4 @@
-//! `mosaik tdx verify`
+//! `mosaik tdx verify`: verifies a quote or a TDX ticket against collateral files.
 
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
@@ -12,9 +12,12 @@ use mosaik_tee::tdx::{
 use serde_json::json;
 
 use super::{
-    Evidence, decoded, hexadecimal, measurements, moment, refused, refused_for, registers,
+    Evidence, format_time, hexadecimal, measurements, refused, refused_for, registers, root,
 };
-use crate::input::{self, Moment};
+use crate::{
+    input::{self, Timestamp},
+    process::{FAILED, Fallible},
+};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -24,37 +27,37 @@ pub(crate) struct Arguments {
     /// The file with Intel's collateral, as JSON or YAML; may be repeated
     #[arg(long, value_name = "FILE", required = true)]
     collateral: Vec<PathBuf>,
-    /// Judge at this moment instead of now
-    #[arg(long, value_name = "MOMENT")]
-    at: Option<Moment>,
-    /// Demands on the platform
-    #[arg(long, default_value = "standard")]
+    /// Verify as of this time instead of now
+    #[arg(long, value_name = "TIME")]
+    at: Option<Timestamp>,
+    /// Requirements on the platform's TCB status and configuration
+    #[arg(long, default_value = "standard", ignore_case = true)]
     policy: Preset,
-    /// Refuse collateral with a lower evaluation number
+    /// Reject collateral with a lower TCB evaluation data number
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     min_evaluation_number: u32,
-    /// The firmware that is meant, in hexadecimal
+    /// Expected MRTD (firmware)
     #[arg(long, value_name = "HEX")]
     mrtd: Option<Measurement>,
-    /// The configuration that is meant
+    /// Expected RTMR0 (firmware configuration)
     #[arg(long, value_name = "HEX")]
     rtmr0: Option<Measurement>,
-    /// The kernel that is meant
+    /// Expected RTMR1 (boot loader or kernel)
     #[arg(long, value_name = "HEX")]
     rtmr1: Option<Measurement>,
-    /// The command line and file system that are meant
+    /// Expected RTMR2 (kernel command line and initial file system)
     #[arg(long, value_name = "HEX")]
     rtmr2: Option<Measurement>,
-    /// The measurement that the running system must have made
+    /// Expected RTMR3 (extended by the guest at run time)
     #[arg(long, value_name = "HEX")]
     rtmr3: Option<Measurement>,
-    /// The peer that the ticket must be made for
+    /// The peer that the ticket must be bound to
     #[arg(long, value_name = "ID", requires = "network")]
     peer: Option<PeerId>,
-    /// The network that the ticket must be made for: its name or id
+    /// The network that the ticket must be bound to: its name or id
     #[arg(long, value_name = "NAME", requires = "peer")]
     network: Option<String>,
-    /// Trust this certificate instead of Intel's root. Its owner can invent every machine
+    /// Trust this root certificate instead of Intel's; its private key can forge any quote
     #[arg(long, value_name = "FILE")]
     root: Option<PathBuf>,
     /// Print a JSON object
@@ -64,11 +67,12 @@ pub(crate) struct Arguments {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Preset {
-    /// Up to date, without hyperthreading and the like: no cloud passes
+    /// Up-to-date TCB, and no SMT, cached keys or dynamic platform; rejects the major clouds
     Strict,
-    /// Up to date
+    /// Up-to-date TCB
     Standard,
-    /// Also platforms whose owner has work to do
+    /// Also accept platforms that need hardening or configuration, or whose TCB level was
+    /// superseded at most 18 months ago
     Lenient,
 }
 
@@ -79,9 +83,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     };
     let verifier = match verifier(arguments)? {
         Ok(verifier) => verifier,
-        Err(error) => {
-            let reason = Refusal::Collateral.label();
-            return Ok(refused_for(arguments.json, reason, &error.to_string()));
+        Err((file, error)) => {
+            let text = format!("{}: {error}", file.display());
+            let unreadable = matches!(error, CollateralError::Malformed(_));
+            if unreadable && !arguments.json {
+                return Err(text.into());
+            }
+            let code = refused_for(arguments.json, Refusal::Collateral.label(), &text);
+            return Ok(if unreadable { ExitCode::from(FAILED) } else { code });
         }
     };
     let at = arguments.at.map_or_else(Utc::now, |at| at.0).timestamp_millis();
@@ -92,7 +101,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     };
     let refusal = match image(arguments).mismatch(found.measurements()) {
         Some(register) => {
-            Some((Refusal::Measurement, format!("{register} holds another measurement")))
+            let mut all = registers(found.measurements()).into_iter();
+            let value =
+                all.find(|(name, _)| name.eq_ignore_ascii_case(register)).unwrap_or_default().1;
+            Some((Refusal::Measurement, format!("{register} is {value}, not the expected value")))
         }
         None => binding(arguments, &evidence, now)?.map(|refusal| (refusal, refusal.to_string())),
     };
@@ -103,33 +115,28 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn verifier(arguments: &Arguments) -> Result<Result<Verifier, CollateralError>, Box<dyn Error>> {
+/// Builds the verifier. The inner error names a collateral file that cannot be used.
+fn verifier(arguments: &Arguments) -> Fallible<Result<Verifier, (&PathBuf, CollateralError)>> {
     let policy = match arguments.policy {
         Preset::Strict => Policy::strict(),
         Preset::Standard => Policy::standard(),
         Preset::Lenient => Policy::lenient(),
     };
-    let collaterals = Collaterals::new();
+    let policy = policy.min_evaluation_number(arguments.min_evaluation_number);
+    let mut verifier = Verifier::new(policy, Collaterals::new());
+    if let Some(file) = &arguments.root {
+        verifier = verifier.trusting_root(&root(file)?);
+    }
+    let collaterals = verifier.collaterals();
     for file in &arguments.collateral {
-        let text = String::from_utf8(input::read(file)?)
-            .map_err(|_| format!("{}: collateral is text", file.display()))?;
+        let text = String::from_utf8(input::read(file)?).map_err(|_| {
+            format!("{}: invalid collateral: the file is not UTF-8", file.display())
+        })?;
         if let Err(error) = Collateral::parse(&text).and_then(|one| collaterals.insert(one)) {
-            return Ok(Err(error));
+            return Ok(Err((file, error)));
         }
     }
-    let policy = policy.min_evaluation_number(arguments.min_evaluation_number);
-    let verifier = Verifier::new(policy, collaterals);
-    let Some(file) = &arguments.root else { return Ok(Ok(verifier)) };
-    let bytes = input::read(file)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let pem = text.lines().filter(|line| !line.starts_with("-----")).collect::<String>();
-    // A certificate in DER begins with this byte, which no text does.
-    let root = if bytes.first() == Some(&0x30) && bytes.get(1) > Some(&0x7f) {
-        bytes
-    } else {
-        decoded(pem.as_bytes()).ok_or("--root is no certificate")?
-    };
-    Ok(Ok(verifier.trusting_root(&root)))
+    Ok(Ok(verifier))
 }
 
 fn image(arguments: &Arguments) -> MeasurementsCriteria {
@@ -142,7 +149,7 @@ fn image(arguments: &Arguments) -> MeasurementsCriteria {
     })
 }
 
-/// Whether a ticket is made for the peer that was named, and for this moment.
+/// Checks that the ticket is bound to `--peer` and valid at `now`. Returns the reason if not.
 fn binding(
     arguments: &Arguments,
     evidence: &Evidence,
@@ -152,9 +159,7 @@ fn binding(
         return Ok(None);
     };
     let Evidence::Ticket(ticket) = evidence else {
-        return Err(
-            "a quote alone does not say for which times it was made: give the ticket".into()
-        );
+        return Err("--peer requires a ticket, but the file holds only a quote".into());
     };
     Ok(match () {
         () if !ticket.is_bound_to(peer, &NetworkId::parse(network)?) => Some(Refusal::OtherPeer),
@@ -185,7 +190,7 @@ fn show(arguments: &Arguments, found: &Attestation) {
     }
     outln!("The quote is valid.");
     if arguments.root.is_some() {
-        outln!("But not by Intel's root: by the one that was given.");
+        outln!("It was verified against the certificate of --root, not against Intel's root.");
     }
     outln!("{:<12}{}, {}", "platform", hexadecimal(&found.fmspc()), found.status());
     if !found.advisories().is_empty() {
@@ -195,8 +200,8 @@ fn show(arguments: &Arguments, found: &Attestation) {
         outln!("{name:<12}{value}");
     }
     outln!("{:<12}{}", "report data", hexadecimal(found.report_data()));
-    outln!("{:<12}{}", "holds until", moment(found.until()));
+    outln!("{:<12}{}", "valid until", format_time(found.until()));
     if arguments.peer.is_none() {
-        outln!("Whose it is was not checked: that needs --peer and --network.");
+        outln!("The peer binding was not checked. Pass --peer and --network to check it.");
     }
 }

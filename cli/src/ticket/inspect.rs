@@ -1,4 +1,4 @@
-//! `mosaik ticket inspect`
+//! `mosaik ticket inspect`: prints the claims of a JWT ticket without verifying it.
 
 use std::{error::Error, process::ExitCode};
 
@@ -6,6 +6,8 @@ use clap::Args;
 use mosaik_proto::{tickets::Expiration, time::UnixMillis};
 use mosaik_tickets::{Claims, Jwt};
 use serde_json::json;
+
+use crate::format::printable;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -27,7 +29,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
             outln!("{:<12}{algorithm}", "algorithm");
             show(&claims);
             outln!("{:<12}{id}", "ticket id");
-            outln!("Nothing of this is proven: `mosaik ticket verify` judges the ticket.");
+            outln!("Not verified. Run `mosaik ticket verify` to verify the ticket.");
         }
         Err(error) => {
             if arguments.json {
@@ -54,19 +56,19 @@ pub(super) fn show(claims: &Claims) {
         ("audience", Some(claims.audience().join(", ")).filter(|names| !names.is_empty())),
         ("name", claims.token_id().map(str::to_owned)),
         ("issued", time(claims.issued_at())),
-        ("good from", time(claims.not_before())),
-        ("ends", Some(end(claims.expiration()))),
+        ("valid from", time(claims.not_before())),
+        ("expires", Some(end(claims.expiration()))),
     ];
     for (name, value) in known {
-        value.iter().for_each(|value| outln!("{name:<12}{value}"));
+        value.iter().for_each(|value| outln!("{name:<12}{}", printable(value)));
     }
     let standard = ["sub", "iss", "aud", "jti", "iat", "nbf", "exp"];
     for (name, value) in claims.iter().filter(|(name, _)| !standard.contains(name)) {
-        outln!("{name:<12}{value}");
+        outln!("{:<11} {}", printable(name), printable(&value));
     }
 }
 
-/// A moment in words.
+/// Formats an expiry time as a UTC date and time, or as "never".
 pub(super) fn end(expiration: Expiration) -> String {
     match expiration {
         Expiration::Never => "never".into(),

@@ -1,47 +1,56 @@
-//! `mosaik ticket issue`
+//! `mosaik ticket issue`: signs a JWT ticket for a peer.
 
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use mosaik_proto::{ids::PeerId, tickets::Expiration};
-use mosaik_tickets::{Jwt, JwtTicketBuilder, SigningKey};
+use mosaik_tickets::{Jwt, JwtTicketBuilder, SigningKey, now};
 use serde_json::{Value, json};
 
-use crate::input::{self, Moment, Span};
+use crate::input::{self, DurationArg, SecretEncoding, Timestamp};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
     /// The id of the peer that the ticket is for
-    #[arg(long, value_name = "ID")]
-    peer: PeerId,
-    /// The file with the issuer's secret key, or - for standard input
+    #[arg(long, value_name = "ID", required_unless_present = "subject")]
+    peer: Option<PeerId>,
+    /// A subject other than a peer id, for `Jwt::require_subject`; any peer can copy such a ticket
+    #[arg(long, value_name = "NAME", conflicts_with = "peer")]
+    subject: Option<String>,
+    /// The file with the issuer's private key or shared secret, or - for standard input
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// The algorithm, for keys that do not say theirs: hexadecimal digits, base64
-    #[arg(long)]
+    /// The key's algorithm; required for secrets and for keys in hex or base64 [default for RSA: RS256]
+    #[arg(long, value_parser = input::algorithm)]
     alg: Option<String>,
+    /// How to sign with a secret that is valid hex or base64 [default: decoded]
+    #[arg(long, value_name = "ENCODING", requires = "alg", ignore_case = true)]
+    secret_encoding: Option<SecretEncoding>,
+    /// The key id (`kid`) by which validators select the key from a JWKS
+    #[arg(long, value_name = "ID")]
+    kid: Option<String>,
     /// The issuer of the ticket
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
-    /// Whom the ticket is meant for; may be repeated
+    /// An audience (`aud`) of the ticket; may be repeated
     #[arg(long, value_name = "NAME")]
     audience: Vec<String>,
-    /// A name of the ticket, by which it can be revoked
+    /// A token id (`jti`), by which the ticket can be revoked
     #[arg(long, value_name = "NAME")]
     id: Option<String>,
-    /// How long the ticket is good: 90s, 10m, 1h, 7d
-    #[arg(long, value_name = "SPAN", default_value = "1h")]
-    expires_in: Span,
-    /// When the ticket ends: seconds since 1970, or 2030-01-31T12:00:00Z
-    #[arg(long, value_name = "MOMENT", conflicts_with = "expires_in")]
-    expires_at: Option<Moment>,
-    /// The ticket does not end; validators have to allow that
+    /// How long the ticket is valid, such as 90s, 1h30m or 1w
+    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    expires_in: DurationArg,
+    /// When the ticket expires: 2030-01-31, 2030-01-31T12:00:00Z or Unix seconds
+    #[arg(long, value_name = "TIME", conflicts_with = "expires_in")]
+    expires_at: Option<Timestamp>,
+    /// Issue a non-expiring ticket, which validators reject unless they allow it
     #[arg(long, conflicts_with_all = ["expires_in", "expires_at"])]
     never_expires: bool,
-    /// From when on the ticket is good
-    #[arg(long, value_name = "MOMENT")]
-    not_before: Option<Moment>,
-    /// A claim of any name; the value is JSON or text; may be repeated
+    /// The time at which the ticket becomes valid
+    #[arg(long, value_name = "TIME")]
+    not_before: Option<Timestamp>,
+    /// A custom claim; the value is JSON or a string; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
     claim: Vec<(String, Value)>,
     /// Print a JSON object with the ticket, its id and its claims
@@ -49,10 +58,32 @@ pub(crate) struct Arguments {
     json: bool,
 }
 
+/// Fails if `--claim` sets a claim that another option sets too.
+fn check_claims(arguments: &Arguments) -> Result<(), String> {
+    for (name, _) in &arguments.claim {
+        let option = match name.as_str() {
+            "sub" => "--peer or --subject",
+            "exp" if !arguments.never_expires => "--expires-in or --expires-at",
+            "iss" if arguments.issuer.is_some() => "--issuer",
+            "aud" if !arguments.audience.is_empty() => "--audience",
+            "jti" if arguments.id.is_some() => "--id",
+            "nbf" if arguments.not_before.is_some() => "--not-before",
+            _ => continue,
+        };
+        return Err(format!("--claim cannot set `{name}`, which is set by {option}"));
+    }
+    super::reject_duplicates(&arguments.claim)
+}
+
 pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
-    let key = SigningKey::read(&input::read(&arguments.key)?, arguments.alg.as_deref());
-    let key = key.map_err(|error| format!("{}: {error}", arguments.key.display()))?;
+    check_claims(&arguments)?;
+    let key =
+        input::signing_key(&arguments.key, arguments.alg.as_deref(), arguments.secret_encoding)?;
+    let key = arguments.kid.as_deref().into_iter().fold(key, SigningKey::with_id);
     let mut tickets = JwtTicketBuilder::new(key);
+    if let Some(subject) = arguments.subject {
+        tickets = tickets.subject(subject);
+    }
     if let Some(issuer) = arguments.issuer {
         tickets = tickets.issuer(issuer);
     }
@@ -72,10 +103,14 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
         None if arguments.never_expires => tickets,
         None => tickets.expires_in(arguments.expires_in.0),
     };
-    let ticket = tickets.build(&arguments.peer);
+    let ticket = tickets.build(&arguments.peer.unwrap_or(PeerId::from_bytes([0; 32])));
+    let (_, claims) = Jwt::inspect(ticket.data())?;
+    if claims.expiration().is_expired_at(now().max(claims.not_before().unwrap_or_else(now))) {
+        let end = super::inspect::end(claims.expiration());
+        errln!("warning: this ticket will never be accepted: its expiry time is {end}");
+    }
     let token = String::from_utf8_lossy(ticket.data());
     if arguments.json {
-        let (_, claims) = Jwt::inspect(ticket.data())?;
         outln!("{}", json!({ "ticket": token, "id": ticket.id().to_string(), "claims": claims }));
     } else {
         outln!("{token}");

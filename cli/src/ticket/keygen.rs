@@ -1,4 +1,4 @@
-//! `mosaik ticket keygen`
+//! `mosaik ticket keygen`: generates a key for signing JWT tickets.
 
 use std::{error::Error, fs::OpenOptions, io::Write as _, path::PathBuf, process::ExitCode};
 
@@ -7,16 +7,16 @@ use mosaik_tickets::{EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Hs256, H
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The new file for the secret key; only its owner can read it
+    /// The file to create for the private key, readable only by its owner
     file: PathBuf,
-    /// The algorithm
-    #[arg(long, value_enum, default_value_t = Algorithm::EdDsa)]
+    /// The signature algorithm
+    #[arg(long, value_enum, default_value_t = Algorithm::EdDsa, ignore_case = true)]
     alg: Algorithm,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Algorithm {
-    #[value(name = "EdDSA")]
+    #[value(name = "EdDSA", alias = "Ed25519")]
     EdDsa,
     #[value(name = "ES256")]
     Es256,
@@ -30,7 +30,7 @@ enum Algorithm {
     Hs512,
 }
 
-/// Writes the secret half into the file, and the public half to standard output.
+/// Writes the private key to the file and the public key to standard output.
 pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let (secret, public) = match arguments.alg {
         Algorithm::EdDsa => {
@@ -61,7 +61,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     match public {
         Some(public) => outln!("{}", public.trim_end()),
         None => {
-            errln!("this key both issues and verifies: give it only to nodes that may do both")
+            errln!(
+                "This is a shared secret: any node that verifies tickets with it can also issue them."
+            )
         }
     }
     Ok(ExitCode::SUCCESS)

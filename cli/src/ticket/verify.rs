@@ -1,26 +1,23 @@
-//! `mosaik ticket verify`
+//! `mosaik ticket verify`: checks the signature and claims of a JWT ticket.
 
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use mosaik_proto::{ids::PeerId, tickets::Refusal, time::UnixMillis};
-use mosaik_tickets::{Claims, Jwt, now};
+use mosaik_tickets::{Claims, Jwt, KeySet, now};
 use serde_json::{Value, json};
 
 use super::inspect;
-use crate::input::{self, Moment, Span};
+use crate::input::{self, DurationArg, Timestamp};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     token: super::Token,
-    /// The file with a key of the issuer; may be repeated
+    /// The file with the issuer's key or JWKS; may be repeated
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
-    /// The algorithm, for keys that do not say theirs: hexadecimal digits, base64
-    #[arg(long)]
-    alg: Option<String>,
-    /// The id of the peer that shows the ticket; without it the ticket may be anybody's
+    /// The id of the peer that presents the ticket [default: accept any subject]
     #[arg(long, value_name = "ID")]
     peer: Option<PeerId>,
     /// An issuer that is accepted; may be repeated
@@ -29,21 +26,20 @@ pub(crate) struct Arguments {
     /// An audience that is accepted; may be repeated
     #[arg(long, value_name = "NAME")]
     audience: Vec<String>,
-    /// A claim that the ticket must have; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
-    claim: Vec<(String, Value)>,
-    /// Accept a ticket that does not end
+    #[command(flatten)]
+    rules: super::Rules,
+    /// Accept a ticket without an expiry time
     #[arg(long)]
     allow_non_expiring: bool,
-    /// Refuse tickets that are good for longer than this
-    #[arg(long, value_name = "SPAN")]
-    max_lifetime: Option<Span>,
+    /// Reject tickets whose remaining lifetime is longer than this
+    #[arg(long, value_name = "DURATION")]
+    max_lifetime: Option<DurationArg>,
     /// Refuse tickets that were issued longer ago than this
-    #[arg(long, value_name = "SPAN")]
-    max_age: Option<Span>,
-    /// Judge the ticket at this moment instead of now
-    #[arg(long, value_name = "MOMENT")]
-    at: Option<Moment>,
+    #[arg(long, value_name = "DURATION")]
+    max_age: Option<DurationArg>,
+    /// Verify as of this time instead of now
+    #[arg(long, value_name = "TIME")]
+    at: Option<Timestamp>,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -51,7 +47,7 @@ pub(crate) struct Arguments {
 
 pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let token = arguments.token.read()?;
-    let verdict = judge(&arguments, &token)?;
+    let verdict = verify(&arguments, &token)?;
     if arguments.json {
         outln!(
             "{}",
@@ -73,21 +69,20 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
     Ok(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The claims of a good ticket, or why it is refused.
-fn judge(
+/// Verifies the ticket. The inner result holds its claims, or the reason for rejecting it.
+fn verify(
     arguments: &Arguments,
     token: &str,
 ) -> Result<Result<Claims, (Refusal, String)>, Box<dyn Error>> {
-    let mut keys =
-        arguments.key.iter().map(|file| input::verifying_key(file, arguments.alg.as_deref()));
-    let mut validator = Jwt::with_key(keys.next().ok_or("a key is needed")??);
-    for key in keys {
-        validator = validator.add_key(key?);
+    let keys = KeySet::new("--key");
+    for file in &arguments.key {
+        input::verifying_keys(file, arguments.rules.algorithm())?
+            .into_iter()
+            .for_each(|key| _ = keys.add(key));
     }
+    let mut validator = arguments.rules.apply(Jwt::with_keys(&keys))?;
     validator = arguments.issuer.iter().fold(validator, Jwt::allow_issuer);
     validator = arguments.audience.iter().fold(validator, Jwt::allow_audience);
-    validator =
-        arguments.claim.iter().fold(validator, |jwt, (name, value)| jwt.require_claim(name, value));
     if arguments.allow_non_expiring {
         validator = validator.allow_non_expiring();
     }
@@ -101,12 +96,19 @@ fn judge(
         Ok(inspected) => inspected,
         Err(error) => return Ok(Err((error.refusal(), error.to_string()))),
     };
-    let peer = arguments.peer.unwrap_or(PeerId::from_bytes([0; 32]));
-    if let (None, Some(anybody)) = (arguments.peer, claims.subject()) {
+    // Without --peer, assume that the ticket's owner presents it.
+    let owner = arguments.rules.peer_claim().and_then(|name| {
+        let ids = claims.get::<Vec<Value>>(name).or_else(|| Some(vec![claims.get(name)?]))?;
+        ids.iter().find_map(|id| id.as_str()?.parse().ok())
+    });
+    let peer = arguments.peer.or(owner).unwrap_or(PeerId::from_bytes([0; 32]));
+    if let (None, None, Some(anybody)) =
+        (arguments.peer, arguments.rules.peer_claim(), claims.subject())
+    {
         validator = validator.require_subject(anybody);
     }
     let at = arguments.at.map_or_else(now, |at| {
         UnixMillis(u64::try_from(at.0.timestamp_millis()).unwrap_or_default())
     });
-    Ok(validator.verify(token, &peer, at).map_err(|refusal| (refusal, refusal.to_string())))
+    Ok(validator.explain(token, &peer, at).map_err(|error| (error.refusal(), error.to_string())))
 }

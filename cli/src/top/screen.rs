@@ -1,4 +1,4 @@
-//! The terminal: taken over, drawn without flicker, and given back whatever happens.
+//! Draws to the terminal without flicker, and restores the terminal on exit or panic.
 
 use std::io::{self, Write};
 
@@ -9,7 +9,7 @@ use crossterm::{
 };
 use ratatui_core::{buffer::Buffer, layout::Rect, style::Style};
 
-use super::{section::Tone, view::Line};
+use super::{section::LineStyle, view::Line};
 
 /// The terminal in raw mode, and the lines that it shows.
 pub(super) struct Screen {
@@ -36,7 +36,7 @@ impl Screen {
         Ok(screen)
     }
 
-    /// Shows the lines for the present size. Only cells that changed are written, and nothing is erased first.
+    /// Draws the lines for the current terminal size. Only changed cells are written.
     pub(super) fn draw(&mut self, lines: impl FnOnce(usize, usize) -> Vec<Line>) -> io::Result<()> {
         let size =
             terminal::size().ok().filter(|size| size.0 > 0 && size.1 > 0).unwrap_or((80, 24));
@@ -69,7 +69,7 @@ impl Drop for Screen {
     }
 }
 
-/// Writes the cells in which a line differs from the one before it.
+/// Writes the cells in which a line differs from what is already on the screen.
 fn paint(
     out: &mut Vec<u8>,
     area: Rect,
@@ -84,16 +84,16 @@ fn paint(
     };
     let before = match before {
         Some((text, same)) if same == tone => cells(text, Style::new()),
-        // In another tone every cell differs.
+        // If the style changed, every cell must be redrawn.
         _ => cells("", Style::new().bold()),
     };
     match tone {
-        Tone::Plain => {}
-        Tone::Head => queue!(out, SetAttribute(Attribute::Bold))?,
-        Tone::Bad => queue!(out, SetForegroundColor(style::Color::Red))?,
-        Tone::Doubtful => queue!(out, SetForegroundColor(style::Color::DarkYellow))?,
-        Tone::Faint => queue!(out, SetAttribute(Attribute::Dim))?,
-        Tone::Marked => queue!(out, SetAttribute(Attribute::Reverse))?,
+        LineStyle::Plain => {}
+        LineStyle::Head => queue!(out, SetAttribute(Attribute::Bold))?,
+        LineStyle::Bad => queue!(out, SetForegroundColor(style::Color::Red))?,
+        LineStyle::Doubtful => queue!(out, SetForegroundColor(style::Color::DarkYellow))?,
+        LineStyle::Faint => queue!(out, SetAttribute(Attribute::Dim))?,
+        LineStyle::Marked => queue!(out, SetAttribute(Attribute::Reverse))?,
     }
     let mut next = None;
     for (column, row, cell) in before.diff(&cells(text, Style::new())) {
@@ -105,7 +105,7 @@ fn paint(
     queue!(out, SetAttribute(Attribute::Reset))
 }
 
-/// Gives the terminal back. If that fails it is gone, and nobody could be told.
+/// Restores the terminal. Errors are ignored, because there is nowhere to report them.
 fn leave() {
     if terminal::is_raw_mode_enabled().unwrap_or(true) {
         let _ = execute!(

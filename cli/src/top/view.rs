@@ -1,20 +1,20 @@
-//! The view: which part of the picture is on the screen, and the keys that change it.
+//! The interactive state of `mosaik top`: the selected tab and row, the filter, and key handling.
 
 use std::ops::ControlFlow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use super::section::{self, Row, Section, Tone};
-use crate::{picture::Picture, words};
+use super::section::{self, LineStyle, Row, Section};
+use crate::{format, overview::Overview};
 
 /// A line of the screen.
-pub(super) type Line = (String, Tone);
+pub(super) type Line = (String, LineStyle);
 
-/// The view that the user has chosen to see.
+/// The user's current tab, selection and filter.
 #[derive(Default)]
 pub(super) struct View {
-    /// The text for a picture without nodes.
-    nobody: String,
+    /// The hint to show when no node was found.
+    no_nodes_hint: String,
     /// 0 for the overview, else the number of a section.
     tab: usize,
     /// The selected row of a section.
@@ -22,19 +22,19 @@ pub(super) struct View {
     /// The key of the row whose details are shown, and how far they are scrolled.
     opened: Option<(String, usize)>,
     filter: String,
-    /// True while keys go into the filter.
+    /// True while the user is typing a filter.
     typing: bool,
-    /// The rows that a page had last.
+    /// The number of rows on the page that was last drawn.
     page: usize,
 }
 
 impl View {
-    pub(super) fn new(nobody: String) -> Self {
-        Self { nobody, ..Self::default() }
+    pub(super) fn new(no_nodes_hint: String) -> Self {
+        Self { no_nodes_hint, ..Self::default() }
     }
 
-    /// Takes a key. Breaks if the user wants to leave.
-    pub(super) fn press(&mut self, key: KeyEvent, picture: &Picture) -> ControlFlow<()> {
+    /// Handles a key press. Returns `Break` if the user quits.
+    pub(super) fn press(&mut self, key: KeyEvent, overview: &Overview) -> ControlFlow<()> {
         let tabs = Section::ALL.len() + 1;
         match key.code {
             _ if key.kind == KeyEventKind::Release => {}
@@ -50,15 +50,15 @@ impl View {
             KeyCode::Esc if self.typing || !self.filter.is_empty() => {
                 (self.filter, self.typing) = Default::default()
             }
-            KeyCode::Esc => self.turn_to(0),
-            KeyCode::Char(digit @ '0'..='6') => self.turn_to(digit as usize - '0' as usize),
-            KeyCode::Tab | KeyCode::Right => self.turn_to((self.tab + 1) % tabs),
-            KeyCode::BackTab | KeyCode::Left => self.turn_to((self.tab + tabs - 1) % tabs),
+            KeyCode::Esc => self.select_tab(0),
+            KeyCode::Char(digit @ '0'..='6') => self.select_tab(digit as usize - '0' as usize),
+            KeyCode::Tab | KeyCode::Right => self.select_tab((self.tab + 1) % tabs),
+            KeyCode::BackTab | KeyCode::Left => self.select_tab((self.tab + tabs - 1) % tabs),
             KeyCode::Enter | KeyCode::Down if self.tab == 0 => {
-                self.turn_to(1 + usize::from(picture.troubles.is_empty()))
+                self.select_tab(1 + usize::from(overview.troubles.is_empty()))
             }
             KeyCode::Enter => {
-                let rows = self.rows(Section::ALL[self.tab - 1], picture);
+                let rows = self.rows(Section::ALL[self.tab - 1], overview);
                 self.opened = rows.get(self.cursor).map(|row| (row.key(), 0));
             }
             KeyCode::Down | KeyCode::Char('j') => self.step(1),
@@ -72,27 +72,27 @@ impl View {
         ControlFlow::Continue(())
     }
 
-    /// The lines of a screen of this size.
-    pub(super) fn lines(&mut self, picture: &Picture, columns: usize, rows: usize) -> Vec<Line> {
-        let note = section::note(picture, &self.nobody).filter(|_| self.tab == 0);
-        let note = note.map(|note| words::wrap(&note, columns)).unwrap_or_default();
+    /// Renders the view for a terminal of the given size.
+    pub(super) fn lines(&mut self, overview: &Overview, columns: usize, rows: usize) -> Vec<Line> {
+        let note = section::note(overview, &self.no_nodes_hint).filter(|_| self.tab == 0);
+        let note = note.map(|note| format::wrap(&note, columns)).unwrap_or_default();
         let room = rows.saturating_sub(2 + note.len());
-        let mut lines = vec![(headline(picture), Tone::Marked)];
+        let mut lines = vec![(headline(overview), LineStyle::Marked)];
         lines.extend(match self.tab.checked_sub(1) {
-            None => self.overview(picture, columns, room),
+            None => self.overview(overview, columns, room),
             Some(at) if self.opened.is_some() => {
-                self.details(Section::ALL[at], picture, columns, room)
+                self.details(Section::ALL[at], overview, columns, room)
             }
-            Some(at) => self.list(Section::ALL[at], picture, columns, room),
+            Some(at) => self.list(Section::ALL[at], overview, columns, room),
         });
         lines.truncate(1 + room);
-        lines.extend(note.into_iter().map(|line| (line, Tone::Doubtful)));
-        lines.resize(rows.saturating_sub(1), (String::new(), Tone::Plain));
-        lines.push((self.keys(columns), Tone::Faint));
+        lines.extend(note.into_iter().map(|line| (line, LineStyle::Doubtful)));
+        lines.resize(rows.saturating_sub(1), (String::new(), LineStyle::Plain));
+        lines.push((self.keys(columns), LineStyle::Faint));
         lines
     }
 
-    fn turn_to(&mut self, tab: usize) {
+    fn select_tab(&mut self, tab: usize) {
         (self.tab, self.cursor, self.opened) = (tab, 0, None);
     }
 
@@ -101,20 +101,21 @@ impl View {
         *place = place.saturating_add_signed(by);
     }
 
-    fn rows<'a>(&self, section: Section, picture: &'a Picture) -> Vec<Row<'a>> {
-        section.rows(picture).into_iter().filter(|row| row.matches(&self.filter)).collect()
+    fn rows<'a>(&self, section: Section, overview: &'a Overview) -> Vec<Row<'a>> {
+        section.rows(overview).into_iter().filter(|row| row.matches(&self.filter)).collect()
     }
 
-    /// All sections that have rows. Troubles come last, so that tables keep their place when one appears.
-    fn overview(&self, picture: &Picture, columns: usize, room: usize) -> Vec<Line> {
-        let troubles = self.rows(Section::Troubles, picture);
+    /// Renders all non-empty tables. Problems come last, so that a new one does not shift the
+    /// tables.
+    fn overview(&self, overview: &Overview, columns: usize, room: usize) -> Vec<Line> {
+        let troubles = self.rows(Section::Problems, overview);
         let mut below = Vec::new();
         for row in troubles.iter().take(room) {
-            let Row::Trouble(trouble) = row else { continue };
-            below.extend(words::wrap(&format!("! {}", trouble.headline()), columns));
+            let Row::Problem(trouble) = row else { continue };
+            below.extend(format::wrap(&format!("! {}", trouble.headline()), columns));
         }
         let tables =
-            Section::ALL[1..].iter().map(|section| (*section, self.rows(*section, picture)));
+            Section::ALL[1..].iter().map(|section| (*section, self.rows(*section, overview)));
         let mut tables: Vec<_> = tables.filter(|(_, rows)| !rows.is_empty()).collect();
         let wanted: usize = tables.iter().map(|(_, rows)| rows.len() + 1).sum();
         let most = room.saturating_sub(wanted).max(room.div_ceil(3));
@@ -138,24 +139,24 @@ impl View {
             if shown < rows.len() {
                 title = format!("{title} {shown}/{}", rows.len());
             }
-            lines.extend(table(title, &rows[..shown], picture, columns));
-            lines.extend(vec![(String::new(), Tone::Plain); gap]);
+            lines.extend(table(title, &rows[..shown], overview, columns));
+            lines.extend(vec![(String::new(), LineStyle::Plain); gap]);
         }
-        lines.extend(below.into_iter().map(|line| (line, Tone::Bad)));
+        lines.extend(below.into_iter().map(|line| (line, LineStyle::Bad)));
         lines
     }
 
-    /// The page of a section that has the cursor.
+    /// Renders the page of a table that contains the selected row.
     fn list(
         &mut self,
         section: Section,
-        picture: &Picture,
+        overview: &Overview,
         columns: usize,
         room: usize,
     ) -> Vec<Line> {
-        let rows = self.rows(section, picture);
+        let rows = self.rows(section, overview);
         if rows.is_empty() {
-            return vec![(format!("No {}.", section.title().to_lowercase()), Tone::Plain)];
+            return vec![(format!("No {}.", section.title().to_lowercase()), LineStyle::Plain)];
         }
         self.page = room.saturating_sub(1).max(1);
         self.cursor = self.cursor.min(rows.len() - 1);
@@ -163,32 +164,32 @@ impl View {
         let title =
             format!("{} {}/{}", section.title().to_uppercase(), self.cursor + 1, rows.len());
         let mut lines =
-            table(title, &rows[first..rows.len().min(first + self.page)], picture, columns);
-        lines[1 + self.cursor - first].1 = Tone::Marked;
+            table(title, &rows[first..rows.len().min(first + self.page)], overview, columns);
+        lines[1 + self.cursor - first].1 = LineStyle::Marked;
         lines
     }
 
     fn details(
         &mut self,
         section: Section,
-        picture: &Picture,
+        overview: &Overview,
         columns: usize,
         room: usize,
     ) -> Vec<Line> {
         let Some((key, scrolled)) = &mut self.opened else { return Vec::new() };
-        let Some(row) = section.rows(picture).into_iter().find(|row| row.key() == *key) else {
-            return vec![("This is not there any more.".into(), Tone::Plain)];
+        let Some(row) = section.rows(overview).into_iter().find(|row| row.key() == *key) else {
+            return vec![("This entry no longer exists.".into(), LineStyle::Plain)];
         };
         let mut lines = Vec::new();
-        for text in row.details(picture) {
-            let tone = if text.starts_with(' ') { Tone::Plain } else { Tone::Head };
-            lines.extend(words::wrap(&text, columns).into_iter().map(|line| (line, tone)));
+        for text in row.details(overview) {
+            let style = if text.starts_with(' ') { LineStyle::Plain } else { LineStyle::Head };
+            lines.extend(format::wrap(&text, columns).into_iter().map(|line| (line, style)));
         }
         *scrolled = lines.len().saturating_sub(room).min(*scrolled);
         lines.split_off(*scrolled)
     }
 
-    /// The last line: the keys that work now.
+    /// Renders the bottom line, which lists the available keys.
     fn keys(&self, columns: usize) -> String {
         if self.typing || !self.filter.is_empty() && self.opened.is_none() {
             return format!(
@@ -215,31 +216,31 @@ impl View {
     }
 }
 
-fn headline(picture: &Picture) -> String {
-    if picture.networks.is_empty() {
+fn headline(overview: &Overview) -> String {
+    if overview.networks.is_empty() {
         return "mosaik top   looking for nodes".into();
     }
-    let there = picture.nodes.iter().filter(|node| node.state.is_present()).count();
-    let troubles = match picture.troubles.len() {
+    let there = overview.nodes.iter().filter(|node| node.state.is_present()).count();
+    let troubles = match overview.troubles.len() {
         0 => "no problems".into(),
-        count => words::count(count, "problem").to_uppercase(),
+        count => format::count(count, "problem").to_uppercase(),
     };
     format!(
         "mosaik top   {}   {troubles}   {}",
-        words::count(there, "node"),
-        words::list(&picture.networks)
+        format::count(there, "node"),
+        format::list(&overview.networks)
     )
 }
 
-fn table(title: String, rows: &[Row<'_>], picture: &Picture, columns: usize) -> Vec<Line> {
-    let tones = [Tone::Head].into_iter().chain(rows.iter().map(|row| row.tone()));
-    section::table(title, rows, picture.networks.len() > 1, columns)
+fn table(title: String, rows: &[Row<'_>], overview: &Overview, columns: usize) -> Vec<Line> {
+    let tones = [LineStyle::Head].into_iter().chain(rows.iter().map(|row| row.style()));
+    section::table(title, rows, overview.networks.len() > 1, columns)
         .into_iter()
         .zip(tones)
         .collect()
 }
 
-/// Deals out `room` lines in turn to lists of these lengths.
+/// Distributes `room` lines round-robin among tables with the given row counts.
 fn share(lengths: &[usize], room: usize) -> Vec<usize> {
     let mut shares = vec![0; lengths.len()];
     for _ in 0..room {

@@ -15,7 +15,7 @@ use mosaik::{Network, collections::Map, driver::book::Books};
 
 use crate::support::{DEADLINE, Host};
 
-/// The service. It has no code for the CLI, and shuts down when its standard input closes.
+/// The entry point of a service process. It has no code for the CLI, and shuts down when its standard input closes.
 #[test]
 #[ignore = "started by other tests"]
 fn service() {
@@ -69,7 +69,7 @@ struct Client {
 }
 
 impl Cluster {
-    /// A cluster without instances, and a client that writes to all later ones in turn.
+    /// Creates an empty cluster, and a client that writes to its future instances round-robin.
     pub(crate) fn new() -> Self {
         let client = Arc::new(Mutex::new(Client::default()));
         let weak = Arc::downgrade(&client);
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// Starts an instance that the client does not use. It finds the instances on the same `lan`.
     pub(crate) fn spawn(&mut self, name: &str, lan: &str, founders: usize) -> SocketAddr {
-        let mut command = Command::new(env::current_exe().expect("the test is a file"));
+        let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
         command.args(["--exact", "cluster::service", "--ignored", "--nocapture"]);
         command.env("APP_DATA", self.host.0.join(name)).env("APP_LAN", self.host.0.join(lan));
         command.env("APP_FOUNDERS", founders.to_string());
@@ -112,7 +112,7 @@ impl Cluster {
         server.expect("the service listens")
     }
 
-    /// Tells the client where an instance is, or to stop using it.
+    /// Gives the client the address of an instance. `None` makes it stop using the instance.
     pub(crate) fn serve(&self, name: &str, server: Option<SocketAddr>) {
         let servers = &mut self.client.lock().expect("no panic").servers;
         servers.remove(name);
@@ -120,21 +120,25 @@ impl Cluster {
     }
 
     pub(crate) fn stop(&mut self, name: &str) {
-        self.processes.remove(name).expect("it runs").wait().expect("it exits");
+        self.processes.remove(name).expect("the process runs").wait().expect("the process exits");
         self.serve(name, None);
     }
 
     pub(crate) fn kill(&mut self, name: &str) {
-        self.processes.get_mut(name).expect("it runs").kill().expect("it is killed");
+        self.processes
+            .get_mut(name)
+            .expect("the process runs")
+            .kill()
+            .expect("the process is killed");
         self.stop(name);
     }
 
     /// Kills instances and deletes their data.
     pub(crate) fn lose(&mut self, names: &[&str]) {
         names.iter().for_each(|name| self.kill(name));
-        names
-            .iter()
-            .for_each(|name| fs::remove_dir_all(self.host.0.join(name)).expect("it exists"));
+        names.iter().for_each(|name| {
+            fs::remove_dir_all(self.host.0.join(name)).expect("the directory exists")
+        });
     }
 
     pub(crate) fn id(&self, name: &str) -> String {
@@ -145,7 +149,8 @@ impl Cluster {
         self.client.lock().expect("no panic").sent
     }
 
-    /// Waits for a new acknowledged write, then checks that every instance has all that are not `excused`.
+    /// Waits for a new acknowledged write, then checks that every instance has every acknowledged
+    /// key that is not `excused`.
     pub(crate) fn check(&self, excused: impl Fn(&u64) -> bool) {
         let sent = self.sent();
         let (servers, acknowledged) = eventually(|| {

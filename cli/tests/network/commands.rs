@@ -1,16 +1,16 @@
-//! `node`, `bench`, `sim`, and the manuals.
+//! Tests of the commands `node`, `bench`, `sim`, `man` and `completions`.
 
 use std::fs;
 
 use mosaik::Network;
 
 use crate::{
+    diagnosis::Order,
     support::{Host, soon},
-    troubles::Order,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_meeting_point_introduces_nodes_and_keeps_its_id() {
+async fn a_seed_node_introduces_peers_and_keeps_its_id() {
     let host = Host::new();
     let words = "node MOSAIK_NETWORK=shop MOSAIK_LISTEN=127.0.0.1:0 MOSAIK_DATA_DIR=home MOSAIK_BOOTSTRAP= \
                  MOSAIK_INSPECTION=Anybody MOSAIK_NODE_JSON=1 MOSAIK_LOG=error";
@@ -22,7 +22,7 @@ async fn a_meeting_point_introduces_nodes_and_keeps_its_id() {
     let (producer, mut consumer) = (till.streams().produce(), stock.streams().consume::<Order>());
     soon(producer.send(Order(7))).await.unwrap();
     assert_eq!(soon(consumer.next()).await.unwrap().0, 7);
-    host.says(words, 2, &["runs already"]).await;
+    host.expect_output(words, 2, &["already running"]).await;
 
     let mut top = host.start(&format!("top --json -n shop -b {addr}"));
     top.until(|line| {
@@ -56,15 +56,15 @@ async fn bench_measures_between_two_processes() {
 #[tokio::test]
 async fn sim_draws_the_same_page_for_the_same_seed() {
     let host = Host::new();
-    host.says("sim --seed 3 --for 8s", 0, &["went well", "mosaik-groups-3.html"]).await;
-    host.says("sim MOSAIK_SIM_SEED=3 --for 8s -o again.html", 0, &[]).await;
+    host.expect_output("sim --seed 3 --for 8s", 0, &["passed", "mosaik-groups-3.html"]).await;
+    host.expect_output("sim MOSAIK_SIM_SEED=3 --for 8s -o again.html", 0, &[]).await;
     let [page, again] = ["mosaik-groups-3.html", "again.html"]
         .map(|it| fs::read_to_string(host.0.join(it)).unwrap());
     assert!(page == again);
     for part in [r#"<rect class="Leading""#, r#"<rect class="Work""#, r#"<circle class="Fault""#] {
         assert!(page.contains(part), "{part}");
     }
-    host.says("sim -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
+    host.expect_output("sim -o nowhere/page.html", 2, &["nowhere/page.html"]).await;
 }
 
 #[test]
@@ -83,12 +83,15 @@ fn the_timeline_of_a_failure_shows_it_as_text() {
 }
 
 #[tokio::test]
-async fn manuals_know_all_commands_and_show_no_secret() {
+async fn help_covers_all_commands_and_hides_secrets() {
     let host = Host::new();
-    host.says("man", 0, &[".SS \"mosaik ticket issue\"", "MOSAIK_NETWORK", "EXIT STATUS"]).await;
+    host.expect_output("man", 0, &[".SS \"mosaik ticket issue\"", "MOSAIK_NETWORK", "EXIT STATUS"])
+        .await;
     for shell in ["bash", "zsh", "fish"] {
-        host.says(&format!("completions {shell}"), 0, &["bootstrap", "keygen"]).await;
+        host.expect_output(&format!("completions {shell}"), 0, &["bootstrap", "keygen"]).await;
     }
-    let help = host.says("top --help MOSAIK_GUEST_TICKET=hush", 0, &["MOSAIK_GUEST_TICKET"]).await;
+    let help = host
+        .expect_output("top --help MOSAIK_GUEST_TICKET=hush", 0, &["MOSAIK_GUEST_TICKET"])
+        .await;
     assert!(!help.out.contains("hush"));
 }

@@ -1,12 +1,18 @@
-//! The commands for networks, as people and scripts run them, against real nodes on loopback.
+//! End-to-end tests that run the CLI against real nodes on loopback.
 
 #[cfg(unix)]
 mod cluster;
 mod commands;
+mod diagnosis;
+#[cfg(unix)]
+mod eventual;
+mod inspection;
 #[cfg(unix)]
 mod operating;
 #[cfg(unix)]
 mod runbook;
+mod secrets;
+#[path = "../../../tests/support/skewed_clock.rs"]
+mod skewed_clock;
 mod support;
-mod troubles;
-mod watching;
+mod usage;

@@ -1,6 +1,6 @@
 //! Commands on a data directory: what they refuse, and the paths that the runbook does not take.
 
-use std::{fs, io};
+use std::fs;
 
 use mosaik::{Network, collections::Map};
 
@@ -14,14 +14,12 @@ async fn three() -> Cluster {
     ["a", "b", "c"].into_iter().for_each(|name| cluster.start(name));
     cluster.check(|_| false);
     for name in ["a", "b", "c"] {
-        cluster.host.says(&format!("groups {name} --wait redundant --timeout 1m"), 0, &[]).await;
+        cluster
+            .host
+            .expect_output(&format!("groups {name} --wait redundant --timeout 1m"), 0, &[])
+            .await;
     }
     cluster
-}
-
-async fn refused(host: &Host, words: &str, text: &str) {
-    let ran = host.run(words).await;
-    assert!(ran.code == 2 && ran.err.contains(text), "{words}: {ran:?}");
 }
 
 #[tokio::test]
@@ -39,22 +37,22 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
         (&format!("remove-member a {b} --yes --timeout 1s"), "can reach"),
         ("backup a a/key", "key"),
     ] {
-        refused(host, words, text).await;
+        host.assert_refused(words, text).await;
     }
     assert!(!host.0.join("typo").exists());
     // Concurrent commands take turns.
     let (members, _) =
-        tokio::join!(host.run("members a --json"), host.says("groups a", 0, &["3/3"]));
+        tokio::join!(host.run("members a --json"), host.expect_output("groups a", 0, &["3/3"]));
     let group = &members.json()["groups"][0];
     let names = ["a", "b", "c"].into_iter();
     let (leader, others): (Vec<_>, _) = names.partition(|name| group["leader"] == cluster.id(name));
     let (next, id) = (cluster.id(others[0]), &group["id"].as_str().unwrap()[..6]);
-    host.says(&format!("transfer {} {} -g {id}", leader[0], &next[..8]), 0, &[]).await;
-    host.says("members a", 0, &[&format!("{next}  leader")]).await;
+    host.expect_output(&format!("transfer {} {} -g {id}", leader[0], &next[..8]), 0, &[]).await;
+    host.expect_output("members a", 0, &[&format!("{next}  leader")]).await;
 
     // Repeating a retirement is harmless.
     cluster.serve("c", None);
-    host.says("retire c --yes", 0, &["retired"]).await;
+    host.expect_output("retire c --yes", 0, &["retired"]).await;
     let again = host.run("retire c --yes").await;
     assert_eq!(again.code, 0, "{again:?}");
     cluster.check(|_| false);
@@ -68,19 +66,22 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     cluster.check(|_| false);
     let b = cluster.id("b");
     cluster.lose(&["b", "c"]);
-    refused(&cluster.host, "backup a file --timeout 1s", "--allow-stale").await;
+    cluster.host.assert_refused("backup a file --timeout 1s", "--allow-stale").await;
     assert!(!cluster.host.0.join("file").exists());
-    cluster.host.says("backup a file --allow-stale", 0, &["may have later writes"]).await;
-    cluster.host.says("groups a --wait redundant --timeout 1s", 1, &["no-quorum", &b]).await;
-    refused(&cluster.host, &format!("remove-member a {b} --yes"), "no quorum").await;
-    refused(&cluster.host, "recover a", "--yes").await;
+    cluster.host.expect_output("backup a file --allow-stale", 0, &["may have later writes"]).await;
+    cluster
+        .host
+        .expect_output("groups a --wait redundant --timeout 1s", 1, &["no-quorum", &b])
+        .await;
+    cluster.host.assert_refused(&format!("remove-member a {b} --yes"), "no quorum").await;
+    cluster.host.assert_refused("recover a", "--yes").await;
 
     cluster.kill("a");
-    refused(&cluster.host, "retire a --yes", "no node is running").await;
-    refused(&cluster.host, "recover a", &b).await;
-    cluster.host.says("members a", 0, &[&b]).await;
-    cluster.host.says("backup a file", 0, &["orders"]).await;
-    cluster.host.says("recover a -g orders --yes", 0, &["The old files are in"]).await;
+    cluster.host.assert_refused("retire a --yes", "no node is running").await;
+    cluster.host.assert_refused("recover a", &b).await;
+    cluster.host.expect_output("members a", 0, &[&b]).await;
+    cluster.host.expect_output("backup a file", 0, &["orders"]).await;
+    cluster.host.expect_output("recover a -g orders --yes", 0, &["The old files are in"]).await;
     cluster.start("a");
     cluster.check(|_| false);
 }
@@ -92,11 +93,11 @@ async fn a_bad_restore_changes_nothing() {
     let node: Network = host.builder("").with_data_dir(host.0.join(&dir)).build().await.unwrap();
     let map = Map::<u8, u8>::new(&node, "a\x1b[2J");
     soon(map.insert(1, 1)).await.unwrap();
-    host.says(&format!("groups {dir} --wait online"), 0, &["a\u{fffd}[2J"]).await;
-    assert!(!host.says(&format!("backup {dir} file"), 0, &[]).await.out.contains('\x1b'));
+    host.expect_output(&format!("groups {dir} --wait online"), 0, &["a\u{fffd}[2J"]).await;
+    assert!(!host.expect_output(&format!("backup {dir} file"), 0, &[]).await.out.contains('\x1b'));
     let bytes = fs::read(host.0.join("file")).unwrap();
-    fs::write(host.0.join("short"), &bytes[..bytes.len() - 1]).unwrap();
-    fs::write(host.0.join("text"), "some other file\n".repeat(10)).unwrap();
+    host.0.write("short", &bytes[..bytes.len() - 1]);
+    host.0.write("text", "some other file\n".repeat(10));
     for (words, text) in [
         ("restore short new --yes", "truncated"),
         ("restore text new --yes", "backup"),
@@ -105,17 +106,20 @@ async fn a_bad_restore_changes_nothing() {
         ("restore file new", "--yes"),
         (&format!("restore file {dir} --yes --replace"), "in use"),
     ] {
-        refused(&host, words, text).await;
+        host.assert_refused(words, text).await;
         assert!(!host.0.join("new").exists(), "{words}");
     }
     soon(node.shutdown()).await;
-    refused(&host, &format!("restore file {dir} --yes"), "replace").await;
-    host.says(&format!("restore file {dir} --yes --replace"), 0, &["The old files are in"]).await;
+    host.assert_refused(&format!("restore file {dir} --yes"), "replace").await;
+    host.expect_output(
+        &format!("restore file {dir} --yes --replace"),
+        0,
+        &["The old files are in"],
+    )
+    .await;
 
     // A closed pipe neither stops a command nor changes its exit code.
     for (words, code) in [("restore file new --yes", 0), ("members new", 0), ("groups typo", 2)] {
-        let closed = || io::pipe().unwrap().1;
-        let status = host.command(words).stdout(closed()).stderr(closed()).status().unwrap();
-        assert_eq!(status.code(), Some(code), "{words}");
+        assert_eq!(host.run_with_closed_pipes(words), Some(code), "{words}");
     }
 }

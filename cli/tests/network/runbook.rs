@@ -1,10 +1,10 @@
-//! Runs the commands of `docs/runbook.md` while a client writes.
+//! Runs the commands of `docs/operations/runbook.md` while a client writes.
 
 use std::fs;
 
 use crate::cluster::{Cluster, eventually, request};
 
-const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
+const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
 const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
                          MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1";
 
@@ -57,9 +57,9 @@ async fn split_brain(cluster: &mut Cluster, section: &str) {
     eventually(|| request(apart, "0"));
     cluster.stop("c");
     let joined = cluster.spawn("c", "lan", 1);
-    cluster.host.says("groups c", 0, &["read-only"]).await;
-    cluster.host.says("yield c", 2, &["discard", "--yes"]).await;
-    cluster.host.says("recover c --yes", 2, &["--group", "nothing was changed"]).await;
+    cluster.host.expect_output("groups c", 0, &["read-only"]).await;
+    cluster.host.expect_output("yield c", 2, &["discard", "--yes"]).await;
+    cluster.host.expect_output("recover c --yes", 2, &["--group", "nothing was changed"]).await;
     run(cluster, section).await;
     assert!(!eventually(|| request(joined, "keys")).contains(&0));
     check_kept(cluster, "c", "before-yield").await;
@@ -70,7 +70,7 @@ async fn check_kept(cluster: &Cluster, host: &str, prefix: &str) {
     let files = fs::read_dir(cluster.host.0.join(host)).expect("a directory").flatten();
     let mut names = files.filter_map(|file| file.file_name().into_string().ok());
     let name = names.find(|name| name.starts_with(prefix)).expect("the old state is kept");
-    cluster.host.says(&format!("restore --check {host}/{name}"), 0, &["orders"]).await;
+    cluster.host.expect_output(&format!("restore --check {host}/{name}"), 0, &["orders"]).await;
 }
 
 /// Runs each command of a section once. All have to succeed.
@@ -88,7 +88,8 @@ async fn run(cluster: &mut Cluster, section: &str) {
                 cluster.start(host);
             }
             ["mv", from, to] => {
-                fs::rename(cluster.host.0.join(from), cluster.host.0.join(to)).expect("it exists");
+                fs::rename(cluster.host.0.join(from), cluster.host.0.join(to))
+                    .expect("the directory exists");
             }
             ["mosaik", ref words @ ..] => {
                 let ran = cluster.host.run(&format!("{} {CONFIRMED}", words.join(" "))).await;

@@ -1,47 +1,45 @@
-//! Nodes to be watched, and the program that watches them.
+//! Helpers that start nodes and run the CLI in a temporary directory.
 
 use std::{
-    env, fs,
+    env,
     io::{BufRead, BufReader, Lines},
     net::SocketAddr,
-    path::PathBuf,
     process::{Child, ChildStdout, Command, Stdio},
     time::{Duration, Instant},
 };
 
 use mosaik::{
-    Network, UniqueId,
+    Network,
     discovery::Config,
     driver::{self, Launch, NetworkBuilder, book::Books},
     inspect::Inspection,
 };
+use mosaik_testkit::TempDir;
 use serde_json::Value;
 
-/// The time after which something that must happen counts as missing.
+/// The timeout for anything that a test expects to happen.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A host of its own: a directory with an address book, in which the program runs.
-pub(crate) struct Host(pub(crate) PathBuf);
+/// An isolated test host: a temporary working directory with its own registry of local nodes.
+pub(crate) struct Host(pub(crate) TempDir);
 
-/// The outcome of one run of the program.
+/// The exit code and output of a finished CLI process.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-/// A run of the program that goes on until this is dropped.
+/// A running CLI process, which is killed on drop.
 pub(crate) struct Running(pub(crate) Child, Lines<BufReader<ChildStdout>>);
 
 impl Host {
     pub(crate) fn new() -> Self {
-        let path = env::temp_dir().join(format!("mosaik-cli-{}", UniqueId::random()));
-        fs::create_dir_all(&path).expect("a directory");
-        Self(path)
+        Self(TempDir::new())
     }
 
-    /// A node of the network `shop` that anybody may inspect, and that meets nobody by itself.
+    /// Returns a builder for a node in the network `shop`, with inspection on and discovery off.
     pub(crate) fn builder<L: Launch>(&self, name: &str) -> NetworkBuilder<L> {
         NetworkBuilder::new("shop")
             .with_addresses(SocketAddr::from(([127, 0, 0, 1], 0)))
@@ -50,16 +48,20 @@ impl Host {
             .with_inspection(Inspection::anybody().named(name).with_labels(["shop"]))
     }
 
-    /// Starts a node that begins with these others.
+    /// Starts a node that bootstraps from `others`.
     pub(crate) async fn node(&self, name: &str, others: &[&driver::Network]) -> Network {
         let others: Vec<_> = others.iter().map(|other| other.local().addr()).collect();
         self.builder(name).with_bootstrap(others).build().await.expect("a node")
     }
 
-    /// The program with these words; those of the form `MOSAIK_X=y` are its environment.
+    /// Builds a CLI command from `words`. Words of the form `MOSAIK_X=y` become environment
+    /// variables.
     pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mosaik"));
-        command.current_dir(&self.0).env_clear().env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
+        command
+            .current_dir(self.0.path())
+            .env_clear()
+            .env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         for word in words.split_whitespace() {
             match word.split_once('=').filter(|_| word.starts_with("MOSAIK_")) {
@@ -70,17 +72,26 @@ impl Host {
         command
     }
 
-    pub(crate) async fn run(&self, words: &str) -> Ran {
+    pub(crate) async fn run(&self, words: &str) -> CommandOutput {
         let mut command = self.command(words);
         let output = tokio::task::spawn_blocking(move || command.output()).await;
         let output = output.expect("no panic").expect("the program runs");
         let [out, err] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
-        Ran { code: output.status.code().expect("no signal"), out, err }
+        CommandOutput {
+            code: output.status.code().expect("the process was not killed by a signal"),
+            out,
+            err,
+        }
     }
 
-    /// Runs the program until it ends with this code, having said all of these texts.
-    pub(crate) async fn says(&self, words: &str, code: i32, texts: &[&str]) -> Ran {
+    /// Runs the CLI repeatedly until it exits with `code` and its output contains all of `texts`.
+    pub(crate) async fn expect_output(
+        &self,
+        words: &str,
+        code: i32,
+        texts: &[&str],
+    ) -> CommandOutput {
         let begun = Instant::now();
         loop {
             let ran = self.run(words).await;
@@ -97,6 +108,19 @@ impl Host {
         }
     }
 
+    /// Runs the CLI once, and asserts that it reports a usage error that contains `text`.
+    pub(crate) async fn assert_refused(&self, words: &str, text: &str) {
+        let ran = self.run(words).await;
+        assert!(ran.code == 2 && ran.err.contains(text), "{words}: {ran:?}");
+    }
+
+    /// Runs the CLI with both outputs closed, and returns its exit code.
+    pub(crate) fn run_with_closed_pipes(&self, words: &str) -> Option<i32> {
+        let closed = || std::io::pipe().expect("a pipe").1;
+        let status = self.command(words).stdout(closed()).stderr(closed()).status();
+        status.expect("the program runs").code()
+    }
+
     pub(crate) fn start(&self, words: &str) -> Running {
         let mut child =
             self.command(words).stdout(Stdio::piped()).spawn().expect("the program runs");
@@ -105,13 +129,7 @@ impl Host {
     }
 }
 
-impl Drop for Host {
-    fn drop(&mut self) {
-        _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-impl Ran {
+impl CommandOutput {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -119,10 +137,10 @@ impl Ran {
 
 impl Running {
     pub(crate) fn line(&mut self) -> String {
-        self.1.next().expect("the program goes on").expect("text")
+        self.1.next().expect("the process is still running").expect("text")
     }
 
-    /// The next line of JSON that fits.
+    /// Reads JSON lines until one satisfies `fits`, and returns it.
     pub(crate) fn until(&mut self, fits: impl Fn(&Value) -> bool) -> Value {
         let begun = Instant::now();
         loop {
@@ -143,5 +161,5 @@ impl Drop for Running {
 }
 
 pub(crate) async fn soon<T>(future: impl IntoFuture<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future).await.expect("it happens in time")
+    tokio::time::timeout(DEADLINE, future).await.expect("the future resolves before the timeout")
 }

@@ -1,4 +1,4 @@
-//! Runs the expiry of TTL and ephemeral entries as the upkeep of a map or set.
+//! Expires the TTL and ephemeral entries of a map or set, from `StateMachine::upkeep`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,10 +7,11 @@ use mosaik_proto::collections::{Expiry, Table, expiry::Env, table::v2::Command};
 
 use super::SessionNumber;
 
-/// The leases of the entries, as this member sees them.
+/// This member's expiry timers for TTL and ephemeral entries.
 pub(super) struct Leases {
     pub(super) expiry: Expiry,
-    /// True if a snapshot was taken since the last upkeep. Snapshots get no exclusive access.
+    /// True if a snapshot was taken since the timers were last checked. Atomic, because snapshots are taken
+    /// through `&self`.
     snapshot_taken: AtomicBool,
 }
 
@@ -19,7 +20,7 @@ impl Leases {
         Self { expiry: Expiry::new(session), snapshot_taken: AtomicBool::new(false) }
     }
 
-    /// The leases after the table was restored from a snapshot.
+    /// Returns the timers to use after the table was restored from a snapshot.
     pub(super) fn restored(&self) -> Self {
         Self { expiry: self.expiry.restored(), snapshot_taken: AtomicBool::new(false) }
     }

@@ -1,4 +1,4 @@
-//! Members whose content differs are told.
+//! Tests that members detect diverged replicas.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use mosaik_proto::{
 };
 
 use super::*;
-use crate::content::{entries::Entries, row::Row};
+use crate::content::{map::Entries, vector::VecContent};
 
-/// The command that the faulty member carries out in another way.
-const WRONG: Index = Index(9);
+/// The index of the command that the faulty member applies incorrectly.
+const FAULTY_INDEX: Index = Index(9);
 
-/// A collection on one member, with a fault or without.
+/// A replica with an optional injected fault.
 struct Member<C: Content> {
     replica: Replica<C>,
     fault: Option<fn(&mut C::Command)>,
@@ -33,7 +33,7 @@ impl<C: Content> StateMachine for Member<C> {
     }
 
     fn apply(&mut self, mut command: C::Command, context: &dyn ApplyContext) {
-        if let Some(fault) = self.fault.filter(|_| context.index() == WRONG) {
+        if let Some(fault) = self.fault.filter(|_| context.index() == FAULTY_INDEX) {
             fault(&mut command);
         }
         self.replica.apply(command, context);
@@ -50,8 +50,9 @@ impl<C: Content> StateMachine for Member<C> {
     }
 }
 
-/// Three members carry out the same commands, and one of them does one wrongly.
-async fn one_goes_astray<C: Content>(
+/// Applies the same commands on three members, one of them faulty, and waits for the divergence
+/// notice.
+async fn detects_divergence<C: Content>(
     command: impl Fn(u64) -> C::Command,
     fault: fn(&mut C::Command),
 ) {
@@ -62,7 +63,7 @@ async fn one_goes_astray<C: Content>(
     }
     let first = nodes[0].local().addr();
     for node in &nodes[1..] {
-        node.discovery().sync_with(first.clone()).await.expect("it is there");
+        node.discovery().sync_with(first.clone()).await.expect("the peer is reachable");
     }
     let join = |(node, faulty): (&Network, bool)| -> Group<Member<C>> {
         let replica = Replica::new(true, 0, [0; 8]);
@@ -72,21 +73,24 @@ async fn one_goes_astray<C: Content>(
     let groups: Vec<_> = nodes.iter().zip([false, true, false]).map(join).collect();
     let mut notices = groups[1].notices();
     let count = limits::DIGEST_EVERY + 10;
-    let written = groups[0].execute_many((0..count).map(&command)).await.expect("in force");
+    let written =
+        groups[0].execute_many((0..count).map(&command)).await.expect("the command commits");
     for group in &groups {
         group.when().committed().reaches(*written.end()).await;
     }
-    // The states are compared behind the next command.
-    groups[0].execute(command(0)).await.expect("in force");
+    // Digests are compared after the next command.
+    groups[0].execute(command(0)).await.expect("the command commits");
     while !matches!(notices.recv().await, Ok(Notice::Diverged { .. })) {}
 }
 
 async fn soon(what: impl Future<Output = ()>) {
-    tokio::time::timeout(Duration::from_secs(120), what).await.expect("it is noticed");
+    tokio::time::timeout(Duration::from_secs(120), what)
+        .await
+        .expect("the future resolves before the timeout");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_map_with_another_value_is_noticed() {
+async fn a_diverged_map_value_is_detected() {
     let command = |at: u64| {
         let key = Blob::from(&at.to_be_bytes()[..]);
         table::Command::Insert(vec![(key, "value".into())])
@@ -96,16 +100,16 @@ async fn a_map_with_another_value_is_noticed() {
             pairs[0].1 = "valve".into();
         }
     };
-    soon(one_goes_astray::<Entries<u64, String>>(command, fault)).await;
+    soon(detects_divergence::<Entries<u64, String>>(command, fault)).await;
 }
 
-/// The values are the same ones, in another order.
+/// The replicas have the same values in a different order.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vector_in_another_order_is_noticed() {
+async fn a_diverged_vector_order_is_detected() {
     let command = |at: u64| match at {
         8 => sequence::Command::Swap(1, 2),
         _ => sequence::Command::Extend(vec![Blob::from(&at.to_be_bytes()[..])]),
     };
     let fault = |command: &mut sequence::Command| *command = sequence::Command::Swap(1, 3);
-    soon(one_goes_astray::<Row<u64>>(command, fault)).await;
+    soon(detects_divergence::<VecContent<u64>>(command, fault)).await;
 }

@@ -1,4 +1,4 @@
-//! The registration of a socket with tokio where there are no file descriptors.
+//! Registers a UDP socket with tokio on systems without file descriptors.
 
 use std::{
     io,
@@ -27,7 +27,7 @@ impl Registered {
         self.0.try_io(Interest::READABLE, read)
     }
 
-    pub(super) async fn room(&self) -> io::Result<()> {
+    pub(super) async fn wait_writable(&self) -> io::Result<()> {
         self.0.writable().await
     }
 }

@@ -1,7 +1,8 @@
-//! The registration of a socket with tokio on Unix: for packets, and for room only while a send waits.
+//! Registers a UDP socket with tokio on Unix: always for reading, and for writing only while a send
+//! is blocked.
 //!
-//! `tokio::net::UdpSocket` always asks for both. The system then reports room behind every packet that was sent, which wakes
-//! the runtime for nothing.
+//! `tokio::net::UdpSocket` always registers both interests. The kernel then reports writability
+//! after every sent packet, which wakes the runtime needlessly.
 
 use std::{
     io,
@@ -37,8 +38,9 @@ impl Registered {
         self.readable.try_io(Interest::READABLE, |_| read())
     }
 
-    /// Waits for room, with a second descriptor. A process that has none left waits for a moment instead.
-    pub(super) async fn room(&self) -> io::Result<()> {
+    /// Waits until the socket is writable, using a duplicate descriptor. If the process is out of
+    /// descriptors, sleeps for a millisecond instead.
+    pub(super) async fn wait_writable(&self) -> io::Result<()> {
         let second = {
             let _entered = self.runtime.enter();
             let second =

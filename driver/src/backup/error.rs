@@ -27,19 +27,19 @@ pub enum Error {
     Store {
         /// The group's directory.
         path: PathBuf,
-        /// The cause.
+        /// The underlying cause of the failure.
         error: StoreError,
     },
     /// The directory contains no data of any group.
     #[error("{dir:?} contains no group data; check that it is the node's data directory")]
     NoGroups {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
     },
     /// The directory contains no data of the requested group.
     #[error("{dir:?} contains no data of group {group}; nothing was changed")]
     NoSuchGroup {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
         /// The requested group.
         group: GroupId,
@@ -50,7 +50,7 @@ pub enum Error {
     /// The file to read, or to overwrite, is not a backup.
     #[error("{file:?} is not a mosaik backup; nothing was changed. Choose a different file")]
     NotABackup {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
     },
     /// A later version of mosaik wrote the backup.
@@ -58,7 +58,7 @@ pub enum Error {
         "{file:?} has the newer backup format {version}; nothing was changed. Upgrade mosaik to read it"
     )]
     NewerFormat {
-        /// The backup.
+        /// The path of the backup file.
         file: PathBuf,
         /// The version of its format.
         version: u32,
@@ -66,7 +66,7 @@ pub enum Error {
     /// The backup ends early.
     #[error("{file:?} is truncated; nothing was changed. Copy it again or use a different backup")]
     Truncated {
-        /// The backup.
+        /// The path of the backup file.
         file: PathBuf,
     },
     /// The backup differs from what was written.
@@ -74,7 +74,7 @@ pub enum Error {
         "{file:?} is corrupt at byte {offset}; nothing was changed. Copy it again or use a different backup"
     )]
     Corrupt {
-        /// The backup.
+        /// The path of the backup file.
         file: PathBuf,
         /// The start of the first invalid frame.
         offset: u64,
@@ -92,7 +92,7 @@ pub enum Error {
     /// A process is using the data directory.
     #[error("{dir:?} is in use by {}; nothing was changed. Stop the node first", holder.escape_debug())]
     InUse {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
         /// A description of the process.
         holder: String,
@@ -102,15 +102,15 @@ pub enum Error {
         "{dir:?} is not empty; nothing was changed. Restore into an empty directory, or use the replace option, which keeps the old files"
     )]
     NotEmpty {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
     },
     /// The peer that is to become the only voter cannot be determined.
     #[error("cannot determine the node id of {dir:?}: {reason}; nothing was changed")]
     Identity {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
-        /// The cause.
+        /// The underlying cause of the failure.
         reason: String,
     },
     /// The new data is complete, but moving it into place failed.
@@ -118,7 +118,7 @@ pub enum Error {
         "the new data in {dir:?} is complete but not yet in place: {error}. Fix the cause and start the node, which finishes the restore"
     )]
     Interrupted {
-        /// The data directory.
+        /// The path of the data directory.
         dir: PathBuf,
         /// The error of the operating system.
         error: io::Error,

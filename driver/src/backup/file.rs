@@ -19,7 +19,8 @@ use crate::storage::directory::sync_directory;
 const MAGIC: [u8; 8] = *b"mosaik-B";
 const VERSION: u32 = 1;
 const CHECK: usize = 16;
-/// No real log reaches this index, and sums below it cannot overflow.
+/// The upper bound for log indexes in a backup. No real log reaches it, and sums below it cannot
+/// overflow.
 const INDEX_END: u64 = 1 << 62;
 
 /// A backup under a temporary name. Dropping it unfinished removes the file.
@@ -205,7 +206,7 @@ impl Order {
                 self.in_snapshot = true;
                 self.group.replace(header.id) < Some(header.id)
             }
-            Item::Chunk(_) => self.in_snapshot,
+            Item::Chunk(_) | Item::Types(_) => self.in_snapshot,
             Item::Run(run) => {
                 let follows = self.group.is_some() && run.count > 0 && run.first.0 == self.last + 1;
                 self.in_snapshot = false;

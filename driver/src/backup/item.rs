@@ -7,22 +7,30 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::groups::label::{About, Label};
+use crate::{
+    eventual,
+    groups::persist::{
+        schema::Record,
+        store_label::{About, Label},
+    },
+};
 
-/// A group is its header, the chunks of its snapshot, then its entries. The encoding is part of the
-/// backup format.
+/// One unit of a backup. A group consists of its header, its snapshot's chunks, then its log
+/// entries. The encoding is part of the backup format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Item {
     Group(Box<GroupHeader>),
     Chunk(Bytes),
     Run(#[serde(with = "RunFields")] Run),
+    /// The types of an eventual collection, directly after its header. Its id does not imply them.
+    Types(Record),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GroupHeader {
     /// The name of the group's directory.
     pub(super) id: GroupId,
-    /// `None` in stores of the first release.
+    /// The store's label; `None` in stores of the first release.
     pub(super) label: Option<Label>,
     pub(super) about: About,
     pub(super) base: Snapshot,
@@ -41,11 +49,18 @@ struct RunFields {
     data: Bytes,
 }
 
+impl GroupHeader {
+    /// Returns true for the store of an eventual collection, which belongs to no cluster.
+    pub(super) fn is_eventual(&self) -> bool {
+        self.base.lineage == eventual::store::LINEAGE
+    }
+}
+
 impl Item {
     /// The size of the payload.
     pub(super) fn bytes(&self) -> u64 {
         match self {
-            Self::Group(_) => 0,
+            Self::Group(_) | Self::Types(_) => 0,
             Self::Chunk(data) | Self::Run(Run { data, .. }) => data.len() as u64,
         }
     }

@@ -47,29 +47,36 @@ pub struct GroupInfo {
     pub committed: Index,
     /// The size of the snapshot and the entries after it.
     pub bytes: u64,
+    /// True for an eventual collection. It has no cluster and no voters, and its indexes count
+    /// local log records.
+    pub eventual: bool,
 }
 
 impl GroupInfo {
     pub(super) fn new(header: &GroupHeader) -> Self {
         let GroupHeader { id, about, base, term, .. } = header;
+        let eventual = header.is_eventual();
         Self {
             id: *id,
             name: about.name.clone(),
             network: about.network,
-            lineage: Some(base.lineage).filter(|lineage| *lineage != Lineage::default()),
+            lineage: Some(base.lineage).filter(|it| *it != Lineage::default() && !eventual),
             term: *term,
             voters: peers(&base.membership),
             last: Index(base.commands),
             committed: Index(base.commands),
             bytes: 0,
+            eventual,
         }
     }
 
-    /// Accounts for the next run of a log that is committed up to `committed`.
+    /// Updates the summary with the next entries of a log that is committed up to `committed`.
     pub(super) fn append(&mut self, run: &Run, committed: LogIndex) {
         self.bytes += run.data.len() as u64;
         self.last.0 += run.commands();
-        if run.first <= committed {
+        if self.eventual {
+            self.committed = self.last;
+        } else if run.first <= committed {
             let uncommitted = run.end().index.0.saturating_sub(committed.0);
             self.committed = Index(self.last.0.saturating_sub(uncommitted));
         }
@@ -103,7 +110,7 @@ impl Summary {
             }
             (Item::Chunk(_), Some(group)) => group.bytes += item.bytes(),
             (Item::Run(run), Some(group)) => group.append(run, self.committed),
-            (_, None) => {}
+            (Item::Types(_), _) | (_, None) => {}
         }
     }
 }

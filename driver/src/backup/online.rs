@@ -21,11 +21,21 @@ pub struct Saved {
 }
 
 impl Network {
-    /// Writes a [backup](crate::backup) of this node's data directory to `file`. Writes continue meanwhile.
+    /// Writes a [backup](crate::backup) of this node's data directory to `file`, and resolves when
+    /// the file is durable. Writes continue meanwhile.
     ///
-    /// The backup contains every write that any member acknowledged before the call. A group that has
-    /// no quorum within [`BACKUP_BARRIER`](mosaik_proto::limits::BACKUP_BARRIER) is saved as it is on
-    /// this node, and listed in [`Saved::unconfirmed`].
+    /// The backup contains every write that any member acknowledged before the call. A group that
+    /// has no quorum within [`BACKUP_BARRIER`](mosaik_proto::limits::BACKUP_BARRIER) is saved as it
+    /// is on this node, and listed in [`Saved::unconfirmed`]. An eventual collection is saved with
+    /// every write that this node has seen.
+    ///
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) -> Result<(), mosaik_driver::backup::Error> {
+    /// let saved = network.backup("monday.backup").await?;
+    /// assert!(saved.unconfirmed.is_empty(), "some groups had no quorum");
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Cancel safety
     /// If the future is dropped, the file is written either completely or not at all.
@@ -34,18 +44,23 @@ impl Network {
     /// [`Error::NoDataDir`], or any error of [`save`].
     pub async fn backup(&self, file: impl AsRef<Path>) -> Result<Saved, Error> {
         let (registry, file) = (&self.groups().registry, file.as_ref().to_owned());
-        let dir = registry.shared.home.as_ref().ok_or(Error::NoDataDir)?.dir().to_owned();
-        let durable = registry.cells().into_iter().map(|cell| (*cell.id(), cell.settings.durable));
-        let open: Vec<_> = durable.collect();
-        let failed = registry.backup_barrier().await;
+        let dir = registry.shared.data_dir.as_ref().ok_or(Error::NoDataDir)?.dir().to_owned();
+        let durable =
+            registry.members().into_iter().map(|member| (*member.id(), member.settings.durable));
+        let mut open: Vec<_> = durable.collect();
+        let mut failed = registry.backup_barrier().await;
+        if !failed.is_empty() {
+            tracing::warn!(groups = ?failed, "no quorum: the backup may lack acknowledged writes");
+        }
+        for (id, flushed) in self.eventual().flush().await {
+            open.push((id, flushed.is_some()));
+            failed.extend((flushed == Some(false)).then_some(id));
+        }
         let manifest = self.local().blocking(move || save(dir, file, |_| {})).await?;
         let mut unconfirmed: Vec<_> = manifest.groups.iter().map(|group| group.id).collect();
         let skipped =
             open.iter().map(|(id, _)| *id).filter(|id| !unconfirmed.contains(id)).collect();
         unconfirmed.retain(|id| failed.contains(id) || !open.contains(&(*id, true)));
-        if !failed.is_empty() {
-            tracing::warn!(groups = ?failed, "no quorum: the backup may lack acknowledged writes");
-        }
         Ok(Saved { manifest, unconfirmed, skipped })
     }
 }

@@ -1,4 +1,5 @@
-//! Writes the store of a new cluster from the items of an old one.
+//! Writes the store of a new cluster from the snapshot and log of an old one. The store of an
+//! eventual collection is copied unchanged, because it names no member.
 
 use bytes::BytesMut;
 use mosaik_proto::{
@@ -10,13 +11,18 @@ use mosaik_proto::{
 };
 
 use super::item::Item;
-use crate::storage::{LogStore, StoreError};
+use crate::{
+    eventual,
+    storage::{LogStore, StoreError},
+};
 
 const BAD_HEAD: StoreError = StoreError::Misfit("the head of the snapshot is malformed");
 
-/// The conversion of one group.
+/// Converts one group's backup items into a new store.
 pub(super) struct Rebuild {
-    restore: Restore,
+    /// `None` for an eventual collection.
+    restore: Option<Restore>,
+    base: Snapshot,
     term: Term,
     now: UnixMillis,
     stage: Stage,
@@ -41,18 +47,22 @@ impl Rebuild {
     ) -> Result<Self, StoreError> {
         let id = to.load()?.seat;
         // The id of a new store is random.
-        let restore = Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now));
-        Ok(Self { restore, term, now, stage: Stage::Head(BytesMut::new()), unsynced: 0 })
+        let restore = (base.lineage != eventual::store::LINEAGE)
+            .then(|| Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now)));
+        let base = restore.as_ref().map_or(base, Restore::base).clone();
+        Ok(Self { restore, base, term, now, stage: Stage::Head(BytesMut::new()), unsynced: 0 })
     }
 
-    /// See [`Restore::into_successor`].
+    /// Marks the new cluster as the successor of the old one. See [`Restore::into_successor`].
     pub(super) fn into_successor(self) -> Self {
-        Self { restore: self.restore.into_successor(), ..self }
+        let restore = self.restore.map(Restore::into_successor);
+        let base = restore.as_ref().map_or(&self.base, Restore::base).clone();
+        Self { restore, base, ..self }
     }
 
     pub(super) fn add(&mut self, to: &mut dyn LogStore, item: Item) -> Result<(), StoreError> {
         match item {
-            Item::Group(_) => Ok(()),
+            Item::Group(_) | Item::Types(_) => Ok(()),
             Item::Chunk(chunk) => self.add_chunk(to, &chunk),
             Item::Run(run) => {
                 self.begin_entries(to)?;
@@ -62,32 +72,38 @@ impl Rebuild {
                     to.sync()?;
                 }
                 self.unsynced += run.data.len() as u64;
-                to.write(&Write { runs: vec![self.restore.entry(run)], ..Write::default() })
+                let run = match &mut self.restore {
+                    Some(restore) => restore.entry(run),
+                    None => run,
+                };
+                to.write(&Write { runs: vec![run], ..Write::default() })
             }
         }
     }
 
     pub(super) fn finish(mut self, to: &mut dyn LogStore) -> Result<(), StoreError> {
         self.begin_entries(to)?;
-        let write = self.restore.finish(self.term, self.now);
+        let Some(restore) = &mut self.restore else { return to.sync() };
+        let write = restore.finish(self.term, self.now);
         to.write(&write)?;
         to.sync()?;
         if let Some(last) = write.runs.last() {
-            to.save_commit(CommitPoint {
-                lineage: self.restore.base().lineage,
-                position: last.end(),
-            });
+            to.save_commit(CommitPoint { lineage: self.base.lineage, position: last.end() });
         }
         Ok(())
     }
 
     fn add_chunk(&mut self, to: &mut dyn LogStore, chunk: &[u8]) -> Result<(), StoreError> {
         let Stage::Head(bytes) = &mut self.stage else { return to.snapshot_chunk(chunk) };
+        let Some(restore) = &mut self.restore else {
+            self.stage = Stage::Snapshot;
+            return to.begin_snapshot(&self.base).and_then(|()| to.snapshot_chunk(chunk));
+        };
         bytes.extend_from_slice(chunk);
         let length = head_length(bytes).ok_or(BAD_HEAD)?;
         if length <= bytes.len() {
-            let head = self.restore.head(&bytes.split_to(length).freeze()).ok_or(BAD_HEAD)?;
-            to.begin_snapshot(self.restore.base())?;
+            let head = restore.head(&bytes.split_to(length).freeze()).ok_or(BAD_HEAD)?;
+            to.begin_snapshot(&self.base)?;
             to.snapshot_chunk(&head)?;
             to.snapshot_chunk(bytes)?;
             self.stage = Stage::Snapshot;
@@ -102,7 +118,7 @@ impl Rebuild {
             // The store refuses the reset if the base needs a snapshot.
             Stage::Head(_) => {}
         }
-        to.write(&Write { reset: Some(self.restore.base().clone()), ..Write::default() })
+        to.write(&Write { reset: Some(self.base.clone()), ..Write::default() })
     }
 }
 
@@ -123,6 +139,8 @@ pub fn restore_disk(
     let scan = scan.filter(|scan| scan.base.lineage != Lineage::default());
     let scan = scan.ok_or_else(|| super::Error::NoGroups { dir: path.to_owned() })?;
     let mut rebuild = Rebuild::begin(to, &scan.base, scan.term, peer, now).map_err(failed)?;
-    super::source::contents(scan).try_for_each(|item| rebuild.add(to, item?)).map_err(failed)?;
+    super::dir_reader::contents(scan)
+        .try_for_each(|item| rebuild.add(to, item?))
+        .map_err(failed)?;
     rebuild.finish(to).map_err(failed)
 }

@@ -1,4 +1,4 @@
-//! The operations that turn a data directory into a new cluster.
+//! Restore and forced recovery, which turn a data directory into a new cluster.
 
 use std::{
     fs, io,
@@ -8,17 +8,17 @@ use std::{
 use mosaik_proto::{NetworkId, PeerId, ids::GroupId, raft::Lineage, time::UnixMillis};
 
 use super::{
+    dir_reader::{self, Source},
     error::Error,
     file,
     item::Item,
     manifest::{GroupInfo, Manifest, Phase, Progress},
     rebuild::Rebuild,
     saving::{now, verify},
-    source::{self, Source},
 };
 use crate::{
-    groups::{label::About, place},
-    home::{self, swap::Swap},
+    groups::persist::{store_dir, store_label::About},
+    shared::data_dir::{self, atomic_swap::Swap},
     storage::Wal,
 };
 
@@ -66,11 +66,20 @@ pub struct Restored {
     pub kept: Option<PathBuf>,
 }
 
-/// Creates a new cluster in the data directory `dir` from a backup, with this node as the only voter.
-/// See [Restoring a cluster](super#restoring-a-cluster).
+/// Creates a new cluster in the data directory `dir` from a backup, with this node as the only
+/// voter. See [Restoring a cluster](super#restoring-a-cluster).
 ///
-/// The whole file is verified before anything is written. After a crash the node starts with either
-/// all old groups or all new ones.
+/// The node must be stopped. This function blocks until the new data is durable. The whole file is
+/// verified before anything is written, and after a crash the node starts with either all old
+/// groups or all new ones.
+///
+/// ```no_run
+/// # use mosaik_driver::backup::{self, RestoreOptions};
+/// let options = RestoreOptions::default().with_replace(true);
+/// let restored = backup::restore("monday.backup", "data", &options, |_| {})?;
+/// println!("restored {} groups; old data is in {:?}", restored.groups.len(), restored.kept);
+/// # Ok::<(), backup::Error>(())
+/// ```
 ///
 /// # Errors
 /// Any error of [`verify`] and [`check_restore`], or one of the file system.
@@ -143,11 +152,12 @@ pub fn force_new_cluster(
         return Err(no_data());
     }
     let reason = "it has no valid `key.pub`; write the node's id to that file".into();
-    let peer = home::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
+    let peer =
+        data_dir::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;
     let mut target = Target { swap: lock(dir)?, peer, now: now(), successor: true, group: None };
     let sources: Vec<_> = Source::all(dir)?.into_iter().filter(chosen).collect();
     let groups =
-        source::read(&sources, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
+        dir_reader::read(&sources, Phase::Restoring, &mut progress, &mut |item| target.add(item))?;
     if groups.iter().all(|group| group.lineage.is_none()) {
         return Err(no_data());
     }
@@ -159,17 +169,17 @@ pub fn force_new_cluster(
 /// # Errors
 /// [`Error::Io`] if the directory cannot be read.
 pub fn holder(dir: impl AsRef<Path>) -> Result<Option<String>, Error> {
-    home::user(dir.as_ref()).map_err(Error::io(dir.as_ref()))
+    data_dir::user(dir.as_ref()).map_err(Error::io(dir.as_ref()))
 }
 
 fn check_contents(manifest: &Manifest, dir: &Path, options: &RestoreOptions) -> Result<(), Error> {
     let sources = Source::all(dir)?;
     let networks: Vec<_> = sources.iter().filter_map(|it| About::read(&it.path).network).collect();
     check_network(manifest, &networks)?;
-    if !options.replace && home::has_data(dir).map_err(Error::io(dir))? {
+    if !options.replace && data_dir::has_data(dir).map_err(Error::io(dir))? {
         return Err(Error::NotEmpty { dir: dir.to_owned() });
     }
-    match (home::peer(dir), options.peer) {
+    match (data_dir::peer(dir), options.peer) {
         (Some(owner), Some(given)) if owner != given => {
             let reason = format!("it belongs to {owner}, but {given} was requested");
             Err(Error::Identity { dir: dir.to_owned(), reason })
@@ -178,7 +188,8 @@ fn check_contents(manifest: &Manifest, dir: &Path, options: &RestoreOptions) -> 
     }
 }
 
-/// Groups that a node no longer opens may name an earlier network, so one match is enough.
+/// Checks that the data belongs to the expected network. One matching group is enough, because
+/// groups that a node no longer opens may name an earlier network.
 fn check_network(manifest: &Manifest, accepted: &[NetworkId]) -> Result<(), Error> {
     let networks = || manifest.groups.iter().filter_map(|group| group.network);
     match (accepted.first(), networks().next()) {
@@ -194,7 +205,7 @@ fn lock(dir: &Path) -> Result<Swap, Error> {
     let swap = Swap::begin(dir).map_err(Error::io(dir))?.map_err(in_use)?;
     // A group with its own data directory locks only its store.
     for Source { id, path } in Source::all(dir)? {
-        if place::lock(&path).map_err(Error::io(&path))?.is_none() {
+        if store_dir::lock(&path).map_err(Error::io(&path))?.is_none() {
             return Err(in_use(format!("a member of group {id}")));
         }
     }
@@ -215,10 +226,14 @@ impl Target {
     fn add(&mut self, item: Item) -> Result<(), Error> {
         let Item::Group(header) = item else {
             let Some((path, wal, rebuild)) = &mut self.group else { return Ok(()) };
+            if let Item::Types(types) = &item {
+                return types.write(path, true).map_err(Error::io(path));
+            }
             return rebuild.add(wal, item).map_err(Error::store(path));
         };
         self.finish_group()?;
-        if header.base.lineage == Lineage::default() {
+        // Eventual collections need no quorum, so a forced recovery leaves them in place.
+        if header.base.lineage == Lineage::default() || self.successor && header.is_eventual() {
             return Ok(());
         }
         let path = self.swap.stage(&header.id.to_string());
@@ -242,9 +257,9 @@ impl Target {
     fn commit(mut self, dir: &Path, mut groups: Vec<GroupInfo>) -> Result<Restored, Error> {
         self.finish_group()?;
         self.swap.commit().map_err(Error::io(dir))?;
-        let kept = home::swap::finish(dir);
+        let kept = data_dir::atomic_swap::finish(dir);
         let kept = kept.map_err(|error| Error::Interrupted { dir: dir.to_owned(), error })?;
-        groups.retain(|group| group.lineage.is_some());
+        groups.retain(|group| group.lineage.is_some() || group.eventual && !self.successor);
         Ok(Restored { peer: self.peer, groups, kept })
     }
 }

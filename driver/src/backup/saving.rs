@@ -1,4 +1,4 @@
-//! The operations that leave a data directory unchanged.
+//! Saves, verifies and lists backups without changing the data directory.
 
 use std::{
     path::Path,
@@ -8,35 +8,44 @@ use std::{
 use mosaik_proto::time::UnixMillis;
 
 use super::{
+    dir_reader::{self, Source},
     error::Error,
     file::{self, Writer},
     manifest::{GroupInfo, Manifest, Phase, Progress},
-    source::{self, Source},
 };
-use crate::home;
+use crate::shared::data_dir;
 
-/// Writes a backup of the data directory `dir` to `file`. The node may be running.
+/// Writes a backup of the data directory `dir` to `file`, and blocks until it is durable. The node
+/// may be running.
 ///
 /// The backup holds everything that was in the member's logs when the call began, including writes
 /// that were not acknowledged yet. A follower may lag behind its cluster;
 /// [`Network::backup`](crate::Network::backup) lets it catch up first.
 ///
-/// The file appears atomically and is readable only by its owner. An earlier backup at that path is replaced.
+/// The file appears atomically and is readable only by its owner. An earlier backup at that path is
+/// replaced.
+///
+/// ```no_run
+/// # use mosaik_driver::backup;
+/// let manifest = backup::save("data", "monday.backup", |_| {})?;
+/// println!("saved {} groups in {} bytes", manifest.groups.len(), manifest.bytes);
+/// # Ok::<(), backup::Error>(())
+/// ```
 ///
 /// # Errors
-/// [`Error::NoGroups`] if there is nothing to back up, [`Error::Store`] if a group's storage is damaged,
-/// and [`Error::NotABackup`] if `file` exists and is something else.
+/// [`Error::NoGroups`] if there is nothing to back up, [`Error::Store`] if a group's storage is
+/// corrupt, and [`Error::NotABackup`] if `file` exists and is something else.
 pub fn save(
     dir: impl AsRef<Path>,
     file: impl AsRef<Path>,
     mut progress: impl FnMut(Progress),
 ) -> Result<Manifest, Error> {
     let dir = dir.as_ref();
-    let (created, peer, sources) = (now(), home::peer(dir), Source::all(dir)?);
+    let (created, peer, sources) = (now(), data_dir::peer(dir), Source::all(dir)?);
     let mut writer = Writer::create(file.as_ref(), created, peer)?;
     let groups =
-        source::read(&sources, Phase::Saving, &mut progress, &mut |item| writer.item(&item))?;
-    if groups.iter().all(|group| group.lineage.is_none()) {
+        dir_reader::read(&sources, Phase::Saving, &mut progress, &mut |item| writer.item(&item))?;
+    if groups.iter().all(|group| group.lineage.is_none() && !group.eventual) {
         return Err(Error::NoGroups { dir: dir.to_owned() });
     }
     Ok(Manifest { created, peer, groups, bytes: writer.finish()? })
@@ -56,7 +65,7 @@ pub fn verify(
 /// Describes the groups in a data directory, ordered by id. The node may be running.
 ///
 /// # Errors
-/// [`Error::Io`] if the directory cannot be read, and [`Error::Store`] if a group's log is damaged.
+/// [`Error::Io`] if the directory cannot be read, and [`Error::Store`] if a group's log is corrupt.
 pub fn list(dir: impl AsRef<Path>) -> Result<Vec<GroupInfo>, Error> {
     let mut groups = Vec::new();
     for source in Source::all(dir.as_ref())? {

@@ -15,7 +15,7 @@ use mosaik_proto::time::{Instant, Now, UnixMillis};
 
 use crate::runtime::{Machines, Runtime, Timer};
 
-/// The bench's control over the runtime of one node.
+/// The wall-clock offset and task count of one node, shared between its runtime and the bench.
 #[derive(Debug, Default)]
 pub(super) struct Handles {
     ahead_ms: AtomicI64,
@@ -76,7 +76,7 @@ impl<R: Runtime> Runtime for BenchRuntime<R> {
     }
 }
 
-/// A timer of the runtime under test.
+/// Wraps a timer of the runtime under test.
 #[derive(Debug)]
 pub struct BenchTimer<T>(T);
 

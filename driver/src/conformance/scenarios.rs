@@ -1,39 +1,40 @@
-//! The scenarios. Each is an `async fn` over a [`Bench`]; its name begins with its rule.
+//! The conformance scenarios. Each is an `async fn` that takes a [`Bench`] and is named after the
+//! rule of the specification that it checks.
 
 mod cancel;
+mod derived_ids;
+mod diagnostics;
 mod discovery;
-mod ends;
 mod groups;
 mod links;
-mod many;
-mod namesakes;
+mod many_streams;
+mod shutdown;
 mod streams;
-mod why;
 mod workers;
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use mosaik_proto::ids::StreamId;
 
 pub use self::{
     cancel::str_04_given_up_anywhere,
+    derived_ids::str_22_one_struct_in_two_programs,
+    diagnostics::{str_23_why_a_group_has_nobody, str_23_why_a_stream_has_nobody},
     discovery::{disc_12_sync, disc_31_a_lost_peer_comes_back, disc_35_departure},
-    ends::{
-        link_12_dropped_networks, node_02_shutdown_with_work_in_flight, str_13_a_thousand_handles,
-        str_27_what_was_accepted_arrives,
-    },
     groups::{
         grp_24_shutdown_with_calls_in_flight, grp_30_commands_of_all_members,
         grp_58_a_heartbeat_of_zero, raft_04_a_leader_is_cut_off,
     },
     links::{link_01_another_network, link_02_connect, link_04_simultaneous_dial, link_14_refuse},
-    many::link_10_more_than_a_thousand_streams,
-    namesakes::str_22_one_struct_in_two_programs,
+    many_streams::link_10_more_than_a_thousand_streams,
+    shutdown::{
+        link_12_dropped_networks, node_02_shutdown_with_work_in_flight, str_13_a_thousand_handles,
+        str_27_what_was_accepted_arrives,
+    },
     streams::{
         str_05_back_pressure, str_09_reconnect_and_resume, str_10_predicates, str_11_clock_jump,
         str_13_accepted_items_outlive_the_producer,
     },
-    why::{str_23_why_a_group_has_nobody, str_23_why_a_stream_has_nobody},
     workers::{
         str_29_each_item_goes_to_one_worker, str_31_a_lost_link_costs_no_work,
         str_35_a_hung_worker_loses_its_jobs,
@@ -54,18 +55,30 @@ pub(super) fn numbers() -> StreamDef<u64> {
     StreamDef::with_stream_id(StreamId::hash(b"numbers"))
 }
 
-/// Has both nodes learn of each other, over a link that `a` dials.
-pub(super) async fn meet<H: Harness>(bench: &Bench<H>, a: &Network, b: &Network) {
-    let met = bench.soon(a.discovery().sync_with(b.local().addr())).await;
-    assert_eq!(met, Ok(()), "two nodes meet");
+/// Creates a producer of [`numbers`] with the default settings.
+fn produce(node: &Network) -> Producer<u64> {
+    node.streams().producer_of(numbers()).build().expect("the stream has no producer yet")
 }
 
-/// True if `a` knows `b`, by a signed entry.
+/// Starts the nodes "a" and "b", and connects the first to the second.
+async fn pair<H: Harness>(bench: &Bench<H>) -> (Network, Network) {
+    let (a, b) = (bench.node("a"), bench.node("b"));
+    connect(bench, &a, &b).await;
+    (a, b)
+}
+
+/// Connects `a` to `b` and synchronizes their catalogs.
+pub(super) async fn connect<H: Harness>(bench: &Bench<H>, a: &Network, b: &Network) {
+    let met = bench.soon(a.discovery().sync_with(b.local().addr())).await;
+    assert_eq!(met, Ok(()), "catalog sync failed");
+}
+
+/// Returns true if the catalog of `a` contains a signed entry for `b`.
 pub(super) fn knows(a: &Network, b: &Network) -> bool {
     a.discovery().catalog().get_signed(&b.local().id()).is_some()
 }
 
-/// A producer and a consumer of [`numbers`] that are connected.
+/// Waits until the producer and the consumer both have a subscription.
 pub(super) async fn subscribed<H: Harness>(
     bench: &Bench<H>,
     producer: &Producer<u64>,
@@ -75,7 +88,14 @@ pub(super) async fn subscribed<H: Harness>(
     bench.soon(consumer.when().subscribed()).await;
 }
 
-/// Takes this many items and returns them.
+/// Sends the items in order, and waits until the producer has accepted each.
+async fn send_all<H: Harness>(bench: &Bench<H>, producer: &Producer<u64>, items: Range<u64>) {
+    for item in items {
+        bench.soon(producer.send(item)).await.expect("the producer accepts the item");
+    }
+}
+
+/// Receives `items` items from the consumer.
 pub(super) async fn take<H: Harness>(
     bench: &Bench<H>,
     consumer: &mut Consumer<u64>,
@@ -88,8 +108,7 @@ pub(super) async fn take<H: Harness>(
     taken
 }
 
-/// Sends until the producer has been full for a second at a stretch, and returns how many items
-/// that took.
+/// Sends until the producer's buffer has stayed full for one second. Returns the number sent.
 async fn fill<H: Harness>(bench: &Bench<H>, producer: &Producer<u64>) -> u64 {
     let (mut sent, mut full) = (0, 0);
     while full < 100 {
@@ -99,9 +118,9 @@ async fn fill<H: Harness>(bench: &Bench<H>, producer: &Producer<u64>) -> u64 {
                 full += 1;
                 bench.sleep(Duration::from_millis(10)).await;
             }
-            Err(error) => panic!("back-pressure is no failure: {error}"),
+            Err(error) => panic!("expected backpressure, got an error: {error}"),
         }
-        assert!(sent < 200_000, "{sent} items and no end");
+        assert!(sent < 200_000, "no backpressure after {sent} items");
     }
     sent
 }

@@ -1,9 +1,8 @@
-//! Scripts whose protocol is the same on every runtime (NODE-03): the same inputs, one after the
-//! other, give the same actions.
+//! Golden tests: the same inputs must produce the same actions on every runtime (NODE-03).
 //!
-//! Each script observes one node and compares the transcript of its actions with the text in
-//! `driver/src/conformance/transcripts`. With `REWRITE=1` in the environment that text is written
-//! instead; look at the difference.
+//! Each script records the actions of one node and compares them with a file in
+//! `driver/src/conformance/transcripts`. Set `REWRITE=1` to regenerate the files, then review the
+//! diff.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -11,15 +10,15 @@ use mosaik_proto::{Digest, ids::Tag};
 
 use super::{
     Bench, Harness, NodeOptions,
-    scenarios::{knows, meet, numbers, subscribed, take},
+    scenarios::{connect, knows, numbers, subscribed, take},
     transcript::Transcript,
 };
 use crate::{Network, streams::producer::Producer};
 
-/// Checks in a row that must find nothing new before a script takes the next step.
-const LOOKS: usize = 60;
+/// The number of consecutive polls without a new action after which the nodes count as idle.
+const IDLE_POLLS: usize = 60;
 
-/// The observed node, and another one.
+/// The two nodes of a script: the one that is observed, and its peer.
 struct Stage<H: Harness> {
     bench: Bench<H>,
     transcripts: [Arc<Transcript>; 2],
@@ -40,17 +39,17 @@ impl<H: Harness> Stage<H> {
         Self { bench, transcripts, me, other }
     }
 
-    /// Two nodes that know each other.
-    async fn met(bench: Bench<H>) -> Self {
+    /// Starts two nodes and synchronizes their catalogs.
+    async fn connected(bench: Bench<H>) -> Self {
         let stage = Self::new(bench, false);
         stage.step("start").await;
-        meet(&stage.bench, &stage.me, &stage.other).await;
+        connect(&stage.bench, &stage.me, &stage.other).await;
         stage.bench.until(|| knows(&stage.other, &stage.me)).await;
         stage.step("met").await;
         stage
     }
 
-    /// Waits until nothing is under way any more, and begins a part of the text.
+    /// Waits until both nodes are idle, then starts a new section of the transcript.
     async fn step(&self, name: &str) {
         let lines = || self.transcripts.each_ref().map(|each| each.lines());
         let (mut before, mut looks) = (lines(), 0);
@@ -58,14 +57,13 @@ impl<H: Harness> Stage<H> {
             let now = lines();
             looks = if now == before { looks + 1 } else { 0 };
             before = now;
-            looks > LOOKS
+            looks > IDLE_POLLS
         };
         self.bench.until(quiet).await;
         self.transcripts.iter().for_each(|each| each.part(name));
     }
 
-    /// Runs a whole subscription to a new producer: more items than the window holds, one after the
-    /// other.
+    /// Subscribes to the producer, transfers more items than fit in the window, and unsubscribes.
     async fn subscription(&self, producer: &Producer<u64>, consumes: &Network) {
         self.step("produced").await;
         let mut consumer =
@@ -87,12 +85,16 @@ impl<H: Harness> Stage<H> {
         let text = self.transcripts[0].text();
         if std::env::var_os("REWRITE").is_some() {
             let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/conformance/transcripts");
-            fs::write(folder.join(name).with_extension("txt"), text).expect("a text is written");
+            fs::write(folder.join(name).with_extension("txt"), text)
+                .expect("the transcript file is writable");
             return;
         }
         let mut lines = text.lines().zip(expected.lines()).enumerate();
         if let Some((at, (is, should))) = lines.find(|(_, (is, should))| is != should) {
-            panic!("{name}.txt:{}: `{is}` instead of `{should}`; in all:\n{text}", at + 1);
+            panic!(
+                "{name}.txt:{}: found `{is}`, expected `{should}`; full transcript:\n{text}",
+                at + 1
+            );
         }
         assert_eq!(text.lines().count(), expected.lines().count(), "{name}.txt:\n{text}");
     }
@@ -104,35 +106,40 @@ macro_rules! compare {
     };
 }
 
-/// LINK-02, DISC-10: a hello and a sync.
+/// LINK-02, DISC-10: the transcript of a handshake followed by a catalog sync.
 pub async fn script_connect<H: Harness>(bench: Bench<H>) {
-    compare!(Stage::met(bench).await, "connect");
+    compare!(Stage::connected(bench).await, "connect");
 }
 
-/// LINK-01, DISC-14: a node of another network is refused as such, in whichever order the ends of
-/// link and channel arrive.
+/// LINK-01, DISC-14: a node of a different network is rejected for that reason, whether the
+/// connection or the channel closes first.
 pub async fn script_foreign<H: Harness>(bench: Bench<H>) {
     let stage = Stage::new(bench, true);
     stage.step("start").await;
-    meet(&stage.bench, &stage.me, &stage.other).await;
-    compare!(stage, "foreign");
+    connect(&stage.bench, &stage.me, &stage.other).await;
+    compare!(stage, "other_network");
 }
 
-/// DISC-20: news of later changes at either node.
+/// DISC-20: the transcript of gossip updates after each node changes its tags.
 pub async fn script_news<H: Harness>(bench: Bench<H>) {
-    let stage = Stage::met(bench).await;
-    stage.me.discovery().add_tags(Tag::hash(b"mine")).expect("room for a tag");
+    let stage = Stage::connected(bench).await;
+    stage.me.discovery().add_tags(Tag::hash(b"mine")).expect("the tag fits");
     stage.step("my tag").await;
-    stage.other.discovery().add_tags(Tag::hash(b"other")).expect("room for a tag");
+    stage.other.discovery().add_tags(Tag::hash(b"other")).expect("the tag fits");
     stage.step("its tag").await;
-    meet(&stage.bench, &stage.me, &stage.other).await;
-    compare!(stage, "news");
+    connect(&stage.bench, &stage.me, &stage.other).await;
+    compare!(stage, "gossip");
 }
 
 /// STR-03, STR-05, STR-13: a subscription as its consumer sees it.
 pub async fn script_consume<H: Harness>(bench: Bench<H>) {
-    let stage = Stage::met(bench).await;
-    let producer = stage.other.streams().producer_of(numbers()).build().expect("the only one");
+    let stage = Stage::connected(bench).await;
+    let producer = stage
+        .other
+        .streams()
+        .producer_of(numbers())
+        .build()
+        .expect("the stream has no producer yet");
     stage.subscription(&producer, &stage.me).await;
     stage.step("not produced").await;
     drop(producer);
@@ -141,23 +148,24 @@ pub async fn script_consume<H: Harness>(bench: Bench<H>) {
 
 /// STR-03, STR-05, STR-13: a subscription as its producer sees it.
 pub async fn script_produce<H: Harness>(bench: Bench<H>) {
-    let stage = Stage::met(bench).await;
-    let producer = stage.me.streams().producer_of(numbers()).build().expect("the only one");
+    let stage = Stage::connected(bench).await;
+    let producer =
+        stage.me.streams().producer_of(numbers()).build().expect("the stream has no producer yet");
     stage.subscription(&producer, &stage.other).await;
     compare!(stage, "produce");
 }
 
-/// DISC-35: the other node leaves.
+/// DISC-35: the transcript of the observed node when its peer shuts down.
 pub async fn script_departure<H: Harness>(bench: Bench<H>) {
-    let stage = Stage::met(bench).await;
+    let stage = Stage::connected(bench).await;
     stage.bench.soon(stage.other.shutdown()).await;
     stage.bench.until(|| !knows(&stage.me, &stage.other)).await;
     compare!(stage, "departure");
 }
 
-/// NODE-02: the observed node leaves.
+/// NODE-02: the transcript of the observed node's own shutdown.
 pub async fn script_shutdown<H: Harness>(bench: Bench<H>) {
-    let stage = Stage::met(bench).await;
+    let stage = Stage::connected(bench).await;
     stage.bench.soon(stage.me.shutdown()).await;
     stage.bench.until(|| !knows(&stage.other, &stage.me)).await;
     compare!(stage, "shutdown");

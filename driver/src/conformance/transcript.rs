@@ -1,5 +1,5 @@
-//! The actions of a node as a text that is the same on every runtime: without times, addresses and
-//! measurements, with ids numbered in the order in which they appear.
+//! Renders a node's actions as text that is identical on every runtime. Times, addresses and
+//! measurements are omitted, and ids are numbered in order of appearance.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::Mutex};
 
@@ -14,12 +14,12 @@ use mosaik_proto::{
 };
 
 use super::Tap;
-use crate::sync::cell::lock;
+use crate::sync::watch::lock;
 
-/// Bytes in front of a frame's payload: its kind, and the length.
+/// The size of a frame header (kind and length), in bytes.
 const HEADER: usize = 5;
 
-/// Writes down the actions of a node.
+/// A tap that records the actions of a node as text.
 #[derive(Debug, Default)]
 pub(super) struct Transcript(Mutex<State>);
 
@@ -32,7 +32,7 @@ struct State {
     channels: BTreeMap<ChannelId, Channel>,
 }
 
-/// Bytes that were written to a channel and are no whole frame yet.
+/// A channel's number in the transcript, and its bytes that do not yet form a complete frame.
 #[derive(Debug)]
 struct Channel {
     name: usize,
@@ -42,12 +42,12 @@ struct Channel {
 }
 
 impl Transcript {
-    /// Number of lines so far, which shows whether something happened.
+    /// Returns the number of recorded lines, which callers use to detect activity.
     pub(super) fn lines(&self) -> usize {
         lock(&self.0).lines
     }
 
-    /// Begins a part of the text.
+    /// Starts a new section of the transcript.
     pub(super) fn part(&self, name: &str) {
         lock(&self.0).put(format_args!("# {name}"));
     }
@@ -115,7 +115,7 @@ impl State {
             Action::Catalog(change) => self.catalog(change),
             Action::Streams(change) => self.streams(change),
             Action::CountLinks(counter) => self.put(format_args!("count {counter:?}")),
-            // Measurements are left out: they say when and how much.
+            // Measurements are omitted because they depend on timing.
             _ => {}
         }
     }
@@ -163,7 +163,7 @@ impl State {
         }
     }
 
-    /// Notes the frames that begin in these bytes, however the bytes are cut.
+    /// Records each frame that these bytes complete, regardless of how writes are split.
     fn write(&mut self, id: ChannelId, bytes: &[u8]) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let name = channel.name;

@@ -1,4 +1,4 @@
-//! An encoding for types that change.
+//! [`Cbor`], a self-describing encoding for types that evolve.
 
 use std::{
     fmt,
@@ -12,16 +12,15 @@ use serde::{
     ser::Error as _,
 };
 
-use super::shape;
+use super::schema_probe;
 
-/// A value that is written with the names of its fields (CBOR, RFC 8949), so that programs with different
-/// versions of its type read each other.
+/// A wrapper that encodes a value with its field names (CBOR, RFC 8949), so that programs with
+/// different versions of the type can read each other's values.
 ///
-/// A value can be an item, a command, or a field of either. A reader skips fields that it does not
-/// know and takes `#[serde(default)]` for those that are missing; attributes like
-/// `skip_serializing_if`, `flatten` and `untagged`, and types like `serde_json::Value`, work. The
-/// names cost some bytes and some time for each value. Both ends have to say `Cbor<T>`: its
-/// encoding differs from that of `T`.
+/// It can wrap a stream item, a command, or a field of either. A reader skips unknown fields and
+/// uses `#[serde(default)]` for missing ones. Attributes such as `skip_serializing_if`, `flatten`
+/// and `untagged` work, as does `serde_json::Value`. The names cost some bytes and time per value.
+/// Both ends must use `Cbor<T>`, because its encoding differs from that of `T`.
 ///
 /// ```
 /// use mosaik_driver::Cbor;
@@ -35,13 +34,13 @@ use super::shape;
 /// }
 ///
 /// let reading = Cbor(Reading { value: 21.5, unit: None });
-/// assert_eq!(reading.value, 21.5); // it can be used like what is in it
+/// assert_eq!(reading.value, 21.5); // `Cbor<T>` dereferences to `T`
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cbor<T>(pub T);
 
 impl<T> Cbor<T> {
-    /// The value.
+    /// Returns the wrapped value.
     pub fn into_inner(self) -> T {
         self.0
     }
@@ -67,7 +66,7 @@ impl<T> DerefMut for Cbor<T> {
     }
 }
 
-/// Serializes to bytes; in formats for people to the value itself.
+/// Serializes as CBOR bytes, or as the plain value in human-readable formats.
 impl<T: Serialize> Serialize for Cbor<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
@@ -84,19 +83,19 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
         if deserializer.is_human_readable() {
             return T::deserialize(deserializer).map(Self);
         }
-        if shape::is_probe::<D>() {
+        if schema_probe::is_probe::<D>() {
             return deserializer
-                .deserialize_newtype_struct(shape::CBOR, Inside(PhantomData))
+                .deserialize_newtype_struct(schema_probe::CBOR, CborVisitor(PhantomData))
                 .map(Self);
         }
-        deserializer.deserialize_bytes(Inside(PhantomData)).map(Self)
+        deserializer.deserialize_bytes(CborVisitor(PhantomData)).map(Self)
     }
 }
 
-/// Reads a value from its bytes.
-struct Inside<T>(PhantomData<T>);
+/// The visitor that decodes a value from its CBOR bytes.
+struct CborVisitor<T>(PhantomData<T>);
 
-impl<'de, T: DeserializeOwned> Visitor<'de> for Inside<T> {
+impl<'de, T: DeserializeOwned> Visitor<'de> for CborVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,10 +104,14 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for Inside<T> {
 
     fn visit_bytes<E: serde::de::Error>(self, mut bytes: &[u8]) -> Result<T, E> {
         let value = ciborium::from_reader(&mut bytes).map_err(E::custom)?;
-        if bytes.is_empty() { Ok(value) } else { Err(E::custom("bytes behind the value")) }
+        if bytes.is_empty() {
+            Ok(value)
+        } else {
+            Err(E::custom("trailing bytes after the CBOR value"))
+        }
     }
 
-    /// Lets a schema describe the content.
+    /// Lets the schema probe descend into the wrapped type.
     fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
         T::deserialize(content)
     }
@@ -160,21 +163,21 @@ mod tests {
         assert_eq!(read(&newer), Ok(newer));
     }
 
-    /// A field written by name may change inside a value that is written without names.
+    /// A `Cbor` field may change its type inside a value that is encoded with postcard.
     #[test]
-    fn a_field_may_change_alone() {
+    fn a_cbor_field_may_change_inside_a_postcard_value() {
         let old = (1u8, Cbor(Old { id: 7, name: "n".into() }), 2u8);
         let (one, new, two): (u8, Cbor<New>, u8) = read(&old).unwrap();
         assert_eq!((one, new.id, two), (1, 7, 2));
     }
 
     #[test]
-    fn what_is_no_value_is_refused() {
+    fn invalid_cbor_is_rejected() {
         let mut bytes = Cbor(5u8).encode().unwrap().to_vec();
         assert_eq!(Cbor::<u8>::decode(&bytes), Ok(Cbor(5)));
         bytes[0] += 1;
         bytes.push(0);
-        assert!(Cbor::<u8>::decode(&bytes).is_err(), "a byte behind the value");
+        assert!(Cbor::<u8>::decode(&bytes).is_err(), "a trailing byte is an error");
         assert!(Cbor::<Old>::decode(&[0]).is_err());
         assert!(
             Cbor::<Vec<u64>>::decode(&[9, 0x9b, 255, 255, 255, 255, 255, 255, 255, 255]).is_err()

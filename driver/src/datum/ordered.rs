@@ -1,18 +1,18 @@
-//! An encoding whose bytes have the order of the values, for keys that are kept in order.
+//! An order-preserving encoding for sorted keys: the bytes compare like the values.
 //!
 //! | value | bytes |
 //! |---|---|
-//! | `bool`, unsigned, `char` | as wide as the type, the highest byte first |
+//! | `bool`, unsigned, `char` | fixed width, big-endian |
 //! | signed | the same, with the sign bit flipped |
-//! | floating point | the same; of a negative number all bits are flipped |
-//! | text, bytes | as they are; a zero is followed by `FF`; in the end `00 01` |
+//! | floating point | the same; all bits are flipped for a negative number |
+//! | string, bytes | unchanged, with `00` escaped as `00 FF` and terminated by `00 01` |
 //! | `Option` | `00`, or `01` and the value |
-//! | sequence | `01` before each element, `00` in the end |
-//! | tuple, struct, array | its parts |
-//! | enum | the number of the variant in four bytes, and its content |
+//! | sequence | `01` before each element, terminated by `00` |
+//! | tuple, struct, array | the fields in order |
+//! | enum | the variant index in four bytes, then its fields |
 //!
-//! Structs and enums have this order if theirs is derived. A map has no order and is refused. What does not say which type
-//! it is (`#[serde(untagged)]`) cannot be read back.
+//! This matches the derived `Ord` of structs and enums. Maps are rejected. The encoding is not
+//! self-describing, so `#[serde(untagged)]` types cannot be decoded.
 
 mod read;
 mod write;
@@ -21,13 +21,13 @@ use std::fmt;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The value has no such encoding, or bytes are none.
+/// The value has no order-preserving encoding, or the bytes are not a valid one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unordered;
 
 impl fmt::Display for Unordered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("it has no order")
+        f.write_str("the value has no order-preserving encoding")
     }
 }
 
@@ -45,9 +45,9 @@ impl serde::de::Error for Unordered {
     }
 }
 
-/// Ends a text. Nothing that goes on there is smaller.
+/// The terminator of a string. It sorts before any continuation of the string.
 const END: [u8; 2] = [0, 1];
-/// A zero inside a text.
+/// The escape sequence for a zero byte in a string.
 const ZERO: [u8; 2] = [0, 0xFF];
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Unordered> {
@@ -109,7 +109,7 @@ mod tests {
             same_order(&(a.2.clone(), a.1, a.0 == b.0), &(b.2, b.1, true));
         }
 
-        /// Bytes of others are no reason to fail.
+        /// Arbitrary input never causes a panic, and whatever decodes is canonical.
         #[test]
         fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(0_u8..4, 0..40)) {
             if let Ok(value) = decode::<(Part, Vec<Part>)>(&bytes) {

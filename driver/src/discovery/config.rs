@@ -7,27 +7,27 @@ use mosaik_proto::{
     ids::Tag,
 };
 
-use crate::one_or_many::OneOrMany;
+use crate::shared::one_or_many::OneOrMany;
 
-/// A value of the configuration makes no sense. Nothing was started.
+/// An invalid discovery setting. The node was not started.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum ConfigError {
-    /// This period must be longer than zero.
-    #[error("{0} must be longer than zero")]
+    /// The named duration is zero but must be positive.
+    #[error("{0} must be greater than zero")]
     Zero(&'static str),
-    /// The jitter must be a number from 0 to 1.
+    /// The announce jitter is not between 0 and 1.
     #[error("the announce jitter must be a number from 0 to 1, not {0}")]
     Jitter(f32),
 }
 
-/// Configures discovery: `discovery::Config::builder()`.
+/// A builder for the discovery configuration, created by `discovery::Config::builder()`.
 #[derive(Clone, Debug)]
 pub struct ConfigBuilder {
     pub(crate) core: Config,
     pub(crate) tags: Vec<Tag>,
     pub(crate) events_backlog: usize,
     jitter: f32,
-    /// True if the program has said whether to look at once.
+    /// True if the application has set `with_local_discovery` explicitly.
     local_told: bool,
 }
 
@@ -44,66 +44,68 @@ impl Default for ConfigBuilder {
 }
 
 impl ConfigBuilder {
-    /// Labels that the node gives itself, besides those of earlier calls.
+    /// Adds tags to the node's entry.
     #[must_use]
     pub fn with_tags<V>(mut self, tags: impl OneOrMany<Tag, V>) -> Self {
         self.tags.extend(tags.into_items());
         self
     }
 
-    /// Peers to begin with, by id or by address, besides those of earlier calls. They are tried
-    /// from the first moment and never forgotten.
+    /// Adds bootstrap peers (seeds), by id or by address. They are dialled at startup and never
+    /// forgotten.
     #[must_use]
     pub fn with_bootstrap<V>(mut self, peers: impl OneOrMany<EndpointAddr, V>) -> Self {
         self.core.bootstrap.extend(peers.into_items());
         self
     }
 
-    /// A peer whose entry did not advance for this long leaves. Default: liveness decides.
+    /// Removes a peer whose entry has not been updated for this long. By default, only the failure
+    /// detector removes peers.
     #[must_use]
     pub const fn with_purge_after(mut self, after: Duration) -> Self {
         self.core.purge_after = Some(after);
         self
     }
 
-    /// Sign and announce the own entry anew at this period. Default: only when it changes.
+    /// Signs and announces the node's entry again at this interval. By default, it is announced
+    /// only when it changes.
     #[must_use]
     pub const fn with_announce_interval(mut self, interval: Duration) -> Self {
         self.core.announce_interval = Some(interval);
         self
     }
 
-    /// How much the announce interval varies, as a part of itself from 0 to 1. Default: 0.5.
+    /// Sets the random variation of the announce interval, as a fraction from 0 to 1. Default: 0.5.
     #[must_use]
     pub const fn with_announce_jitter(mut self, jitter: f32) -> Self {
         self.jitter = jitter;
         self
     }
 
-    /// Entries dated further ahead than this are refused. Default: 50 s.
+    /// Rejects entries whose timestamp is further in the future than this. Default: 50 s.
     #[must_use]
     pub const fn with_max_time_drift(mut self, drift: Duration) -> Self {
         self.core.max_time_drift = Some(drift);
         self
     }
 
-    /// Hide peers whose round-trip time is known to be above this.
+    /// Hides peers from the catalog whose round-trip time is known to exceed `rtt`.
     #[must_use]
     pub const fn with_max_rtt(mut self, rtt: Duration) -> Self {
         self.core.max_rtt = Some(rtt);
         self
     }
 
-    /// Events kept for slow receivers, from 1 up. Default: 100.
+    /// Sets how many events are buffered for slow receivers, at least 1. Default: 100.
     #[must_use]
     pub const fn with_events_backlog(mut self, events: usize) -> Self {
         self.events_backlog = if events == 0 { 1 } else { events };
         self
     }
 
-    /// Look for peers on this host at once; otherwise a node does so when the program opens a group
-    /// or collection, serves a function or waits for peers, or after 8 s alone.
-    /// Default: only with a data directory.
+    /// Sets whether the node searches for local peers at startup. Otherwise it searches once the
+    /// application opens a group or collection, serves a function or waits for peers, or after 8 s
+    /// without peers. By default, only a node with a data directory searches at startup.
     #[must_use]
     pub const fn with_local_discovery(mut self, yes: bool) -> Self {
         self.core.local_discovery = yes;
@@ -111,19 +113,19 @@ impl ConfigBuilder {
         self
     }
 
-    /// Looks at once, unless the program said otherwise.
-    pub(crate) const fn look_at_once(&mut self) {
+    /// Enables the search at startup, unless the application has set it explicitly.
+    pub(crate) const fn search_at_start(&mut self) {
         self.core.local_discovery |= !self.local_told;
     }
 
-    /// Never look for peers: only those that are named are dialled.
+    /// Disables automatic peer search. Only explicitly given peers are dialled.
     #[must_use]
     pub const fn no_auto_bootstrap(mut self) -> Self {
         self.core.no_automatic_bootstrap = true;
         self
     }
 
-    /// Accepted for programs that switch the Mainline DHT off, which is off unless asked for.
+    /// Does nothing, because the Mainline DHT is disabled by default. Provided for compatibility.
     #[must_use]
     pub const fn no_dht_bootstrap(self) -> Self {
         self

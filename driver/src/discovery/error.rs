@@ -2,23 +2,26 @@
 
 use mosaik_proto::discovery::{CommandError, EntryError};
 
-/// The reason why discovery could not do what it was asked for.
+/// The error of a discovery operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The peer did not answer in time. Nothing changed; trying again may help.
+    /// The peer did not respond in time. Nothing changed, and the call can be retried.
     #[error("the peer could not be reached in time")]
     Unreachable,
-    /// The link ended during the exchange. Some entries may have been merged; try again.
-    #[error("the link to the peer ended during the exchange")]
+    /// The connection was lost during the exchange. Some entries may have been merged, and the call
+    /// can be retried.
+    #[error(
+        "the connection to the peer was lost during the catalog exchange; the call can be retried"
+    )]
     LinkLost,
-    /// The network is shutting down or has ended.
+    /// The network is shutting down or has shut down.
     #[error("the network has shut down")]
     ShuttingDown,
-    /// Too many requests wait already. Nothing changed; try again later.
-    #[error("too many requests are waiting")]
+    /// Too many requests are pending. Nothing changed, and the call can be retried later.
+    #[error("too many discovery requests are pending; retry later")]
     Busy,
-    /// The change would break a limit of the entry. Nothing changed.
+    /// The change would exceed a size limit of the node's entry. Nothing changed.
     #[error(transparent)]
     Entry(#[from] EntryError),
 }

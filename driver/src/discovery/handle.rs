@@ -1,4 +1,4 @@
-//! `network.discovery()`: the catalog of peers, and our own entry.
+//! The [`Discovery`] handle, which reads the peer catalog and edits this node's entry.
 
 use std::{
     future::Future,
@@ -15,64 +15,74 @@ use mosaik_proto::{
     tickets::Ticket,
 };
 
-use super::{catalog::Catalog, error::Error, event::Event};
+use super::error::Error;
 use crate::{
-    one_or_many::OneOrMany,
-    shared::Shared,
+    shared::{Shared, catalog::Catalog, catalog_event::Event, one_or_many::OneOrMany},
     sync::{broadcast::Events, reply::Reply},
 };
 
-/// The catalog of peers, and our own entry. Get it from `network.discovery()`.
+/// A handle for reading the peer catalog and editing this node's entry, returned by
+/// `network.discovery()`.
 ///
-/// Changes of our own entry take effect, signed, before the call returns.
+/// Changes to the entry are signed and visible locally before the call returns. Peers learn of them
+/// through gossip.
 #[derive(Clone, Debug)]
 pub struct Discovery {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// Warns of port 0, which mostly comes from a configuration, where it stands for a free port.
-fn warn_of_port(peer: &EndpointAddr) {
+/// Warns about an address with port 0, which was probably copied from a listen address.
+fn warn_if_port_zero(peer: &EndpointAddr) {
     if let Some(addr) = peer.undialable() {
-        tracing::warn!(peer = %peer.id, %addr, "port 0 cannot be dialled: it is left out");
+        tracing::warn!(peer = %peer.id, %addr, "ignoring a peer address with port 0, which cannot be dialled");
     }
 }
 
 impl Discovery {
-    /// Keeps in touch with peers, by id or by address. Resolves when the requests are under way,
-    /// not when the peers are connected; never fails.
+    /// Adds peers to connect to, by id or by address.
+    ///
+    /// Resolves when the node has accepted the request, not when the peers are connected, and never
+    /// fails. Use [`sync_with`](Self::sync_with) to wait for a peer.
     pub async fn dial<V>(&self, peers: impl OneOrMany<EndpointAddr, V>) {
         let peers: Vec<_> = peers.into_items().collect();
-        peers.iter().for_each(warn_of_port);
-        // When the network has ended, nobody is left to dial.
+        peers.iter().for_each(warn_if_port_zero);
+        // This only fails after shutdown, when there is nothing left to do.
         let _ = self.shared.request(Command::Dial(peers)).await;
     }
 
-    /// Exchanges catalogs with a peer. When the future resolves, both catalogs hold the other's
-    /// entry as of the call. The exchange starts with the call, not with the first poll. With a
-    /// peer of another network it ends with `Ok`, and neither side learns anything.
+    /// Exchanges catalogs with a peer, connecting to it if necessary.
+    ///
+    /// When the future resolves, each catalog holds the other node's entry as of the call. If the
+    /// peer belongs to a different network, the result is `Ok` and no entries are exchanged.
+    ///
+    /// # Cancel safety
+    /// The exchange starts with this call, not with the first poll. Dropping the future cancels it,
+    /// though some entries may already have been merged.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::LinkLost`], [`Error::Busy`], [`Error::ShuttingDown`].
+    /// [`Error::Unreachable`] if the peer does not respond in time, [`Error::LinkLost`] if the
+    /// connection is lost, [`Error::Busy`] if too many requests are pending, and
+    /// [`Error::ShuttingDown`] after shutdown has begun.
     pub fn sync_with(&self, peer: impl Into<EndpointAddr>) -> SyncWith {
         let shared = Arc::clone(&self.shared);
         let peer = peer.into();
-        warn_of_port(&peer);
+        warn_if_port_zero(&peer);
         SyncWith { reply: shared.request(Command::SyncWith(peer)), shared }
     }
 
-    /// Our own entry.
+    /// Returns this node's signed entry.
     #[must_use]
     pub fn me(&self) -> SignedPeerEntry {
         self.shared.me()
     }
 
-    /// The peers of this moment.
+    /// Returns a snapshot of the currently known peers.
     #[must_use]
     pub fn catalog(&self) -> Catalog {
         self.shared.catalog()
     }
 
-    /// Resolves with the catalog as soon as it differs from that at the call. Cancel safe.
+    /// Resolves with a new snapshot as soon as the catalog changes after this call. Cancel safe.
     pub fn catalog_changed(&self) -> impl Future<Output = Catalog> + Send + Sync + 'static + use<> {
         let shared = Arc::clone(&self.shared);
         shared.me();
@@ -83,101 +93,102 @@ impl Discovery {
         }
     }
 
-    /// The events from now on.
+    /// Subscribes to future changes of the catalog.
     #[must_use]
     pub fn events(&self) -> Events<Event> {
         self.shared.catalog.events.subscribe()
     }
 
-    /// Merges an entry that the application got in another way. True if it is new or newer, and
-    /// shown at once.
+    /// Merges a signed entry that the application obtained out of band. Returns true if the entry
+    /// is valid and newer than the known one, in which case the catalog contains it immediately.
     pub fn feed(&self, entry: SignedPeerEntry) -> bool {
         let taken = self.shared.catalog.feed(&entry);
         if taken {
-            let _ = self.shared.tell(Command::Feed(entry));
+            let _ = self.shared.send(Command::Feed(entry));
         }
         taken
     }
 
-    /// Remembers an unsigned entry on this node only. False for our own id, another network, and
-    /// peers whose signed entry is known.
+    /// Adds an unsigned entry to the local catalog only. Returns false for this node's id, a
+    /// different network or a peer with a signed entry, and if the limit of unsigned entries is
+    /// reached.
     pub fn insert(&self, entry: impl Into<PeerEntry>) -> bool {
         let entry = entry.into();
         let ours = *entry.network_id() == self.shared.network && entry.id() != self.shared.me;
         let room = self.catalog().unsigned_peers().count() < limits::UNSIGNED_PEERS;
         let taken = ours && room && self.shared.catalog.insert(&entry);
         if taken {
-            let _ = self.shared.tell(Command::Insert(entry));
+            let _ = self.shared.send(Command::Insert(entry));
         }
         taken
     }
 
-    /// Forgets an unsigned entry. True if there was one.
+    /// Removes an unsigned entry. Returns true if there was one.
     pub fn remove(&self, peer: PeerId) -> bool {
         let removed = self.shared.catalog.remove(&peer);
         if removed {
-            let _ = self.shared.tell(Command::Remove(peer));
+            let _ = self.shared.send(Command::Remove(peer));
         }
         removed
     }
 
-    /// Forgets all unsigned entries. True if there were any.
+    /// Removes all unsigned entries. Returns true if there were any.
     pub fn clear_unsigned(&self) -> bool {
         let removed = self.shared.catalog.clear_unsigned();
         if removed {
-            let _ = self.shared.tell(Command::ClearUnsigned);
+            let _ = self.shared.send(Command::ClearUnsigned);
         }
         removed
     }
 
-    /// Adds labels to our entry.
+    /// Adds tags to this node's entry.
     ///
     /// # Errors
-    /// [`Error::Entry`] if the entry would break a limit; it is then as it was.
+    /// [`Error::Entry`] if the entry would exceed a size limit. The entry is then unchanged.
     pub fn add_tags<V>(&self, tags: impl OneOrMany<Tag, V>) -> Result<(), Error> {
         let tags: Vec<_> = tags.into_items().collect();
         Ok(self.shared.edit(|entry| entry.tags().extend(tags))?)
     }
 
-    /// Removes labels from our entry.
+    /// Removes tags from this node's entry.
     ///
     /// # Errors
-    /// None today; the signature is that of its siblings.
+    /// Currently never fails. It returns a `Result` for consistency with the other edits.
     pub fn remove_tags<V>(&self, tags: impl OneOrMany<Tag, V>) -> Result<(), Error> {
         let tags: Vec<_> = tags.into_items().collect();
         Ok(self.shared.edit(|entry| entry.tags().retain(|tag| !tags.contains(tag)))?)
     }
 
-    /// Adds a ticket to our entry.
+    /// Adds a ticket (a signed credential) to this node's entry.
     ///
     /// # Errors
-    /// As [`add_tags`](Self::add_tags).
+    /// [`Error::Entry`] if the entry would exceed a size limit. The entry is then unchanged.
     pub fn add_ticket(&self, ticket: Ticket) -> Result<(), Error> {
         Ok(self.shared.edit(|entry| entry.add_ticket(ticket))?)
     }
 
-    /// Removes a ticket by its id.
+    /// Removes the ticket with this id from this node's entry.
     ///
     /// # Errors
-    /// As [`remove_tags`](Self::remove_tags).
+    /// Currently never fails.
     pub fn remove_ticket(&self, id: UniqueId) -> Result<(), Error> {
         Ok(self.shared.edit(|entry| {
             entry.tickets().remove(&id);
         })?)
     }
 
-    /// Removes all tickets of a class.
+    /// Removes all tickets of a class from this node's entry.
     ///
     /// # Errors
-    /// As [`remove_tags`](Self::remove_tags).
+    /// Currently never fails.
     pub fn remove_tickets_of(&self, class: TicketClass) -> Result<(), Error> {
         Ok(self.shared.edit(|entry| entry.remove_tickets_of(class))?)
     }
 
-    /// Replaces all tickets of its class by this one, in one version of our entry.
+    /// Atomically replaces all tickets of the same class with this one.
     ///
     /// # Errors
-    /// As [`add_tags`](Self::add_tags).
+    /// [`Error::Entry`] if the entry would exceed a size limit. The entry is then unchanged.
     pub fn replace_ticket(&self, ticket: Ticket) -> Result<(), Error> {
         Ok(self.shared.edit(|entry| {
             entry.remove_tickets_of(ticket.class);
@@ -186,9 +197,10 @@ impl Discovery {
     }
 }
 
-/// A running exchange of catalogs. Detached from the handle; dropping it gives the exchange up.
+/// The future returned by [`Discovery::sync_with`]. It does not borrow the handle. Dropping it
+/// cancels the exchange.
 #[derive(Debug)]
-#[must_use = "the exchange is given up when this is dropped"]
+#[must_use = "dropping this future cancels the exchange"]
 pub struct SyncWith {
     reply: Reply,
     shared: Arc<Shared>,

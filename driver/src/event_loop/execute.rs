@@ -1,4 +1,4 @@
-//! The table from actions to sides: the only place that takes a node's actions apart.
+//! Dispatches the node's actions to the event loop's handlers. No other module matches on them.
 
 use std::net::SocketAddr;
 
@@ -12,21 +12,26 @@ use super::EventLoop;
 use crate::{runtime::Runtime, transport::Transport};
 
 impl<R: Runtime, T: Transport> EventLoop<R, T> {
-    /// Tells sides of an event of another side that concerns them, before the node handles it.
-    pub(super) fn foretell(&mut self, event: &Event) {
+    /// Lets handlers observe an event from another source before the node handles it.
+    pub(super) fn observe(&mut self, event: &Event) {
         match event {
             Event::LocalEntry(entry) => self.books.on_local_entry(entry),
+            Event::Admission(_) => {
+                self.books.on_admission();
+                // The tasks for the DHT and port mapping read the policy when they wake.
+                self.reach.state().status.change(|_| ());
+            }
             Event::Limits(limits) => self.links.set_limits(*limits),
             _ => {}
         }
     }
 
-    /// Carries out all actions of the last step, in order.
+    /// Executes, in order, all actions that the node emitted for the last event.
     pub(super) fn execute(&mut self) {
         let mut out = std::mem::take(&mut self.out);
         if out.iter().any(is_visible) {
-            // Handles see changes before peers hear of them: a consumer that learns that it was
-            // accepted is in the list already (STR-04).
+            // Publish changes to handles before peers are notified, so that a consumer is already
+            // listed when it learns that it was accepted (STR-04).
             let (changes, others): (Vec<_>, Vec<_>) = out.drain().partition(is_visible);
             changes.into_iter().for_each(|output| self.execute_one(output));
             self.streams.publish();
@@ -40,8 +45,9 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
 
     fn execute_one(&mut self, output: Output) {
         match output {
-            Output::Action(action) => self.carry_out(action),
+            Output::Action(action) => self.execute_action(action),
             Output::Groups(report) => self.groups.report(report),
+            Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),
             Output::Functions(report) => self.functions.report(report),
             Output::Reach(report) => {
@@ -49,13 +55,13 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
                     polled.reach(report);
                 }
             }
-            // Of a core that nothing here asked for anything.
+            // Ignore reports from cores that this driver sends no requests to.
             _ => {}
         }
     }
 
-    fn carry_out(&mut self, action: Action) {
-        let (shared, now) = (&self.host.shared, self.clock.now.mono);
+    fn execute_action(&mut self, action: Action) {
+        let (shared, now) = (&self.requests.shared, self.clock.now.mono);
         match action {
             Action::Write { channel, head, body } => self.links.write(channel, head, body),
             Action::Deliver(delivery) => self.streams.deliver(delivery, now),
@@ -68,8 +74,8 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             }
             Action::Finished(producer) => self.streams.finished(producer),
             Action::Dial { peer, addrs } => self.dial(peer, addrs),
-            Action::OpenChannel { link, channel, protocol: _ } => {
-                self.links.open_channel(link, channel);
+            Action::OpenChannel { link, channel, protocol } => {
+                self.links.open_channel(link, channel, protocol);
             }
             Action::CloseChannel { channel, code } => {
                 shared.metrics.tickets.closed(code);
@@ -79,11 +85,11 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
                 shared.metrics.tickets.closed(code);
                 self.links.close_link(link, code);
             }
-            Action::Raise { above } => shared.raise(above, self.node.date_correction()),
+            Action::Raise { above } => shared.raise_version(above, self.node.date_correction()),
             Action::Seek => self.books.seek(),
             Action::Stopped => self.stop(),
             Action::Reply { request, result } => shared.replies().answer(request, result),
-            Action::Catalog(change) => shared.catalog.show(&change, &shared.metrics),
+            Action::Catalog(change) => shared.catalog.on_change(&change, &shared.metrics),
             Action::Path { peer, rtt } => {
                 shared.catalog.set_rtt(&peer, rtt);
                 if let Some(path) = self.node.paths().get(&peer) {
@@ -103,7 +109,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     fn dial(&mut self, peer: PeerId, addrs: Vec<SocketAddr>) {
         if addrs.is_empty() {
             #[cfg(feature = "dht")]
-            crate::book::dht::want(self.reach.cell(), peer);
+            crate::bootstrap::dht::request_lookup(self.reach.state(), peer);
             self.members.iter().for_each(|members| members.locate(peer));
         }
         let urgent = self.node.is_missing_member(&peer);
@@ -111,7 +117,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     }
 }
 
-/// True for changes that handles see, apart from mere counts.
+/// Returns `true` for stream state changes that are published to handles, except counter updates.
 const fn is_visible(output: &Output) -> bool {
     match output {
         Output::Action(Action::Streams(change)) => !matches!(change, Change::Progress { .. }),

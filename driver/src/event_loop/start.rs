@@ -1,4 +1,4 @@
-//! Starting a node and its loop.
+//! Starts a node: validates its configuration, builds its shared state and spawns its event loop.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
@@ -7,48 +7,70 @@ use mosaik_proto::{
     Outbox,
     crypto::SecretKey,
     discovery::{self, Abilities, EndpointAddr, LocalEntry, SearchEvent},
+    limits,
     node::{self, Node},
     time::UnixMillis,
 };
 
-use super::{EventLoop, clocked::Clocked, host::Host, late};
+use super::{
+    EventLoop, deferred_start, link_handler, node_requests::NodeRequests, timer::LoopTimer,
+};
 use crate::{
-    background::Background,
-    book::{self, Books, members::SavedMembers, names},
-    clock::Clock,
-    discovery::catalog::CatalogMirror,
-    functions, gateway, groups,
-    guard::Guarded,
-    links,
+    bootstrap::{self, address_book::Books, dns, saved_members::SavedMembers},
+    eventual, functions, groups,
     network::{
         Network,
-        config::{Config, Rendezvous},
+        config::{BootstrapConfig, Config},
         error::Error,
     },
     quic::Sockets,
-    reach::{self, cell::ReachCell},
-    runtime::Runtime,
-    shared::Shared,
-    streams, trace,
-    transport::Transport,
+    runtime::{Runtime, blocking::Background, clock::Clock},
+    shared::{Shared, catalog::CatalogMirror, catch_panics::Guarded},
+    streams,
+    telemetry::trace,
+    transport::{
+        Transport,
+        nat_traversal::{self, state::ReachState},
+        portmap,
+    },
 };
 
-/// Refuses settings with which a node cannot work.
+/// Loads the secrets and validates the configuration. Returns an error for the first invalid setting.
 fn check(config: &mut Config) -> Result<(), Error> {
     config.discovery.check()?;
     config.limits.check()?;
-    let nowhere = |addr: &&SocketAddr| {
+    config.secrets.load()?.into_iter().for_each(|secrets| config.policy.require_secret(secrets));
+    if config.memory_budget < limits::MEMORY_BUDGET_MIN {
+        return Err(Error::MemoryBudget(config.memory_budget));
+    }
+    let is_invalid = |addr: &&SocketAddr| {
         addr.port() == 0 || addr.ip().is_unspecified() || addr.ip().is_multicast()
     };
-    if let Some(addr) = config.reach.stated.iter().find(nowhere) {
+    if let Some(addr) = config.reach.stated.iter().find(is_invalid) {
         return Err(Error::ExternalAddr(*addr));
     }
     let undialable = |peer: &&EndpointAddr| peer.undialable().is_some();
     let peer = config.discovery.core.bootstrap.iter().find(undialable);
-    peer.map_or(Ok(()), |peer| Err(Error::Bootstrap(peer.clone())))
+    if let Some(peer) = peer {
+        return Err(Error::Bootstrap(peer.clone()));
+    }
+    warn_if_open(config);
+    Ok(())
 }
 
-/// The entry with which a node begins. `traverses`: its transport can punch holes and run through tunnels.
+/// Warns if other hosts can reach a node that admits any peer.
+fn warn_if_open(config: &Config) {
+    let is_loopback = |addr: &SocketAddr| addr.ip().to_canonical().is_loopback();
+    let local = !config.addrs.is_empty() && config.addrs.iter().all(is_loopback);
+    if config.policy.is_open() && !local {
+        tracing::warn!(
+            "this network is open: the node listens beyond loopback and requires no secret or ticket, so any host that knows the network's name can join it, and read and write its data; make it private with `with_secret` or MOSAIK_SECRET"
+        );
+    }
+}
+
+/// Builds the node's initial discovery entry. `traverses` is true if its transport supports hole
+/// punching and relays.
 fn first_entry(
     config: &Config,
     interfaces: &BTreeSet<SocketAddr>,
@@ -61,14 +83,14 @@ fn first_entry(
     entry.edit(now, |entry| {
         entry.addrs().extend(advert.addrs);
         entry.set_access(&advert.access);
-        let further =
+        let extra =
             [traverses.then_some(Abilities::REACH), trace::ENABLED.then_some(Abilities::SPANS)];
-        entry.set_abilities(further.into_iter().flatten().fold(Abilities::OURS, Abilities::and));
+        entry.set_abilities(extra.into_iter().flatten().fold(Abilities::OURS, Abilities::and));
     })?;
     Ok(entry)
 }
 
-/// Puts the validators of tickets for links behind guards, which count for this node.
+/// Wraps the admission ticket validators in guards that catch and count their panics.
 fn guard_tickets(shared: &Arc<Shared>) {
     shared.change_policy(|policy| {
         let validators = policy.validators().to_vec();
@@ -79,34 +101,41 @@ fn guard_tickets(shared: &Arc<Shared>) {
     });
 }
 
-/// Tells the node what groups have to wait for, before the program can open one.
+/// Tells the node which seeds and address sources groups must wait for before they bootstrap.
 fn prepare_search(
     shared: &Shared,
     discovery: &discovery::Config,
-    ways: &Rendezvous,
+    peer_sources: &BootstrapConfig,
     bound: &BTreeSet<SocketAddr>,
 ) {
     let sources = usize::from(!discovery.no_automatic_bootstrap);
     #[cfg(feature = "dht")]
-    let sources = sources + usize::from(ways.dht.is_some());
+    let sources = sources + usize::from(peer_sources.dht.is_some());
     // Without sources and seeds the program introduces peers itself, and gets the full bootstrap
     // delay for that.
-    if sources > 0 || ways.solo || !ways.names.is_empty() || !discovery.bootstrap.is_empty() {
+    if sources > 0
+        || peer_sources.solo
+        || !peer_sources.names.is_empty()
+        || !discovery.bootstrap.is_empty()
+    {
         shared.expect_sources(sources);
     }
-    ways.names.iter().for_each(|name| shared.tell_search(SearchEvent::Seed(name.unresolved())));
-    if ways.solo {
-        shared.tell_search(SearchEvent::Solo);
+    peer_sources
+        .names
+        .iter()
+        .for_each(|name| shared.report_search(SearchEvent::Seed(name.unresolved())));
+    if peer_sources.solo {
+        shared.report_search(SearchEvent::Solo);
     }
     if bound.iter().any(|addr| addr.port() != 0) {
-        shared.tell_search(SearchEvent::FixedPort);
+        shared.report_search(SearchEvent::FixedPort);
     }
 }
 
-/// Starts a node and its loop.
+/// Starts a node and spawns its event loop.
 ///
 /// # Errors
-/// [`Error`] if the configuration makes no sense; nothing is running then.
+/// Returns an [`Error`] if the configuration is invalid. Nothing is left running.
 pub fn start<R: Runtime, T: Transport>(
     runtime: R,
     transport: T,
@@ -122,19 +151,21 @@ pub fn start<R: Runtime, T: Transport>(
     let clock = Clock::of(&runtime);
     let (discovery, backlog) = (config.discovery.core, config.discovery.events_backlog);
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
-    let host = (clock, runtime.machines(), Background::of(&runtime));
+    let services = (clock, runtime.machines(), Background::of(&runtime));
     let shared = Arc::new(Shared::new(
         entry,
         config.policy,
         config.network,
-        host,
+        services,
         catalog,
-        config.identity.home,
+        config.identity.opened_dir,
         config.founders,
     ));
     shared.change_limits(config.limits);
     guard_tickets(&shared);
-    prepare_search(&shared, &discovery, &config.rendezvous, &config.addrs);
+    config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
+    let sources = config.peer_sources;
+    prepare_search(&shared, &discovery, &sources, &config.addrs);
     transport.set_limits(config.limits);
     count_refused(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
@@ -144,18 +175,20 @@ pub fn start<R: Runtime, T: Transport>(
     let groups = groups.with_stores(config.stores);
     let groups = Arc::new(groups);
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
-    let reach = reach::side::Side::new(&shared, &transport, config.reach, interfaces);
-    meet(&runtime, &transport, reach.cell(), &config.rendezvous, &config.identity.key);
+    let reach =
+        nat_traversal::loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
+    spawn_background_tasks(&runtime, &transport, reach.state(), &sources, &config.identity.key);
     let network = Network::new(
         Arc::clone(&shared),
-        Arc::clone(reach.cell()),
+        Arc::clone(reach.state()),
         config.identity.inspection,
         Arc::clone(&streams),
         Arc::clone(&functions),
         Arc::clone(&groups),
     );
-    let beginning = Beginning {
+    let pending = PendingLoop {
         core: node::Config { discovery },
+        memory_budget: config.memory_budget,
         seed,
         runtime,
         transport,
@@ -163,19 +196,21 @@ pub fn start<R: Runtime, T: Transport>(
         streams,
         functions,
         groups,
-        books: config.rendezvous.books.unwrap_or_else(|| Books::for_nodes(config.rendezvous.mdns)),
+        eventual: Arc::clone(network.eventual()),
+        books: sources.books.unwrap_or_else(|| Books::for_nodes(sources.mdns)),
         reach,
         sockets,
         #[cfg(feature = "conformance")]
         tap: config.tap,
     };
-    beginning.begin_when_home();
+    pending.start_when_unlocked();
     Ok(network)
 }
 
-/// The parts of a loop, kept until the node begins.
-struct Beginning<R, T> {
+/// The parts of an event loop that has not been started yet.
+struct PendingLoop<R, T> {
     core: node::Config,
+    memory_budget: u64,
     seed: [u8; 32],
     runtime: Arc<R>,
     transport: Arc<T>,
@@ -183,104 +218,114 @@ struct Beginning<R, T> {
     streams: Arc<streams::registry::Registry>,
     functions: Arc<functions::registry::Registry>,
     groups: Arc<groups::registry::Registry>,
+    eventual: Arc<eventual::Registry>,
     books: Books,
-    reach: reach::side::Side<T>,
+    reach: nat_traversal::loop_handler::Handler<T>,
     sockets: Option<Sockets>,
     #[cfg(feature = "conformance")]
-    tap: Option<Arc<dyn crate::conformance::Tap>>,
+    tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
 }
 
-impl<R: Runtime, T: Transport> Beginning<R, T> {
-    /// Starts the loop now, or as soon as the node has its data directory.
-    fn begin_when_home(self) {
-        if self.shared.waits().is_none() {
-            return self.begin();
+impl<R: Runtime, T: Transport> PendingLoop<R, T> {
+    /// Starts the event loop now, or as soon as the node has locked its data directory.
+    fn start_when_unlocked(self) {
+        if self.shared.lock_conflict().is_none() {
+            return self.start();
         }
         let (runtime, shared) = (Arc::clone(&self.runtime), Arc::clone(&self.shared));
         let (streams, functions, groups) =
             (Arc::clone(&self.streams), Arc::clone(&self.functions), Arc::clone(&self.groups));
+        let eventual = Arc::clone(&self.eventual);
         let end = move || {
             streams.end();
             functions.end();
             groups.end();
+            eventual.end();
         };
-        runtime.spawn(late::begin(shared, move || self.begin(), end));
+        runtime.spawn(deferred_start::start(shared, move || self.start(), end));
     }
 
-    /// Starts the loop.
-    fn begin(self) {
+    /// Builds the event loop and spawns it as a task.
+    fn start(self) {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
-        let clock = Clocked::new(&runtime);
-        let looks = !core.discovery.no_automatic_bootstrap;
-        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport)).filter(|_| looks);
+        let clock = LoopTimer::new(&runtime);
+        let searches = !core.discovery.no_automatic_bootstrap;
+        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport)).filter(|_| searches);
         let (members, task) = saved.unzip();
         task.into_iter().for_each(|task| runtime.spawn(task));
+        shared.metrics.memory_budget.set(self.memory_budget as f64);
+        // A quarter of the budget is left to the transport's send buffers.
+        let budget = self.memory_budget - self.memory_budget / 4;
         let task = EventLoop {
-            node: Node::new(core, shared.network, shared.me, seed, clock.now),
+            node: Node::new(core, shared.network, shared.me, seed, clock.now)
+                .with_memory_budget(budget),
             clock,
             out: Outbox::new(),
-            host: Host::new(&shared),
-            links: links::side::Side::new(&runtime, &transport, self.sockets, &shared),
-            streams: streams::side::Side::new(self.streams),
-            functions: functions::side::Side::new(&runtime, self.functions),
-            groups: groups::side::Side::new(&runtime, self.groups),
-            books: book::side::Side::new(&shared, books),
+            requests: NodeRequests::new(&shared),
+            links: link_handler::LinkHandler::new(&runtime, &transport, self.sockets, &shared),
+            streams: streams::loop_handler::LoopHandler::new(self.streams),
+            functions: functions::loop_handler::LoopHandler::new(&runtime, self.functions),
+            groups: groups::loop_handler::LoopHandler::new(&runtime, self.groups),
+            eventual: eventual::loop_handler::LoopHandler::new(self.eventual),
+            books: bootstrap::loop_handler::Handler::new(&shared, books),
             members,
             reach,
-            ending: None,
+            shutdown: None,
             stopped: false,
             #[cfg(feature = "conformance")]
             tap: self.tap,
         };
-        shared.kick();
+        shared.wake_loop();
         task.links.accept();
         runtime.spawn(task);
     }
 }
 
-/// Starts the tasks beside the loop by which the node finds others and is found. Each waits until the node has begun.
+/// Spawns the background tasks for DNS seeds, the DHT and port mapping. Each waits until the node
+/// has started.
 #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT signs"))]
-fn meet<R: Runtime, T: Transport>(
+fn spawn_background_tasks<R: Runtime, T: Transport>(
     runtime: &Arc<R>,
     transport: &Arc<T>,
-    cell: &Arc<ReachCell>,
-    ways: &Rendezvous,
+    state: &Arc<ReachState>,
+    peer_sources: &BootstrapConfig,
     key: &SecretKey,
 ) {
     let spawn = |task: BoxFuture<'static, ()>| {
-        let shared = Arc::clone(&cell.shared);
+        let shared = Arc::clone(&state.shared);
         runtime.spawn(async move {
-            shared.begun().await;
+            shared.started().await;
             task.await;
         });
     };
-    for name in BTreeSet::from_iter(ways.names.iter().cloned()) {
+    for name in BTreeSet::from_iter(peer_sources.names.iter().cloned()) {
         let (runtime, transport) = (Arc::clone(runtime), Arc::downgrade(transport));
-        spawn(Box::pin(names::watch(runtime, transport, Arc::clone(cell), name)));
+        spawn(Box::pin(dns::watch(runtime, transport, Arc::clone(state), name)));
     }
     #[cfg(feature = "dht")]
-    if let Some(dht) = ways.dht.clone() {
-        let client = book::dht::Client::new(dht, key.clone(), transport, &cell.shared);
-        spawn(Box::pin(book::dht::run(Arc::clone(runtime), Arc::clone(cell), client)));
+    if let Some(dht) = peer_sources.dht.clone() {
+        let client = bootstrap::dht::Client::new(dht, key.clone(), transport, &state.shared);
+        spawn(Box::pin(bootstrap::dht::run(Arc::clone(runtime), Arc::clone(state), client)));
     }
-    // Books of its own keep a node away from its surroundings, as in tests and simulators.
-    let wish = ways.port_mapping.or_else(|| ways.books.as_ref().map(|_| false));
-    if let Some(config) = gateway::config(wish) {
-        spawn(Box::pin(gateway::run(Arc::clone(runtime), Arc::clone(cell), config)));
+    // Custom address books isolate a node from its environment, as in tests and simulations.
+    let port_mapping =
+        peer_sources.port_mapping.or_else(|| peer_sources.books.as_ref().map(|_| false));
+    if let Some(config) = portmap::config(port_mapping) {
+        spawn(Box::pin(portmap::run(Arc::clone(runtime), Arc::clone(state), config)));
     }
 }
 
-/// Serves metrics, if the configuration says so.
+/// Starts the Prometheus exporter, if one is configured.
 fn serve_metrics(config: &Config) -> Result<(), Error> {
     #[cfg(feature = "prometheus")]
     if let Some(addr) = config.prometheus {
-        crate::prometheus::serve(addr, &config.network).map_err(Error::Prometheus)?;
+        crate::telemetry::prometheus::serve(addr, &config.network).map_err(Error::Prometheus)?;
     }
     let _ = config;
     Ok(())
 }
 
-/// Counts links that the transport refuses like those that the core refuses.
+/// Adds the connections that the transport refuses to the metric of refused connections.
 fn count_refused(transport: &impl Transport, shared: &Arc<Shared>) {
     let shared = Arc::downgrade(shared);
     transport.on_refused(Arc::new(move |code| {

@@ -1,4 +1,4 @@
-//! Callers: functions that this node calls, wherever they are served.
+//! [`Caller`], the client side of a function (RPC), and its builder.
 
 use std::{
     fmt,
@@ -22,43 +22,46 @@ use mosaik_proto::{
 };
 
 use super::{
-    cell::CallerCell,
+    caller_state::CallerState,
     metrics::CallerMetrics,
     registry::{Pending, Registry},
-    when::{HandlerConditions, When},
+    wait_conditions::{HandlerConditions, When},
 };
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded, guarded_zone},
-    one_or_many::OneOrMany,
-    shared::SearchTrigger,
-    trace::Tracer,
+    shared::{
+        SearchTrigger,
+        catch_panics::{Guarded, guarded, guarded_zone},
+        one_or_many::OneOrMany,
+    },
+    telemetry::trace::Tracer,
 };
 
 pub use super::error::CallError;
 
-/// Time for a call, unless the caller says otherwise.
+/// The default timeout of a call.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Calls one function, wherever it is served. Calls may be made at the same time.
+/// A client for one function, which calls it on whichever nodes serve it. Calls can be made
+/// concurrently.
 pub struct Caller<Req, Res, E = ()> {
     function: FunctionId,
-    pub(super) cell: Arc<CallerCell>,
-    pub(super) open: Arc<Open>,
+    pub(super) state: Arc<CallerState>,
+    pub(super) open: Arc<Registration>,
     when: When,
     timeout: Duration,
     hedge: Option<Duration>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
-/// A caller that the core knows, until its handle and its streams are dropped.
+/// Keeps a caller registered with the core until its handle and all its streams are dropped.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct Registration {
     pub(super) id: CallerId,
     pub(super) registry: Arc<Registry>,
 }
 
-impl Drop for Open {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.registry.close(self.id);
     }
@@ -71,23 +74,46 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self.function
     }
 
-    /// Futures that wait for handlers.
+    /// Returns futures that wait for handlers to become available.
     #[must_use]
     pub const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The handlers that can be called now.
+    /// Returns the peers whose handlers can currently be called.
     #[must_use]
     pub fn handlers(&self) -> Vec<PeerEntry> {
-        self.cell.status.read(|status| status.handlers.clone())
+        self.state.status.read(|status| status.handlers.clone())
     }
 
-    /// Calls the function, within the caller's time limit. Waits for a handler if there is none. Dropping the future
-    /// stops the function.
+    /// Calls the function and resolves to its response.
+    ///
+    /// The call is sent when the future is first polled. If no handler is available, it waits for
+    /// one, up to the caller's [timeout](Builder::with_call_timeout). If a handler rejects the call
+    /// or disconnects, the call is retried on another handler, so **the function may run more than
+    /// once**. Use [`call_once`](Self::call_once) if it is not idempotent.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the call. The function stops at its next `await`, but may
+    /// already have run in part or completely.
     ///
     /// # Errors
-    /// [`CallError`] says what went wrong, and whether the function may have run.
+    /// Returns [`CallError::Application`] if the function returns an error,
+    /// [`CallError::Unavailable`] if no handler was found in time, and [`CallError::Timeout`] if a
+    /// handler did not respond in time; see [`CallError`] for the others.
+    /// [`CallError::may_have_run`] tells whether the call may have had effects.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) {
+    /// let double = network.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+    /// match double.call(21).await {
+    ///     Ok(response) => println!("{response}"),
+    ///     Err(error) if error.may_have_run() => eprintln!("check before retrying: {error}"),
+    ///     Err(error) => eprintln!("safe to retry: {error}"),
+    /// }
+    /// # }
+    /// ```
     pub fn call(
         &self,
         request: Req,
@@ -95,10 +121,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.call_with_timeout(request, self.timeout)
     }
 
-    /// Calls the function within this time, for all of it.
+    /// Like [`call`](Self::call), with a timeout for this call only. The timeout covers the whole
+    /// call, including waiting for a handler and retries.
     ///
     /// # Errors
-    /// As [`call`](Self::call).
+    /// As for [`call`](Self::call).
     pub fn call_with_timeout(
         &self,
         request: Req,
@@ -108,16 +135,34 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.begin(&request, terms, None)
     }
 
-    /// Calls the function with an idempotency key. A later call of this node with the same key does not run it again,
-    /// and gets the first response. All 32 bytes of the key count.
+    /// Calls the function with an idempotency key. A later call from this node with the same key
+    /// does not run the function again, and gets the first response. All 32 bytes of the key count.
     ///
-    /// The function continues if this future is dropped or times out, up to the handler's
-    /// [keyed timeout](super::handler::Builder::with_keyed_timeout). A node remembers its last
-    /// [`KEYS_KEPT`](limits::KEYS_KEPT) keys, in memory; a retry with an older key runs again.
+    /// A node remembers its last [`KEYS_KEPT`](limits::KEYS_KEPT) keys, in memory; a retry with an
+    /// older key runs again.
+    ///
+    /// # Cancel safety
+    /// The function continues if this future is dropped or times out, up to the handler's [keyed
+    /// timeout](super::handler::Builder::with_keyed_timeout). Call again with the same key to get
+    /// its response.
     ///
     /// # Errors
-    /// As [`call`](Self::call). [`CallError::Transport`] if the handler that had the call is gone.
-    /// [`CallError::already_executed`] if the first response is no longer cached.
+    /// As for [`call`](Self::call). Returns [`CallError::Transport`] if the handler that received
+    /// the call is gone. [`CallError::already_executed`] is true if the first response is no longer
+    /// cached.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # use mosaik_driver::functions::{CallError, Caller};
+    /// # async fn example(charge: &Caller<u64, String>) -> Result<(), CallError<()>> {
+    /// let receipt = match charge.call_once("order 1041", 250).await {
+    ///     Err(CallError::Timeout) => charge.call_once("order 1041", 250).await?,
+    ///     result => result?,
+    /// };
+    /// println!("{receipt}");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn call_once<K: Into<Digest>>(
         &self,
         key: K,
@@ -126,8 +171,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.begin(&request, self.terms(Form::PLAIN), Some(key.into()))
     }
 
-    /// Calls the function at every handler that is there now. The stream has one result for each, in the order in which
-    /// they come, and ends behind the last.
+    /// Calls the function on every handler that is currently available (scatter-gather).
+    ///
+    /// The stream yields one result per handler, in order of completion, and then ends. It is empty
+    /// if there is no handler. The calls are sent when the stream is first polled, and dropping it
+    /// cancels those that are still in flight.
     pub fn call_all(
         &self,
         request: &Req,
@@ -145,7 +193,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         all.map(|one| one)
     }
 
-    /// The terms of a call to the best handler, in the caller's time.
+    /// Returns the options for a call to the best handler with the caller's default timeout.
     pub(super) const fn terms(&self, form: Form) -> Terms {
         Terms {
             form,
@@ -157,7 +205,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
-    pub(super) fn argument(&self, request: &Req) -> Result<Bytes, CallError<E>> {
+    pub(super) fn encode_request(&self, request: &Req) -> Result<Bytes, CallError<E>> {
         let argument = request.encode().map_err(|error| CallError::Encode(Box::new(error)))?;
         match argument.len() {
             ..=limits::CALL_BYTES => Ok(argument),
@@ -165,29 +213,29 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
-    /// Encodes the argument now, so that the future needs no request.
+    /// Encodes the request immediately, so that the returned future does not borrow it.
     fn begin(
         &self,
         request: &Req,
         terms: Terms,
         key: Option<Digest>,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<'_, Req, Res, E> {
-        let argument = self.argument(request);
+        let argument = self.encode_request(request);
         async move {
             let registry = &self.open.registry;
-            let call = registry.number();
-            let pending = registry.call(call, &self.cell, argument?, terms, key);
-            let waits = Waits { call, pending: &pending, registry };
-            let result = poll_fn(|cx| waits.pending.poll(cx)).await;
-            // There is nothing left to be given up.
-            std::mem::forget(waits);
-            returned(result)
+            let call = registry.next_call_id();
+            let pending = registry.call(call, &self.state, argument?, terms, key);
+            let guard = CancelGuard { call, pending: &pending, registry };
+            let result = poll_fn(|cx| guard.pending.poll(cx)).await;
+            // The call is complete, so there is nothing to cancel.
+            std::mem::forget(guard);
+            decode_result(result)
         }
     }
 }
 
-/// Decodes what came of a call.
-pub(super) fn returned<Res: Datum, E: Datum>(
+/// Decodes the result of a call into the function's response or error type.
+pub(super) fn decode_result<Res: Datum, E: Datum>(
     result: Result<Returned, Failure>,
 ) -> Result<Res, CallError<E>> {
     match result? {
@@ -202,21 +250,21 @@ pub(super) fn returned<Res: Datum, E: Datum>(
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("it has {bytes} bytes, above the limit of {}", limits::CALL_BYTES)]
+#[error("its size of {bytes} bytes exceeds the limit of {} bytes", limits::CALL_BYTES)]
 struct TooLarge {
     bytes: usize,
 }
 
-/// A call under way. Dropped before its answer it is given up.
-struct Waits<'a> {
+/// A guard for a call in flight. Dropping it before the response arrives cancels the call.
+struct CancelGuard<'a> {
     call: CallId,
     pending: &'a Pending,
     registry: &'a Registry,
 }
 
-impl Drop for Waits<'_> {
+impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
-        self.registry.give_up(self.call);
+        self.registry.cancel(self.call);
     }
 }
 
@@ -226,8 +274,8 @@ impl<Req, Res, E> fmt::Debug for Caller<Req, Res, E> {
     }
 }
 
-/// Configures a caller; [`build`](Self::build) opens it.
-#[must_use = "a caller is opened by build()"]
+/// Configures a caller; [`build`](Self::build) creates it.
+#[must_use = "the caller is not created until `build()` is called"]
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
     zone: Option<Zone>,
@@ -257,64 +305,74 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
     }
 
-    /// The id of the function. Default: that of its types.
+    /// Sets the function id. Default: an id derived from the names of the request and response
+    /// types.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
-        self.function = crate::inspect::names::declare(id);
+        self.function = crate::telemetry::id_names::declare(id);
         self
     }
 
-    /// Calls only handlers that pass this test; all must pass. It must not block; a panic refuses.
+    /// Calls only handlers that satisfy this predicate and all earlier ones. The predicate must not
+    /// block. If it panics, the handler is not used.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         let test = guarded(&self.registry.shared, test);
         self.demands.require = self.demands.require.and(test);
         self
     }
 
-    /// Calls only handlers with a ticket that this validator accepts; all must pass.
+    /// Calls only handlers with a ticket that this validator accepts. If called repeatedly, every
+    /// validator must accept.
     pub fn require_ticket(self, validator: impl TicketValidator) -> Self {
         self.require_handler_ticket(validator)
     }
 
-    /// As [`require_ticket`](Self::require_ticket).
+    /// An alias of [`require_ticket`](Self::require_ticket).
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.registry.shared);
         self.demands.validators.push(Arc::new(guarded));
         self
     }
 
-    /// Says that handlers ask this node for such a ticket. Nothing is checked here.
+    /// Documents that handlers require such a ticket from this node. It has no effect on the
+    /// caller.
     pub fn require_caller_ticket(self, _: impl TicketValidator) -> Self {
         self
     }
 
-    /// Has the function in a zone: only handlers with its tickets are called, and only members learn that the function exists. In
-    /// a zone it is another function than the one of the same id outside. A later call takes the place of an earlier one.
+    /// Places the function in a zone: only handlers with the zone's tickets are called, and only
+    /// zone members learn that the function exists. It is distinct from a function with the same id
+    /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 
-    /// Uses a handler on this node too, under the same rules as any other. Default: only other nodes.
+    /// Sets whether a handler on this node may be called too, under the same rules as remote ones.
+    /// Default: only handlers on other nodes.
     pub const fn with_own(mut self, yes: bool) -> Self {
         self.own = yes;
         self
     }
 
-    /// Time for a call, for all of it. Default: 30 s.
+    /// Sets the timeout of each call, including waiting for a handler and retries. Default: 30 s.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Asks a second handler as well when the first has not answered after this time; the first answer counts, and the
-    /// other one is stopped. For functions that may run twice. Default: off.
+    /// Enables hedged requests: if the first handler has not responded after this delay, the call
+    /// is also sent to a second one. The first response wins, and the other call is cancelled. Use
+    /// it only for functions that are safe to run twice. Default: off.
     pub const fn with_hedging(mut self, after: Duration) -> Self {
         self.hedge = Some(after);
         self
     }
 
-    /// Calls the handlers with the lowest number first, whoever of them is the quickest, and the next ones only if these refuse
-    /// or are lost. Asked again when a handler's entry changes. It must not block; a panic puts the handler last.
+    /// Ranks handlers by priority. Calls go to the fastest handler with the lowest rank, and to
+    /// higher ranks only if those handlers reject the call or disconnect.
+    ///
+    /// `rank` is called again when a handler's entry changes. It must not block. If it panics, the
+    /// handler ranks last.
     pub fn prefer(mut self, rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
         self.ranking = Ranking::new(move |peer| {
             catch_unwind(AssertUnwindSafe(|| rank(peer))).unwrap_or(u32::MAX)
@@ -322,13 +380,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Prefers handlers with all these tags, such as those of the own rack.
+    /// Prefers handlers that have all these tags, such as those in the same rack.
     pub fn prefer_tags<V>(self, tags: impl OneOrMany<Tag, V>) -> Self {
         let tags: Vec<Tag> = tags.into_items().collect();
         self.prefer(move |peer| u32::from(!tags.iter().all(|tag| peer.tags().contains(tag))))
     }
 
-    /// Online while this condition over the handlers is met. Default: at least one.
+    /// Sets the condition on the available handlers under which the caller counts as online.
+    /// Default: at least one handler.
     pub fn online_when(
         mut self,
         condition: impl FnOnce(HandlerConditions) -> HandlerConditions,
@@ -337,7 +396,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Opens the caller, which begins to look for handlers.
+    /// Creates the caller, which starts looking for handlers. This does not wait for one.
     #[must_use]
     pub fn build(mut self) -> Caller<Req, Res, E> {
         if let Some(zone) = &self.zone {
@@ -346,8 +405,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
         let Self { function, online_when, timeout, hedge, zone, .. } = self;
         let registry = Arc::clone(self.registry);
-        let cell = registry.open(function, (self.demands, self.ranking), zone.as_ref(), |id| {
-            CallerCell::new(
+        let state = registry.open(function, (self.demands, self.ranking), zone.as_ref(), |id| {
+            CallerState::new(
                 id,
                 online_when,
                 CallerMetrics::new(&registry.shared.metrics, &function),
@@ -356,11 +415,11 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             )
         });
         if self.own {
-            registry.outbox.post(Request::IncludeOwn(cell.id()));
+            registry.outbox.post(Request::IncludeOwn(state.id()));
         }
-        let when = When::new(Arc::clone(&cell.status), SearchTrigger::of(&registry.shared));
-        let open = Arc::new(Open { id: cell.id(), registry });
-        Caller { function, cell, open, when, timeout, hedge, types: PhantomData }
+        let when = When::new(Arc::clone(&state.status), SearchTrigger::of(&registry.shared));
+        let open = Arc::new(Registration { id: state.id(), registry });
+        Caller { function, state, open, when, timeout, hedge, types: PhantomData }
     }
 }
 

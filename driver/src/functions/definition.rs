@@ -1,4 +1,4 @@
-//! What a function is: its types, its id, and what it learns of a call.
+//! Function definitions: their types, their ids and the context of a call.
 
 use std::{fmt, future::Future, marker::PhantomData, time::Duration};
 
@@ -6,21 +6,21 @@ use mosaik_proto::{discovery::PeerEntry, ids::FunctionId};
 
 use crate::datum::Datum;
 
-/// A function of three types, with an id of its own or that of its types.
+/// Defines a function by its request, response and error types, and optionally an explicit id.
 pub struct FunctionDef<Req, Res, E = ()> {
-    /// The id, or `None` for that of the types.
+    /// The explicit id, or `None` to derive it from the type names.
     pub function_id: Option<FunctionId>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
 impl<Req, Res, E> FunctionDef<Req, Res, E> {
-    /// The function that its types name.
+    /// Defines a function whose id is derived from its type names.
     #[must_use]
     pub const fn new() -> Self {
         Self { function_id: None, types: PhantomData }
     }
 
-    /// The function with this id.
+    /// Defines a function with an explicit id.
     #[must_use]
     pub const fn with_function_id(id: FunctionId) -> Self {
         Self { function_id: Some(id), types: PhantomData }
@@ -58,17 +58,17 @@ impl<Req, Res, E> fmt::Debug for FunctionDef<Req, Res, E> {
     }
 }
 
-/// A function as a type, for state and helpers of its own. Closures need none of this: see
+/// A function implemented as a type, which can hold state. Closures do not need this trait: see
 /// [`Builder::serve`](super::handler::Builder::serve).
 pub trait Function: Send + Sync + 'static {
-    /// The argument.
+    /// The request type.
     type Req: Datum;
-    /// The result.
+    /// The response type.
     type Res: Datum;
-    /// The function's own error.
+    /// The application error type.
     type Err: Datum;
 
-    /// Runs the function. It is stopped at the next `await` when nobody waits for it any more.
+    /// Handles one call. The future is dropped at its next `await` if the call is cancelled.
     fn call(
         &self,
         request: Self::Req,
@@ -87,7 +87,7 @@ pub trait Function: Send + Sync + 'static {
     }
 }
 
-/// What a function learns of a call, besides its argument.
+/// Metadata about a call: the calling peer and its remaining timeout.
 #[derive(Clone, Debug)]
 pub struct CallContext {
     pub(super) caller: PeerEntry,
@@ -95,19 +95,19 @@ pub struct CallContext {
 }
 
 impl CallContext {
-    /// Who calls, as known when the call came.
+    /// Returns the calling peer's entry, as of when the call arrived.
     #[must_use]
     pub const fn caller(&self) -> &PeerEntry {
         &self.caller
     }
 
-    /// Who calls.
+    /// Consumes the context and returns the calling peer's entry.
     #[must_use]
     pub fn into_caller(self) -> PeerEntry {
         self.caller
     }
 
-    /// Time that the caller would wait when the call came.
+    /// Returns the caller's remaining timeout, as of when the call arrived.
     #[must_use]
     pub const fn time_left(&self) -> Duration {
         self.left

@@ -27,28 +27,31 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// Why a call has no result.
+/// The error returned when a call fails.
 pub enum CallError<E> {
-    /// The function returned this error of its own.
+    /// The function returned this application error.
     Application(E),
-    /// A handler had the call and did not answer in time. It may have run.
+    /// A handler received the call but did not respond in time. The function may have run.
     Timeout,
-    /// Nobody served the function in time. It did not run.
+    /// No handler was available before the timeout. The function did not run.
     Unavailable,
-    /// Every handler refused, and it did not run. Or it began and has no response: it panicked, an upload broke off, a
-    /// keyed call was stopped, or its response is [no longer cached](Self::already_executed).
-    /// [`may_have_run`](Self::may_have_run) tells these apart.
+    /// Every handler rejected the call, and the function did not run. Or it started and has no
+    /// response: it panicked, an upload was aborted, a keyed call was stopped, or its response is
+    /// [no longer cached](Self::already_executed). [`may_have_run`](Self::may_have_run)
+    /// distinguishes these cases.
     Rejected(Rejection),
-    /// The handler was lost, an upload could not be sent, or this node ended, before the answer came. It may have run.
+    /// The handler disconnected, an upload could not be sent, or this node shut down before the
+    /// response arrived. The function may have run.
     Transport(Cause),
-    /// The argument has no encoding, or is above [`CALL_BYTES`](mosaik_proto::limits::CALL_BYTES). It did not run.
+    /// The request could not be encoded, or exceeds
+    /// [`CALL_BYTES`](mosaik_proto::limits::CALL_BYTES). The function did not run.
     Encode(Cause),
-    /// The answer is not of the expected type. **It ran.**
+    /// The response could not be decoded. **The function ran.**
     Decode(Cause),
 }
 
 impl<E> CallError<E> {
-    /// True if the function may have run, or ran. Then look at its effects before you call again.
+    /// Returns `true` if the function ran or may have run. Check its effects before retrying.
     #[must_use]
     pub const fn may_have_run(&self) -> bool {
         match self {
@@ -66,9 +69,9 @@ impl<E> CallError<E> {
     }
 }
 
-/// The handler that had the call is gone.
+/// The error for a handler that disconnected while it had the call.
 #[derive(Debug, thiserror::Error)]
-#[error("the handler was lost before it answered; the function may have run")]
+#[error("the connection to the handler was lost before it responded; the function may have run")]
 struct HandlerLost;
 
 impl<E> From<Failure> for CallError<E> {
@@ -91,20 +94,27 @@ impl<E: fmt::Debug> fmt::Display for CallError<E> {
         match self {
             Self::Application(error) => write!(f, "the function returned an error: {error:?}"),
             Self::Timeout => f.write_str(
-                "a handler had the call and did not answer in time; the function may have run",
+                "the call timed out waiting for the handler's response; the function may have run",
             ),
             Self::Unavailable => f.write_str(
-                "nobody served the function in time, so it did not run; `when().available()` waits \
-                 for a handler, and a handler on this node needs a caller with `with_own(true)`",
+                "no handler was available before the timeout, so the function did not run; wait \
+                 for one with `when().available()`, or build the caller with `with_own(true)` to \
+                 use a handler on this node",
             ),
             Self::Rejected(reason) if reason.may_have_run && !self.already_executed() => {
-                write!(f, "the call has no result, but the function may have run: {reason}")
+                write!(f, "the call failed, but the function may have run: {reason}")
             }
-            Self::Rejected(reason) => write!(f, "the call has no result: {reason}"),
+            Self::Rejected(reason) => write!(f, "the call was rejected: {reason}"),
             Self::Transport(error) => write!(f, "{error}"),
-            Self::Encode(error) => write!(f, "the argument cannot be sent: {error}"),
+            Self::Encode(error) => {
+                write!(f, "the request cannot be sent, so the function did not run: {error}")
+            }
             Self::Decode(error) => {
-                write!(f, "the function ran, but its answer is of another type: {error}")
+                write!(
+                    f,
+                    "the function ran, but its response could not be decoded as the expected type: \
+                 {error}"
+                )
             }
         }
     }
@@ -133,13 +143,14 @@ impl<E: fmt::Debug> Error for CallError<E> {
     }
 }
 
-/// Why a function is not served.
+/// The error returned when a handler cannot be started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuilderError {
-    /// This node serves the function already. That handler stays as it is.
+    /// This node already serves the function. The existing handler is unchanged.
     #[error(
-        "this node serves the function already; drop that handler first, or name the function (`with_function_id`)"
+        "this node already serves the function; drop the existing handler first, or choose a \
+         different id with `with_function_id`"
     )]
     AlreadyExists,
     /// This node's entry has no room to advertise another function, so no caller would find it.

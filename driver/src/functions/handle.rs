@@ -1,4 +1,4 @@
-//! `network.functions()`: serving and calling.
+//! `network.functions()`: the entry point for creating handlers and callers.
 
 use std::sync::Arc;
 
@@ -10,19 +10,19 @@ use super::{
 };
 use crate::datum::Datum;
 
-/// Serves functions, and calls them. Get it from `network.functions()`.
+/// Creates handlers (RPC servers) and callers (RPC clients). Returned by `network.functions()`.
 #[derive(Clone, Debug)]
 pub struct Functions {
     pub(crate) registry: Arc<Registry>,
 }
 
 impl Functions {
-    /// Configures a handler. The types are those of the closure that it serves.
+    /// Returns a builder for a handler. Its types are inferred from the closure that it serves.
     pub fn handler<Req: Datum, Res: Datum, E: Datum>(&self) -> handler::Builder<'_, Req, Res, E> {
         handler::Builder::new(&self.registry, None)
     }
 
-    /// Configures a handler of a defined function.
+    /// Returns a builder for a handler of the given function definition.
     pub fn handler_of<Req: Datum, Res: Datum, E: Datum>(
         &self,
         function: FunctionDef<Req, Res, E>,
@@ -30,12 +30,12 @@ impl Functions {
         handler::Builder::new(&self.registry, Some(function.id()))
     }
 
-    /// Configures a caller.
+    /// Returns a builder for a caller (an RPC client).
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(&self) -> caller::Builder<'_, Req, Res, E> {
         self.caller_of(FunctionDef::new())
     }
 
-    /// Configures a caller of a defined function.
+    /// Returns a builder for a caller of the given function definition.
     pub fn caller_of<Req: Datum, Res: Datum, E: Datum>(
         &self,
         function: FunctionDef<Req, Res, E>,
@@ -43,7 +43,7 @@ impl Functions {
         caller::Builder::new(&self.registry, function.id())
     }
 
-    /// Configures a caller of a function that is a type.
+    /// Returns a builder for a caller of a type that implements [`Function`].
     pub fn caller_for<F: Function>(&self) -> caller::Builder<'_, F::Req, F::Res, F::Err> {
         caller::Builder::new(&self.registry, F::signature())
     }

@@ -1,4 +1,4 @@
-//! Handlers: functions that this node serves.
+//! [`Handler`], the server side of a function (RPC), and its builder.
 
 use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -14,21 +14,22 @@ use mosaik_proto::{
 };
 
 use super::{
+    byte_pipe::PipeEnd,
     definition::{CallContext, Function, FunctionDef},
-    flow::End,
     metrics::HandlerMetrics,
-    registry::{Outcome, Registry, Run},
-    stats::Counted,
+    registry::{ErasedFunction, Outcome, Registry},
+    stats::InFlightGuard,
 };
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, guarded_zone},
 };
 
 pub use super::{error::BuilderError, stats::Stats};
 
-/// A function that this node serves. Dropping it ends that: calls that run are given to other handlers.
-#[must_use = "the function is served as long as its handler lives"]
+/// A function that this node serves. Dropping the handler stops serving it, and running calls are
+/// retried on other handlers.
+#[must_use = "dropping the handler stops serving the function"]
 pub struct Handler<Req, Res, E = ()> {
     function: FunctionId,
     registry: Arc<Registry>,
@@ -43,7 +44,7 @@ impl<Req, Res, E> Handler<Req, Res, E> {
         &self.function
     }
 
-    /// How many calls came, and what became of them.
+    /// Returns the counts of running, served and failed calls.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.stats
@@ -63,8 +64,8 @@ impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
     }
 }
 
-/// Configures a handler; [`serve`](Self::serve) begins it.
-#[must_use = "a function is served by serve()"]
+/// Configures a handler; [`serve`](Self::serve) starts it.
+#[must_use = "the function is not served until `serve()` is called"]
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
     function: Option<FunctionId>,
@@ -90,44 +91,50 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
     }
 
-    /// The id of the function. Default: that of its types.
+    /// Sets the function id. Default: an id derived from the names of the request and response
+    /// types.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
-        self.function = Some(crate::inspect::names::declare(id));
+        self.function = Some(crate::telemetry::id_names::declare(id));
         self
     }
 
-    /// Accepts only callers that pass this test; all must pass. It must not block; a panic refuses.
+    /// Accepts only callers that satisfy this predicate and all earlier ones. The predicate must
+    /// not block. If it panics, the caller is rejected.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         let test = guarded(&self.registry.shared, test);
         self.demands.require = self.demands.require.and(test);
         self
     }
 
-    /// Accepts only callers with a ticket that this validator accepts; all must pass.
+    /// Accepts only callers with a ticket that this validator accepts. If called repeatedly, every
+    /// validator must accept.
     pub fn require_ticket(self, validator: impl TicketValidator) -> Self {
         self.require_caller_ticket(validator)
     }
 
-    /// As [`require_ticket`](Self::require_ticket).
+    /// An alias of [`require_ticket`](Self::require_ticket).
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.registry.shared);
         self.demands.validators.push(Arc::new(guarded));
         self
     }
 
-    /// Says that callers ask this node for such a ticket. Nothing is checked here.
+    /// Documents that callers require such a ticket from this node. It has no effect on the
+    /// handler.
     pub fn require_handler_ticket(self, _: impl TicketValidator) -> Self {
         self
     }
 
-    /// Has the function in a zone: only callers with its tickets are accepted, and only members learn that the function exists. In
-    /// a zone it is another function than the one of the same id outside. A later call takes the place of an earlier one.
+    /// Places the function in a zone: only callers with the zone's tickets are accepted, and only
+    /// zone members learn that the function exists. It is distinct from a function with the same id
+    /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 
-    /// Calls that may run at once; others go to other handlers, or queue until their timeout. Default: no limit.
+    /// Limits the number of calls that run concurrently. Further calls go to other handlers, or
+    /// queue until their timeout. Default: no limit.
     pub const fn with_max_concurrent(mut self, calls: usize) -> Self {
         self.max_concurrent = calls;
         self
@@ -140,11 +147,35 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
-    /// Serves a closure until the handler is dropped. Calls run beside each other, as tasks do, so none may block. A call stops
-    /// at the next `await` when nobody waits for it any more.
+    /// Serves a closure as the function until the returned handler is dropped. The function is
+    /// advertised to peers immediately.
+    ///
+    /// Calls run concurrently as async tasks, so the closure must not block. If it panics, that
+    /// call fails and the handler keeps serving.
+    ///
+    /// # Cancellation
+    /// When the caller cancels, times out or disconnects, the call's future is dropped at its next
+    /// `await`. Calls with an idempotency key continue up to the [keyed
+    /// timeout](Self::with_keyed_timeout).
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
+    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let _handler = network
+    ///     .functions()
+    ///     .handler()
+    ///     .with_function_id("halve")
+    ///     .with_max_concurrent(64)
+    ///     .serve(|n: u64, _context| async move {
+    ///         if n % 2 == 0 { Ok(n / 2) } else { Err(format!("{n} is odd")) }
+    ///     })?;
+    /// network.closed().await; // Serves for as long as `_handler` is alive.
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn serve<F, Fut>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
@@ -153,13 +184,13 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let call = move |request, context| -> BoxFuture<'static, Result<Res, E>> {
             Box::pin(function(request, context))
         };
-        self.start(|stats| Arc::new(Typed { call: Box::new(call), stats }))
+        self.start(|stats| Arc::new(UnaryFunction { call: Box::new(call), stats }))
     }
 
-    /// Serves a function that is a type, with its state.
+    /// Like [`serve`](Self::serve), for a value that implements [`Function`] and can hold state.
     ///
     /// # Errors
-    /// [`BuilderError`] if this node serves the function already, or cannot advertise it.
+    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it.
     pub fn serve_fn<F>(mut self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Function<Req = Req, Res = Res, Err = E>,
@@ -170,12 +201,12 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             let function = Arc::clone(&function);
             Box::pin(async move { function.call(request, context).await })
         };
-        self.start(|stats| Arc::new(Typed { call: Box::new(call), stats }))
+        self.start(|stats| Arc::new(UnaryFunction { call: Box::new(call), stats }))
     }
 
     pub(super) fn start(
         mut self,
-        run: impl FnOnce(Arc<Stats>) -> Arc<dyn Run>,
+        run: impl FnOnce(Arc<Stats>) -> Arc<dyn ErasedFunction>,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
         let mut function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
         if let Some(zone) = &self.zone {
@@ -202,13 +233,13 @@ impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
 type Call<Req, Res, E> =
     Box<dyn Fn(Req, CallContext) -> BoxFuture<'static, Result<Res, E>> + Send + Sync>;
 
-/// A function with its types.
-struct Typed<Req, Res, E> {
+/// Adapts a typed function to `ErasedFunction` by decoding its request and encoding its response.
+struct UnaryFunction<Req, Res, E> {
     call: Call<Req, Res, E>,
     stats: Arc<Stats>,
 }
 
-impl<Req: Datum, Res: Datum, E: Datum> Run for Typed<Req, Res, E> {
+impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for UnaryFunction<Req, Res, E> {
     fn stats(&self) -> &Arc<Stats> {
         &self.stats
     }
@@ -217,32 +248,35 @@ impl<Req: Datum, Res: Datum, E: Datum> Run for Typed<Req, Res, E> {
         &self,
         bytes: Bytes,
         context: CallContext,
-        _: Option<End>,
+        _: Option<PipeEnd>,
     ) -> BoxFuture<'static, Outcome> {
-        let counted = Counted::begin(&self.stats);
-        let request = match argument(&bytes, &context) {
+        let in_flight = InFlightGuard::begin(&self.stats);
+        let request = match decode_request(&bytes, &context) {
             Ok(request) => request,
             Err(code) => return Box::pin(async move { Err(code) }),
         };
         let result = (self.call)(request, context);
         Box::pin(async move {
-            let mut counted = counted;
+            let mut in_flight = in_flight;
             let returned = match result.await {
                 Ok(value) => encode(&value).map(Returned::Ok),
                 Err(error) => encode(&error).map(Returned::Err),
             };
-            counted.served = returned.is_ok();
+            in_flight.served = returned.is_ok();
             returned
         })
     }
 }
 
 /// Decodes the argument of a call.
-pub(super) fn argument<T: Datum>(bytes: &Bytes, context: &CallContext) -> Result<T, CloseCode> {
+pub(super) fn decode_request<T: Datum>(
+    bytes: &Bytes,
+    context: &CallContext,
+) -> Result<T, CloseCode> {
     T::decode(bytes).map_err(|error| {
         tracing::info!(
             caller = %context.caller.id(), %error,
-            "a call is refused: its argument is not of this function's type"
+            "rejected a call: the request could not be decoded as the function's request type"
         );
         CloseCode::FUNCTION_BAD_ARGUMENT
     })
@@ -250,12 +284,16 @@ pub(super) fn argument<T: Datum>(bytes: &Bytes, context: &CallContext) -> Result
 
 pub(super) fn encode<T: Datum>(value: &T) -> Result<Bytes, CloseCode> {
     let refuse = |why: &dyn fmt::Display| {
-        tracing::error!("a function's result cannot be sent, its caller is told: {why}");
+        tracing::error!("a function's response cannot be sent, so the caller gets an error: {why}");
         CloseCode::FUNCTION_FAILED
     };
     let bytes = value.encode().map_err(|error| refuse(&error))?;
     if bytes.len() > limits::CALL_BYTES {
-        return Err(refuse(&format_args!("it has {} bytes", bytes.len())));
+        return Err(refuse(&format_args!(
+            "its size of {} bytes exceeds the limit of {} bytes",
+            bytes.len(),
+            limits::CALL_BYTES
+        )));
     }
     Ok(bytes)
 }

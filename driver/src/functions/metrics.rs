@@ -1,4 +1,4 @@
-//! Metrics of single functions, at callers and at handlers.
+//! Per-function metrics of callers and handlers.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use mosaik_proto::{
     ids::FunctionId,
 };
 
-use crate::metrics::{ByReason, NodeMetrics};
+use crate::telemetry::metrics::{ByReason, NodeMetrics};
 
-/// Counters of one caller.
+/// The metrics of one caller: calls, failures and latency.
 #[derive(Debug)]
 pub(super) struct CallerMetrics {
     pub(super) calls: Counter,
-    /// Calls under way.
+    /// The number of calls in flight.
     pub(super) active: Gauge,
     failed: ByReason<&'static str>,
     seconds: Histogram,
@@ -53,12 +53,12 @@ impl CallerMetrics {
     }
 }
 
-/// Counters of one handler.
+/// The metrics of one handler: served, failed and running calls.
 #[derive(Debug)]
 pub(super) struct HandlerMetrics {
     pub(super) served: Counter,
     pub(super) failed: Counter,
-    /// Calls that run.
+    /// The number of calls that are currently running.
     pub(super) active: Gauge,
 }
 

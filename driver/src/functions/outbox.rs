@@ -1,4 +1,4 @@
-//! The requests of callers and handlers that wait for the loop.
+//! The queue of requests from callers and handlers to the event loop.
 
 use std::{
     collections::VecDeque,
@@ -8,12 +8,12 @@ use std::{
 use mosaik_proto::functions::Request;
 
 use crate::sync::{
-    cell::lock,
+    event_source::{Inbox, Source},
     inbox::Queued,
-    source::{Inbox, Source},
+    watch::lock,
 };
 
-/// Requests for the core of functions, in the order in which they were made.
+/// Pending requests for the functions (RPC) core, in the order in which they were made.
 #[derive(Debug)]
 pub(super) struct Outbox {
     requests: Mutex<VecDeque<Request>>,
@@ -26,29 +26,29 @@ impl Outbox {
         Self { requests: Mutex::default(), queued: Queued::default(), inbox }
     }
 
-    /// Gives the loop a request.
+    /// Queues a request and wakes the event loop.
     pub(super) fn post(&self, request: Request) {
         lock(&self.requests).push_back(request);
-        if self.queued.raise() {
+        if self.queued.set() {
             self.inbox.push(Source::Functions);
         }
     }
 
-    /// Gives the loop several requests at once.
+    /// Queues several requests with a single wake-up of the event loop.
     pub(super) fn post_all(&self, all: impl IntoIterator<Item = Request>) {
         let mut all = all.into_iter().peekable();
         if all.peek().is_none() {
             return;
         }
         lock(&self.requests).extend(all);
-        if self.queued.raise() {
+        if self.queued.set() {
             self.inbox.push(Source::Functions);
         }
     }
 
-    /// Takes all requests, for the loop.
+    /// Takes all pending requests. Called by the event loop.
     pub(super) fn take(&self) -> VecDeque<Request> {
-        self.queued.lower();
+        self.queued.clear();
         std::mem::take(&mut *lock(&self.requests))
     }
 }

@@ -1,4 +1,4 @@
-//! The functions that a node serves and calls, as handles and the loop share them.
+//! The registry of a node's handlers, callers and pending calls, shared with the event loop.
 
 mod inspect;
 
@@ -24,25 +24,24 @@ use mosaik_proto::{
 };
 
 use super::{
-    cell::CallerCell,
+    byte_pipe::{Pipe, PipeEnd, Pipes},
+    caller_state::CallerState,
     definition::CallContext,
     error::BuilderError,
-    flow::{End, Pipe, Pipes},
     metrics::CallerMetrics,
     outbox::Outbox,
     stats::Stats,
 };
 use crate::{
-    shared::Shared,
-    sync::cell::lock,
-    trace::{Operation, Span},
-    zones::Part,
+    shared::{Shared, zones::ZoneResource},
+    sync::watch::lock,
+    telemetry::trace::{Operation, Span},
 };
 
-/// What came of a function that ran.
+/// The encoded result of running a function, or the code for why it produced none.
 pub(super) type Outcome = Result<Returned, CloseCode>;
 
-/// The error of a call, for its span.
+/// Returns the error of a call, if any, to record in its tracing span.
 pub(super) fn error_of(result: &Result<Returned, impl fmt::Debug>) -> Option<&dyn fmt::Debug> {
     match result {
         Ok(Returned::Ok(_)) => None,
@@ -51,31 +50,32 @@ pub(super) fn error_of(result: &Result<Returned, impl fmt::Debug>) -> Option<&dy
     }
 }
 
-/// A function that can run, whatever its types.
-pub(super) trait Run: Send + Sync {
+/// A type-erased function that takes and returns encoded bytes.
+pub(super) trait ErasedFunction: Send + Sync {
     /// Runs the function, in a task of its own.
     fn run(
         &self,
         argument: Bytes,
         context: CallContext,
-        end: Option<End>,
+        end: Option<PipeEnd>,
     ) -> BoxFuture<'static, Outcome>;
 
-    /// The counts of its handler.
+    /// Returns the statistics of the function's handler.
     fn stats(&self) -> &Arc<Stats>;
 
-    /// The form of its calls: which of argument and answer are streams. With any, the function gets its end of them.
+    /// Returns whether the request and the response are streams. If either is, `run` receives a
+    /// pipe end.
     fn form(&self) -> Form {
         Form::PLAIN
     }
 }
 
-/// The functions of one node.
+/// The handlers, callers and pending calls of one node.
 pub(crate) struct Registry {
     pub(super) shared: Arc<Shared>,
     pub(super) outbox: Arc<Outbox>,
-    served: Mutex<BTreeMap<FunctionId, Arc<dyn Run>>>,
-    callers: Mutex<BTreeMap<CallerId, Arc<CallerCell>>>,
+    served: Mutex<BTreeMap<FunctionId, Arc<dyn ErasedFunction>>>,
+    callers: Mutex<BTreeMap<CallerId, Arc<CallerState>>>,
     calls: Mutex<BTreeMap<CallId, Arc<Pending>>>,
     pub(super) pipes: Arc<Pipes>,
     last: AtomicU64,
@@ -83,7 +83,7 @@ pub(crate) struct Registry {
     ended: AtomicBool,
 }
 
-/// A call that waits for its answer.
+/// An outgoing call that is waiting for its response.
 #[derive(Debug)]
 pub(super) struct Pending {
     waiting: Mutex<Waiting>,
@@ -104,8 +104,8 @@ impl Drop for Pending {
 }
 
 impl Pending {
-    fn new(cell: &CallerCell) -> Self {
-        let (metrics, span) = (&cell.metrics, cell.tracer.begin(Operation::Call));
+    fn new(state: &CallerState) -> Self {
+        let (metrics, span) = (&state.metrics, state.tracer.begin(Operation::Call));
         metrics.calls.increment(1);
         metrics.active.increment(1.0);
         Self { waiting: Mutex::default(), metrics: Arc::clone(metrics), span }
@@ -161,7 +161,7 @@ impl Registry {
     pub(super) fn serve(
         &self,
         function: FunctionId,
-        run: Arc<dyn Run>,
+        run: Arc<dyn ErasedFunction>,
         (demands, max_concurrent, keyed_timeout): (Demands, usize, Option<Duration>),
         zone: Option<&Zone>,
     ) -> Result<(), BuilderError> {
@@ -178,9 +178,9 @@ impl Registry {
         let serve = Request::Serve { function, form, demands, max_concurrent };
         let limit = keyed_timeout.map(|limit| Request::KeyedTimeout(function, limit));
         self.outbox.post_all([serve].into_iter().chain(limit));
-        // Others learn of it when it can be called.
+        // Advertise the function only once it can be called.
         if let Some(zone) = zone {
-            self.shared.enter_zone(zone, Part::Function(function));
+            self.shared.enter_zone(zone, ZoneResource::Function(function));
             return Ok(());
         }
         let listed = self.shared.edit(|entry| {
@@ -199,19 +199,19 @@ impl Registry {
     pub(super) fn withdraw(&self, function: &FunctionId) {
         let mut served = lock(&self.served);
         if served.remove(function).is_some() {
-            if !self.shared.leave_zone(&Part::Function(*function)) {
+            if !self.shared.leave_zone(&ZoneResource::Function(*function)) {
                 let unlisted = self.shared.edit(|entry| {
                     entry.functions().remove(function);
                 });
                 if let Err(error) = unlisted {
-                    tracing::warn!(%function, %error, "a dropped function is still advertised; its calls are refused");
+                    tracing::warn!(%function, %error, "failed to stop advertising a dropped handler; calls to it are rejected");
                 }
             }
             self.outbox.post(Request::Withdraw(*function));
         }
     }
 
-    pub(super) fn served(&self, function: &FunctionId) -> Option<Arc<dyn Run>> {
+    pub(super) fn served(&self, function: &FunctionId) -> Option<Arc<dyn ErasedFunction>> {
         lock(&self.served).get(function).cloned()
     }
 
@@ -222,46 +222,46 @@ impl Registry {
         function: FunctionId,
         (demands, ranking): (Demands, Ranking),
         zone: Option<&Zone>,
-        cell: impl FnOnce(CallerId) -> CallerCell,
-    ) -> Arc<CallerCell> {
+        state: impl FnOnce(CallerId) -> CallerState,
+    ) -> Arc<CallerState> {
         let caller = CallerId(self.next());
-        let cell = Arc::new(cell(caller));
-        lock(&self.callers).insert(caller, Arc::clone(&cell));
+        let state = Arc::new(state(caller));
+        lock(&self.callers).insert(caller, Arc::clone(&state));
         if let Some(zone) = zone {
-            self.shared.enter_zone(zone, Part::Caller(caller));
+            self.shared.enter_zone(zone, ZoneResource::Caller(caller));
         }
         self.outbox.post(Request::OpenCaller { caller, function, demands, ranking });
-        cell
+        state
     }
 
     pub(super) fn close(&self, caller: CallerId) {
         if lock(&self.callers).remove(&caller).is_some() {
-            self.shared.leave_zone(&Part::Caller(caller));
+            self.shared.leave_zone(&ZoneResource::Caller(caller));
             self.outbox.post(Request::CloseCaller(caller));
         }
     }
 
-    pub(super) fn caller(&self, caller: CallerId) -> Option<Arc<CallerCell>> {
+    pub(super) fn caller(&self, caller: CallerId) -> Option<Arc<CallerState>> {
         lock(&self.callers).get(&caller).cloned()
     }
 
-    /// The number of a new call.
-    pub(super) fn number(&self) -> CallId {
+    /// Allocates the id for a new call.
+    pub(super) fn next_call_id(&self) -> CallId {
         CallId(self.next())
     }
 
     pub(super) fn call(
         &self,
         call: CallId,
-        cell: &CallerCell,
+        state: &CallerState,
         argument: Bytes,
         terms: Terms,
         key: Option<Digest>,
     ) -> Arc<Pending> {
-        let (caller, pending) = (cell.id(), Arc::new(Pending::new(cell)));
+        let (caller, pending) = (state.id(), Arc::new(Pending::new(state)));
         let terms = Terms { span: pending.span.id(), ..terms };
         lock(&self.calls).insert(call, Arc::clone(&pending));
-        // Behind the insertion, so that the end of the node finds every call.
+        // Check after the insertion, so that a concurrent shutdown cannot miss the call.
         if self.ended.load(Ordering::SeqCst) {
             // Nothing is known any more about earlier calls with the key.
             let failure = if key.is_some() { Failure::Lost } else { Failure::Unavailable };
@@ -276,7 +276,7 @@ impl Registry {
         pending
     }
 
-    pub(super) fn give_up(&self, call: CallId) {
+    pub(super) fn cancel(&self, call: CallId) {
         if lock(&self.calls).remove(&call).is_some() {
             self.outbox.post(Request::GiveUp(call));
         }
@@ -290,14 +290,14 @@ impl Registry {
         self.pipes.with(Flow::Call(call), Pipe::end);
     }
 
-    /// Ends every call, because the node has ended.
+    /// Fails every pending call, because the node has stopped.
     pub(crate) fn end(&self) {
         self.ended.store(true, Ordering::SeqCst);
         let calls = std::mem::take(&mut *lock(&self.calls));
         calls.into_values().for_each(|pending| pending.answer(Err(Failure::Lost), Duration::ZERO));
         self.pipes.end();
         let callers: Vec<_> = lock(&self.callers).values().cloned().collect();
-        callers.iter().for_each(|cell| cell.show(Vec::new()));
+        callers.iter().for_each(|state| state.set_handlers(Vec::new()));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The counts of a handler: calls that run, were answered, or failed.
+//! The statistics of a handler: running, served and failed calls.
 
 use std::{
     sync::{
@@ -10,19 +10,19 @@ use std::{
 
 use super::metrics::HandlerMetrics;
 
-/// The longest that a function may keep its thread when it begins, if others are to wait for it.
-const QUICK: Duration = Duration::from_micros(50);
+/// The longest first poll for which a function may still share a task with other invocations.
+const SLOW_POLL: Duration = Duration::from_micros(50);
 
-/// Counts of one handler.
+/// The numbers of running, served and failed calls of one handler.
 #[derive(Debug)]
 pub struct Stats {
     served: AtomicU64,
     failed: AtomicU64,
     inflight: AtomicU64,
-    /// True while the function keeps its thread for long.
+    /// True if the function's most recent first poll was slow.
     slow: AtomicBool,
     metrics: HandlerMetrics,
-    /// The function's type in reports; `None` in a zone.
+    /// The function's type name for inspection reports; `None` in a zone.
     pub(super) reported: Option<&'static str>,
 }
 
@@ -32,45 +32,47 @@ impl Stats {
         Self { served, failed, inflight, slow: AtomicBool::new(false), metrics, reported }
     }
 
-    /// True if the function kept its thread for long when it began last: it begins in a task of its own then.
+    /// Returns `true` if the function's last first poll was slow, so that it should start in its
+    /// own task.
     pub(super) fn is_slow(&self) -> bool {
         self.slow.load(Ordering::Relaxed)
     }
 
-    /// Notes how long it kept its thread when it began. Returns whether that was long.
+    /// Records the duration of the function's first poll, and returns whether it was slow.
     pub(super) fn took(&self, time: Duration) -> bool {
-        let slow = time > QUICK;
+        let slow = time > SLOW_POLL;
         self.slow.store(slow, Ordering::Relaxed);
         slow
     }
 
-    /// Calls that were answered, be it with the function's own error.
+    /// Returns the number of calls that got a response, including application errors.
     #[must_use]
     pub fn served(&self) -> u64 {
         self.served.load(Ordering::Relaxed)
     }
 
-    /// Calls without an answer: the argument could not be decoded or the result not be encoded, the function
-    /// panicked, or nobody waited any more.
+    /// Returns the number of calls without a response: decoding or encoding failed, the function
+    /// panicked, or the call was cancelled.
     #[must_use]
     pub fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Calls that run now.
+    /// Returns the number of calls that are currently running.
     #[must_use]
     pub fn inflight(&self) -> u64 {
         self.inflight.load(Ordering::Relaxed)
     }
 }
 
-/// One call, as the counts see it: it has failed unless it says otherwise.
-pub(super) struct Counted {
+/// A guard that counts a call as running. On drop it counts the call as failed unless `served` is
+/// set.
+pub(super) struct InFlightGuard {
     stats: Arc<Stats>,
     pub(super) served: bool,
 }
 
-impl Counted {
+impl InFlightGuard {
     pub(super) fn begin(stats: &Arc<Stats>) -> Self {
         stats.inflight.fetch_add(1, Ordering::Relaxed);
         stats.metrics.active.increment(1.0);
@@ -78,7 +80,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
         let Stats { served, failed, metrics, .. } = &*self.stats;

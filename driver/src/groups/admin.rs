@@ -10,57 +10,56 @@ use mosaik_proto::{
 };
 
 use super::{
-    barrier::{self, SyncError},
-    cell::GroupCell,
-    outgoing::Message,
+    client::read_barrier::{self, SyncError},
+    member::{LocalMember, outbox::Message},
     retire::{RetireError, Retirement},
-    when::{GroupFuture, When},
+    wait_conditions::{GroupFuture, When},
 };
 use crate::sync::broadcast::Events;
 
 /// Inspects and operates this node's member of a group, collection or store.
 ///
 /// Returned by their `admin` methods and by [`Groups::admins`](crate::groups::Groups::admins). An `Admin`
-/// does not keep the node in the group. See `docs/operating-groups.md`.
+/// does not keep the node in the group. See `docs/operations/operating-groups.md`.
 #[derive(Clone)]
 pub struct Admin {
-    pub(super) cell: Arc<GroupCell>,
+    pub(super) member: Arc<LocalMember>,
 }
 
 impl Admin {
     /// The id of the group.
     #[must_use]
     pub fn id(&self) -> &GroupId {
-        self.cell.id()
+        self.member.id()
     }
 
     /// The name under which the collection or store was opened, or the one given to `with_name`.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        self.cell.settings.name.as_deref()
+        self.member.settings.name.as_deref()
     }
 
     /// This member's view of the group: leader, voters, lag, and the reason if it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.cell.shown.view.read(|view| Arc::clone(&view.status))
+        self.member.published.view.read(|view| Arc::clone(&view.status))
     }
 
     /// Subscribes to events such as a split brain or discarded writes. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
     pub fn notices(&self) -> Events<Notice> {
-        self.cell.shown.notices.subscribe()
+        self.member.published.notices.subscribe()
     }
 
-    /// Futures that wait for states of the group.
+    /// Returns futures that wait for the group to reach a state.
     #[must_use]
     pub fn when(&self) -> When {
-        When::new(*self.id(), Arc::clone(&self.cell.shown))
+        When::new(*self.id(), Arc::clone(&self.member.published))
     }
 
-    /// Waits until the group can lose any one voter and keep its quorum, which takes at least three voters.
-    /// A group has only one voter until its first write.
+    /// Waits until the group can lose any one voter and keep its quorum, which takes at least three
+    /// voters. A group has only one voter until its first write. Cancel safe.
     pub fn redundant(&self) -> GroupFuture<()> {
         self.when().redundant()
     }
@@ -72,40 +71,74 @@ impl Admin {
         self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
     }
 
-    /// Waits until this member has applied every write that was committed before the call, and returns
-    /// the applied index. A local read after it is linearizable. Cancel safe.
+    /// Waits until this member has applied every write that was committed before the call, and
+    /// returns the applied index. A local read after it is linearizable.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, StateMachine, SyncError};
+    /// # async fn example<M: StateMachine>(group: Group<M>) -> Result<(), SyncError> {
+    /// let applied = group.admin().sync().await?;
+    /// assert!(group.committed() >= applied);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// Cancel safe: the call changes nothing.
     ///
     /// # Errors
-    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout`.
+    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout`, [`SyncError::Busy`]
+    /// if too many reads are waiting, and [`SyncError::Closed`] if the node has left the group.
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
-        let cell = Arc::clone(&self.cell);
-        Box::pin(async move { barrier::sync(&cell).await })
+        let member = Arc::clone(&self.member);
+        Box::pin(async move { read_barrier::sync(&member).await })
     }
 
-    /// Removes this node from the voters, waits until the removal is committed, and leaves the group.
+    /// Removes this node from the voters, waits until the removal is committed, and leaves the
+    /// group.
     ///
-    /// All handles of the group on this node are closed: writes fail and watches end. The files stay on
-    /// disk, and opening the group again rejoins it.
+    /// All handles of the group on this node are closed: writes fail and watches end. The files
+    /// stay on disk, and opening the group again rejoins it.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Admin, RetireError};
+    /// # async fn example(admin: Admin) -> Result<(), RetireError> {
+    /// admin.retire().await?;
+    /// // The group no longer needs this host.
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// If the future is dropped before the removal is confirmed, the node stays a member and may
+    /// vote again.
     ///
     /// # Errors
-    /// [`RetireError`] if the group has no quorum, would lose it, or has no other member to take over.
-    /// After an error, or if the future is dropped early, the node stays a member and may vote again.
+    /// [`RetireError`] if the group has no quorum, would lose it, or has no other member to take
+    /// over. The node then stays a member.
     pub fn retire(&self) -> GroupFuture<Result<(), RetireError>> {
-        Box::pin(Retirement::new(Arc::clone(&self.cell)).run())
+        Box::pin(Retirement::new(Arc::clone(&self.member)).run())
     }
 
-    /// Removes an unreachable voter without waiting for `dead_voter_timeout`. Works on any member and
-    /// needs a quorum. To remove a running member, call [`retire`](Self::retire) on it.
+    /// Removes an unreachable voter without waiting for `dead_voter_timeout`. Works on any member
+    /// and needs a quorum. To remove a running member, call [`retire`](Self::retire) on it.
+    ///
+    /// # Cancel safety
+    /// The request is sent before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
-    /// [`OperatorError`] if the peer is reachable, or if the group has no quorum. Succeeds if the peer is
-    /// not a voter, because a new member may have replaced it already.
+    /// [`OperatorError`] if the peer is reachable, or if the group has no quorum. Succeeds if the
+    /// peer is not a voter, because a new member may have replaced it already.
     pub fn remove_member(&self, peer: PeerId) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         self.request(|request| Message::Fact(Fact::RemoveVoter { group, request, peer }))
     }
 
-    /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the leader.
+    /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the
+    /// leader.
+    ///
+    /// # Cancel safety
+    /// The request is sent before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
     /// [`OperatorError`] if this member is not the leader or the peer cannot take over.
@@ -117,12 +150,17 @@ impl Admin {
         self.request(|request| Message::Input(Input::Transfer { request, to }))
     }
 
-    /// Forces a new cluster from this member's log after quorum was lost permanently. `gone` lists the
-    /// lost voters. **Writes that only they had are lost.** Call it on the survivor with the most
-    /// up-to-date log; [`Group::recover`](crate::groups::Group::recover) describes the empty list.
+    /// Forces a new cluster from this member's log after quorum was lost permanently. `gone` lists
+    /// the lost voters. **Writes that only they had are lost.** Call it on the survivor with the
+    /// most up-to-date log; [`Group::recover`](crate::groups::Group::recover) describes the empty
+    /// list.
+    ///
+    /// # Cancel safety
+    /// The request is sent before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
-    /// [`OperatorError`] if a listed voter is reachable, an unlisted one is not, or a survivor is ahead.
+    /// [`OperatorError`] if a listed voter is reachable, an unlisted one is not, or a survivor is
+    /// ahead.
     pub fn recover(
         &self,
         gone: impl IntoIterator<Item = PeerId>,
@@ -131,8 +169,12 @@ impl Admin {
         self.request(|request| Message::Input(Input::Recover { request, gone }))
     }
 
-    /// Resolves a split brain: this member's cluster **discards its writes** and joins `lineage`. Call it
-    /// on the leader. Durable members keep their old files beside the new ones.
+    /// Resolves a split brain: this member's cluster **discards its writes** and joins the cluster
+    /// with the id `lineage`. Call it on the leader. Durable members keep their old files beside
+    /// the new ones.
+    ///
+    /// # Cancel safety
+    /// The request is sent before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
     /// [`OperatorError`] if this member is not the leader or does not know that lineage.
@@ -144,7 +186,7 @@ impl Admin {
         &self,
         message: impl FnOnce(RequestId) -> Message,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let answer = self.cell.callers.request(message);
+        let answer = self.member.callers.request(message);
         Box::pin(async move { answer.until(Option::take).await })
     }
 }
@@ -152,7 +194,7 @@ impl Admin {
 /// The quoted name and the short id of the group.
 impl fmt::Display for Admin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.cell.settings.title())
+        f.write_str(&self.member.settings.title())
     }
 }
 

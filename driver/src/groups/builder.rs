@@ -1,4 +1,4 @@
-//! `network.groups()`: joining groups.
+//! The builder that configures and joins a group.
 
 use std::{
     any::Any,
@@ -21,32 +21,28 @@ use mosaik_proto::{
 
 use super::{
     admin::Admin,
-    cell::Start,
-    former::Former,
+    apply::{machine_lock::MachineLock, runner::Runner},
+    config,
     group::Group,
-    handles::Access,
-    hosted::Hosted,
-    label::Label,
-    machine::{LeadershipPreference, StateMachine, StateSync},
+    member::{Start, handle_counts::Access},
     noop::NoOp,
-    place::Place,
+    persist::{legacy_id::LegacyId, store_dir::StoreDir, store_label::Label},
     registry::Registry,
-    runner::Runner,
-    settings,
+    state_machine::{LeadershipPreference, StateMachine, StateSync},
 };
 use crate::{
-    guard::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, guarded_zone},
     storage::{LogStore, Wal},
 };
 
-/// Joins groups. Get it from `network.groups()`.
+/// The entry point for joining groups (Raft clusters). Returned by `network.groups()`.
 #[derive(Clone, Debug)]
 pub struct Groups {
     pub(crate) registry: Arc<Registry>,
 }
 
 impl Groups {
-    /// A number that no other process draws, for machines that tell lives of a member apart.
+    /// Returns a unique random value, with which state machines distinguish restarts of a member.
     #[doc(hidden)]
     #[must_use]
     pub fn draw(&self) -> Digest {
@@ -56,16 +52,19 @@ impl Groups {
     /// The admin handles of all groups, collections and stores that this node has open.
     #[must_use]
     pub fn admins(&self) -> Vec<Admin> {
-        self.registry.cells().into_iter().map(|cell| Admin { cell }).collect()
+        self.registry.members().into_iter().map(|member| Admin { member }).collect()
     }
 
-    /// Configures the membership in the group with this key.
+    /// Starts configuring this node's membership in the group with this key.
+    ///
+    /// The key is a shared secret. Nodes that join with the same key and the same [state machine
+    /// signature](StateMachine::signature) form one group.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
         GroupBuilder {
             groups: self,
             key: key.into(),
             machine: NoOp,
-            store: Keep::Home,
+            store: StorageChoice::NodeDataDir,
             timing: ConsensusConfig::default(),
             max_voters: limits::MAX_VOTERS,
             founders: None,
@@ -80,25 +79,25 @@ impl Groups {
     }
 }
 
-/// The place where a member keeps its log.
-enum Keep {
-    /// In the data directory of the node, or in memory if it has none.
-    Home,
+/// Where a member stores its log.
+enum StorageChoice {
+    /// The log is stored in the node's data directory, or in memory if the node has none.
+    NodeDataDir,
     Memory,
-    /// Below this directory, under the group's id.
+    /// The log is stored in a subdirectory of this directory, named after the group's id.
     Directory(PathBuf),
-    /// In a directory that the application chose for this group.
+    /// The log is stored in a write-ahead log that the application supplied for this group.
     Wal(Box<Wal>),
     Store(Box<dyn LogStore>),
 }
 
-/// Configures the membership in a group; [`join`](Self::join) begins it.
-#[must_use = "a group is joined by join()"]
+/// Configures this node's membership in a group. Call [`join`](Self::join) to start it.
+#[must_use = "call `join` to join the group"]
 pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
     pub(super) groups: &'g Groups,
     key: GroupKey,
     machine: M,
-    store: Keep,
+    store: StorageChoice,
     timing: ConsensusConfig,
     max_voters: usize,
     /// `None` selects the node's default.
@@ -109,12 +108,13 @@ pub struct GroupBuilder<'g, M: StateMachine = NoOp> {
     require: Predicate,
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<Zone>,
-    /// Bytes of the log before a snapshot, and behind it.
+    /// The log size in bytes that triggers a snapshot, and the size that is kept after compaction.
     log_bytes: (u64, u64),
 }
 
 impl<'g> GroupBuilder<'g> {
-    /// The machine that the group replicates. Default: [`NoOp`], nothing but a leader.
+    /// Sets the state machine that the group replicates. The default, [`NoOp`], only elects a
+    /// leader.
     pub fn with_state_machine<M: StateMachine>(self, machine: M) -> GroupBuilder<'g, M> {
         let Self { groups, key, machine: NoOp, store, timing, .. } = self;
         GroupBuilder {
@@ -137,52 +137,62 @@ impl<'g> GroupBuilder<'g> {
 }
 
 impl<M: StateMachine> GroupBuilder<'_, M> {
-    /// Keeps log and votes in this store, which must be this member's alone. Default: in the data directory
-    /// of the node; without one, and with [`InMemoryLogStore`](crate::storage::InMemoryLogStore), in memory,
-    /// where they end with the process.
+    /// Sets the storage for the log and votes. It must not be shared with another member.
+    ///
+    /// The default is the node's data directory. Without one, or with
+    /// [`InMemoryLogStore`](crate::storage::InMemoryLogStore), they are kept in memory and lost
+    /// when the process exits.
     pub fn with_log_storage(mut self, store: impl LogStore) -> Self {
-        // The program knows where its own stores are, and so whose; of other stores it knows
-        // neither.
+        // Detect a `Wal`, so that its directory can be labelled with the group that owns it.
         let mut store = Some(store);
         let wal = (&mut store as &mut dyn Any).downcast_mut::<Option<Wal>>().and_then(Option::take);
         self.store = match (wal, store) {
-            (Some(wal), _) => Keep::Wal(Box::new(wal)),
-            (None, Some(store)) if store.is_durable() => Keep::Store(Box::new(store)),
-            (None, _) => Keep::Memory,
+            (Some(wal), _) => StorageChoice::Wal(Box::new(wal)),
+            (None, Some(store)) if store.is_durable() => StorageChoice::Store(Box::new(store)),
+            (None, _) => StorageChoice::Memory,
         };
         self
     }
 
-    /// Keeps log and votes in a directory below this one, named by the group, so that they survive the
-    /// process: see [`Wal`]. Not needed if the node has a data directory
-    /// ([`with_data_dir`](crate::NetworkBuilder::with_data_dir)); otherwise it needs the same key after each
-    /// start to come back as the same member ([`with_secret_key`](crate::NetworkBuilder::with_secret_key)).
-    /// Restoring the directory from a copy counts as losing it.
+    /// Stores the log and votes in a [`Wal`] in a subdirectory of `path`, named after the group's
+    /// id.
+    ///
+    /// This is not needed if the node has a data directory
+    /// ([`with_data_dir`](crate::NetworkBuilder::with_data_dir)). Otherwise the node needs the same
+    /// secret key at every start to return as the same member
+    /// ([`with_secret_key`](crate::NetworkBuilder::with_secret_key)). Restoring the directory from
+    /// a copy counts as losing it.
     pub fn with_data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         let path = path.into();
-        // The path is made absolute now, wherever the program goes before the store is opened.
-        self.store = Keep::Directory(std::path::absolute(&path).unwrap_or(path));
+        // Resolve the path now, because the working directory may change before the store is
+        // opened.
+        self.store = StorageChoice::Directory(std::path::absolute(&path).unwrap_or(path));
         self
     }
 
-    /// The timing. Members may differ in it. With a timing that cannot work
-    /// ([`ConsensusConfig::check`]) this member takes no part: a warning and
-    /// [`Blocked::Timing`](crate::groups::Blocked::Timing) say why.
+    /// Sets the heartbeat interval and timeouts. Members may use different values.
+    ///
+    /// If the values are invalid ([`ConsensusConfig::check`]), this member stays offline, logs a
+    /// warning and reports [`Blocked::Timing`](crate::groups::Blocked::Timing).
     pub const fn with_consensus_config(mut self, timing: ConsensusConfig) -> Self {
         self.timing = timing;
         self
     }
 
-    /// The number of voters up to which the leader makes members voters; an odd number serves best.
-    /// Default: [`limits::MAX_VOTERS`].
+    /// Sets the maximum number of voters; further members replicate without voting. An odd number
+    /// is best. The value is clamped to `1..=`[`limits::VOTERS`]. Default: [`limits::MAX_VOTERS`].
     pub fn with_max_voters(mut self, voters: usize) -> Self {
         self.max_voters = voters.clamp(1, limits::VOTERS);
         self
     }
 
-    /// Refuses commands until this many voters, or these, are there. Named founders exclude that a
-    /// group is founded twice; a number does so only while fewer than twice as many voting members
-    /// exist. All members should name the same. Default: the founders that the node was built with.
+    /// Sets the initial members that are needed to bootstrap the group: a number of voters, or
+    /// their peer ids. Writes are refused until they are present.
+    ///
+    /// A list of ids prevents a split brain at bootstrap. A number does so only if it is a majority
+    /// of all voting members. Use the same value on all members. Default: the founders that the
+    /// node was built with.
+    #[doc(alias = "bootstrap", alias = "initial_members")]
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
         self.founders = Some(founders.into().0);
         self
@@ -208,52 +218,74 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
-    /// Bonds only with peers that pass this test. May be repeated: all tests must pass. It must not
-    /// block; a panic denies.
-    pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        self.require = self.require.and(guarded(&self.groups.registry.shared, test));
+    /// Only connects to members for which `predicate` returns true. If called repeatedly, all
+    /// predicates must pass. The predicate must not block; if it panics, the peer is rejected.
+    pub fn require(
+        mut self,
+        predicate: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.require = self.require.and(guarded(&self.groups.registry.shared, predicate));
         self
     }
 
-    /// Bonds only with peers that have a ticket which this validator accepts. May be repeated: all must
-    /// accept. Each member judges by its own validators.
+    /// Only connects to members that present a ticket (a signed credential) which `validator`
+    /// accepts. If called repeatedly, all validators must accept. Each member applies its own
+    /// validators.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.groups.registry.shared);
         self.validators.push(Arc::new(guarded));
         self
     }
 
-    /// Has the group in a zone: its tickets are required besides those of
-    /// [`require_ticket`](Self::require_ticket), and only members of the zone learn that the group exists. In a zone
-    /// it is another group than the one of the same key outside. A later call takes the place of an earlier one.
+    /// Puts the group in a zone, so that only members of the zone learn that it exists.
+    ///
+    /// The zone's tickets are required in addition to those of
+    /// [`require_ticket`](Self::require_ticket). The group is distinct from a group with the same
+    /// key outside the zone. A later call replaces an earlier one.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.groups.registry.shared));
         self
     }
 
-    /// Takes another key, made of the secret of this one.
+    /// Replaces the key with one derived from its secret.
     pub(super) fn with_key_of(mut self, make: impl FnOnce(&Digest) -> Digest) -> Self {
         self.key = GroupKey::new(make(self.key.secret()));
         self
     }
 
-    /// Makes a snapshot after so many bytes of the log, and keeps so many behind it: for simulators, whose groups
-    /// are short-lived.
+    /// Takes a snapshot after `after` bytes of log, and keeps `tail` bytes of log when compacting.
+    /// For simulators, whose groups are too short-lived to reach the defaults.
     #[cfg(feature = "conformance")]
     pub const fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
         self.log_bytes = (after, tail);
         self
     }
 
-    /// Takes part in the group; never waits. If this node is in it already, this is another handle of
-    /// the same member, and the machine, the store and the rest of the configuration are dropped.
+    /// Joins the group and returns a handle at once. Await [`When::online`](super::When::online) to
+    /// know when it accepts writes.
     ///
-    /// Beyond [`limits::GROUPS`] groups, or if the node's discovery entry is full, the handle is closed
-    /// from the start: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    /// If this node is already in the group, this returns another handle of the same member, and
+    /// the state machine, storage and other settings of this builder are dropped.
+    ///
+    /// If the node is in [`limits::GROUPS`] groups or its discovery record is full, the handle is
+    /// closed from the start: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::{Network, groups::{GroupKey, StateMachine}};
+    /// # async fn example(network: &Network, counter: impl StateMachine) {
+    /// let group = network
+    ///     .groups()
+    ///     .with_key(GroupKey::from_secret("a shared secret"))
+    ///     .with_state_machine(counter)
+    ///     .with_founders(3)
+    ///     .join();
+    /// group.when().online().await;
+    /// # }
+    /// ```
     ///
     /// # Panics
-    /// If this node is in the group with a machine of another type.
-    #[must_use = "the group is left when the last handle is dropped"]
+    /// If this node is already in the group with a state machine of a different Rust type.
+    #[must_use = "the node leaves the group when the last handle is dropped"]
     pub fn join(mut self) -> Group<M> {
         if let Some(zone) = &self.zone {
             self.key = GroupKey::new(zone.id_of(self.key.secret()));
@@ -268,29 +300,32 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             _ if self.non_voting => Access::Write,
             _ => Access::Vote,
         };
-        let (cell, hosted) = registry.join(id, access, || {
+        let (member, machine_lock) = registry.join(id, access, || {
             #[cfg(feature = "conformance")]
-            let this = self.settled(&id);
+            let this = self.with_simulated_store(&id);
             #[cfg(not(feature = "conformance"))]
             let this = self;
             this.start(id, sync, preference)
         });
-        Group::of(cell, hosted, Arc::clone(&registry.shared), access)
+        Group::of(member, machine_lock, Arc::clone(&registry.shared), access)
     }
 
-    /// Keeps the log where a simulator has those of all groups that name no place.
+    /// Uses the simulator's storage if there is one and the application chose no other.
     #[cfg(feature = "conformance")]
-    fn settled(mut self, id: &GroupId) -> Self {
-        if let (Keep::Home, Some(stores)) = (&self.store, &self.groups.registry.stores) {
+    fn with_simulated_store(mut self, id: &GroupId) -> Self {
+        if let (StorageChoice::NodeDataDir, Some(stores)) =
+            (&self.store, &self.groups.registry.stores)
+        {
             self.log_bytes = stores.log_bytes();
-            self.store = Keep::Store(stores.store(id));
+            self.store = StorageChoice::Store(stores.store(id));
         }
         self
     }
 
-    /// The settings from which the first release derived the group's id. It had no node-wide founders.
-    fn former(&self, sync: &M::StateSync) -> Former {
-        Former {
+    /// Returns the settings from which the first release derived the group's id. That release had
+    /// no node-wide default for founders.
+    fn former(&self, sync: &M::StateSync) -> LegacyId {
+        LegacyId {
             key: self.key,
             machine: self.machine.signature(),
             sync: sync.signature(),
@@ -305,7 +340,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         id: GroupId,
         sync: M::StateSync,
         preference: LeadershipPreference,
-    ) -> (Start, Arc<Hosted<M>>) {
+    ) -> (Start, Arc<MachineLock<M>>) {
         let former = self.former(&sync);
         let types = self.machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
@@ -313,21 +348,21 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
-            let place = Place::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
-            Box::new(place.described(shared.network, self.name.as_deref()).into_store())
+            let store_dir = StoreDir::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
+            Box::new(store_dir.described(shared.network, self.name.as_deref()).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
-            Keep::Home => shared.home.as_ref().map(|home| in_directory(home.dir())),
-            Keep::Memory => None,
-            Keep::Directory(path) => Some(in_directory(&path)),
-            Keep::Wal(wal) => {
+            StorageChoice::NodeDataDir => shared.data_dir.as_ref().map(|it| in_directory(it.dir())),
+            StorageChoice::Memory => None,
+            StorageChoice::Directory(path) => Some(in_directory(&path)),
+            StorageChoice::Wal(wal) => {
                 let owner = Label::new(&self.key, self.machine.signature());
                 Some(Box::new(wal.owned_by(Box::new(owner))))
             }
-            Keep::Store(store) => Some(store),
+            StorageChoice::Store(store) => Some(store),
         };
         if let Err(why) = self.timing.check() {
-            tracing::warn!(group = %id, %why, "a member takes no part: its timing cannot work");
+            tracing::warn!(group = %id, %why, "invalid consensus timing; this member stays offline");
         }
         let fresh = self.machine.fresh();
         let mut timing = self.timing.clone();
@@ -350,7 +385,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             validators: self.validators.clone(),
             ..GroupConfig::new(id, *self.key.secret())
         };
-        let settings = settings::GroupConfig {
+        let settings = config::GroupConfig {
             id,
             former: former_id,
             schema: changing.map(|types| Arc::clone(types.schema())),
@@ -365,10 +400,10 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             clock: shared.clock.clone(),
             reported: self.zone.is_none().then_some(Registry::topic::<M>),
         };
-        let hosted = Arc::new(Hosted::new(self.machine));
-        let runner = Box::new(Runner::new(Arc::clone(&hosted), sync, fresh));
-        let any: Arc<dyn Any + Send + Sync> = Arc::<Hosted<M>>::clone(&hosted);
-        (Start { config, settings, hosted: any, runner, store, zone: self.zone }, hosted)
+        let lock = Arc::new(MachineLock::new(self.machine));
+        let runner = Box::new(Runner::new(Arc::clone(&lock), sync, fresh));
+        let any: Arc<dyn Any + Send + Sync> = Arc::<MachineLock<M>>::clone(&lock);
+        (Start { config, settings, machine_lock: any, runner, store, zone: self.zone }, lock)
     }
 }
 
@@ -383,7 +418,7 @@ impl<M: StateMachine> fmt::Debug for GroupBuilder<'_, M> {
     }
 }
 
-/// The founders of a group, by number or by name: what [`GroupBuilder::with_founders`] takes.
+/// The argument of [`GroupBuilder::with_founders`]: a number of initial members, or their peer ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundersArg(pub(crate) Founders);
 

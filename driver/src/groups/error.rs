@@ -7,44 +7,45 @@ use mosaik_proto::{
     limits,
 };
 
-use super::machine::StateMachine;
+use super::state_machine::StateMachine;
 use crate::datum::Datum;
 
 type EncodeError<M> = <<M as StateMachine>::Command as Datum>::EncodeError;
 type DecodeError<M> = <<M as StateMachine>::Command as Datum>::DecodeError;
 
-/// Why commands are not known to be in force. Unless said otherwise nothing changed, nothing will
-/// be applied later, and the commands come back.
+/// The error of a write. Unless a variant says otherwise, the commands were not committed and never
+/// will be, and the error holds them for a retry.
 pub enum CommandError<M: StateMachine> {
-    /// No leader was found in time. Try again.
+    /// No leader was available within `command_timeout`. It is safe to retry.
     Offline(Vec<M::Command>),
-    /// The group refused the commands. Trying again helps if the reason goes.
+    /// The group rejected the commands. It is safe to retry once the reason no longer applies.
     Rejected(Vec<M::Command>, Rejection),
     /// The list of commands is empty.
     NoCommands,
-    /// The group was left, or its node ended.
+    /// This node has left the group or has shut down.
     GroupTerminated,
-    /// This member's machine failed, for the reason given, or its state is not that of the others.
-    /// Ask another member.
+    /// This member's state machine failed or diverged from the others, for the given reason. Retry
+    /// on another member.
     MachineFailed(Vec<M::Command>, String),
     /// A command could not be encoded.
     Encoding(Vec<M::Command>, EncodeError<M>),
-    /// A command does not decode from its own encoding: no member could apply it.
+    /// A command cannot be decoded from its own encoding, so no member could apply it.
     Decoding(Vec<M::Command>, DecodeError<M>),
-    /// A command has this many bytes, above [`limits::COMMAND_BYTES`].
+    /// A command has this many bytes, which exceeds [`limits::COMMAND_BYTES`].
     TooLarge(Vec<M::Command>, usize),
-    /// **The commands may be in force, or come into force later, each at most once**: the leader
-    /// that had them was lost before it could say. Look at the state before trying again.
+    /// **The commands may have been committed, or may be later, each at most once.** The leader or
+    /// the quorum was lost, or an earlier command that was not awaited failed. Check the state
+    /// before retrying.
     Unknown(Vec<M::Command>),
-    /// **The commands are in force**, but this member did not apply them: its machine failed, or
-    /// lost its history ([`Group::status`](crate::groups::Group::status) says which). Ask another
-    /// member.
+    /// **The commands were committed** at these log indexes, but this member did not apply them.
+    /// Its state machine failed or its log was discarded;
+    /// [`Group::status`](crate::groups::Group::status) says which. Read from another member.
     Fenced(IndexRange),
 }
 
 impl<M: StateMachine> CommandError<M> {
-    /// The commands, where they come back, including those that may be in force
-    /// ([`Unknown`](Self::Unknown)).
+    /// Returns the commands that the error holds. With [`Unknown`](Self::Unknown), they may have
+    /// been committed.
     #[must_use]
     pub fn into_commands(self) -> Vec<M::Command> {
         match self {
@@ -59,7 +60,8 @@ impl<M: StateMachine> CommandError<M> {
         }
     }
 
-    /// True if nothing changed and never will by this call: trying again applies the commands once.
+    /// Returns true if the commands were definitely not committed, so that a retry cannot apply
+    /// them twice.
     #[must_use]
     pub const fn is_certain(&self) -> bool {
         !matches!(self, Self::Unknown(_) | Self::Fenced(_))
@@ -69,21 +71,21 @@ impl<M: StateMachine> CommandError<M> {
 impl<M: StateMachine> fmt::Display for CommandError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("no leader was found in time; nothing changed"),
-            Self::Rejected(_, why) => write!(f, "the command was refused: {why}; nothing changed"),
-            Self::NoCommands => f.write_str("there are no commands"),
-            Self::GroupTerminated => f.write_str("the group was left"),
-            Self::MachineFailed(_, why) => write!(f, "this member takes no commands: {why}"),
+            Self::Offline(_) => f.write_str("no leader was available within `command_timeout`; nothing changed, so it is safe to retry"),
+            Self::Rejected(_, why) => write!(f, "the command was rejected: {why}; nothing changed"),
+            Self::NoCommands => f.write_str("the list of commands is empty"),
+            Self::GroupTerminated => f.write_str("this node has left the group or has shut down"),
+            Self::MachineFailed(_, why) => write!(f, "this member's state machine has stopped: {why}; nothing changed, so retry on another member"),
             Self::Encoding(_, error) => {
                 write!(f, "a command could not be encoded: {error}{}", M::Command::ADVICE)
             }
             Self::Decoding(_, error) => {
                 let advice = M::Command::ADVICE;
-                write!(f, "a command does not decode from its encoding: {error}{advice}")
+                write!(f, "a command cannot be decoded from its own encoding: {error}{advice}")
             }
             Self::TooLarge(_, bytes) => {
                 let limit = limits::COMMAND_BYTES;
-                write!(f, "a command has {bytes} bytes, above the limit of {limit}")
+                write!(f, "a command of {bytes} bytes exceeds the limit of {limit} bytes and was not submitted")
             }
             Self::Unknown(_) => {
                 f.write_str(
@@ -93,7 +95,7 @@ impl<M: StateMachine> fmt::Display for CommandError<M> {
             }
             Self::Fenced(at) => write!(
                 f,
-                "the command is in force at {} to {}, but this member's machine did not apply it",
+                "the commands were committed at indexes {} to {}, but this member's state machine has stopped and did not apply them; read from another member",
                 at.start(),
                 at.end()
             ),
@@ -120,23 +122,24 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
 
 impl<M: StateMachine> std::error::Error for CommandError<M> {}
 
-/// Why a query was not answered.
+/// The error of [`Group::query`](crate::groups::Group::query).
 pub enum QueryError<M: StateMachine> {
-    /// No leader confirmed in time that nothing newer is in force. Try again, or ask for
-    /// [`Weak`](crate::groups::Consistency::Weak).
+    /// No leader confirmed the linearizable read within `query_timeout`. Retry, or use
+    /// [`Weak`](crate::groups::Consistency::Weak) if a stale result is acceptable.
     Offline(M::Query),
-    /// [`limits::GROUP_READS`] linearizable reads wait already.
+    /// [`limits::GROUP_READS`] linearizable reads are already waiting.
     Busy(M::Query),
-    /// The group was left, or its node ended.
+    /// This node has left the group or has shut down.
     GroupTerminated(M::Query),
-    /// This member's machine serves no reads any more, for the reason given. Ask another member.
+    /// This member's state machine no longer serves reads, for the given reason. Query another
+    /// member.
     Fenced(M::Query, String),
-    /// The machine panicked over the query, with this message. Its state did not change.
+    /// The state machine panicked in `query`, with this message. Its state did not change.
     Panicked(String),
 }
 
 impl<M: StateMachine> QueryError<M> {
-    /// The query, unless the machine had it.
+    /// Returns the query, unless the state machine consumed it.
     pub fn into_query(self) -> Option<M::Query> {
         match self {
             Self::Offline(query)
@@ -151,13 +154,13 @@ impl<M: StateMachine> QueryError<M> {
 impl<M: StateMachine> fmt::Display for QueryError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("no leader answered in time"),
-            Self::Busy(_) => f.write_str("too many linearizable reads wait"),
-            Self::GroupTerminated(_) => f.write_str("the group was left"),
+            Self::Offline(_) => f.write_str("linearizable read failed: no leader confirmed it within `query_timeout`; retry, or use `Consistency::Weak`"),
+            Self::Busy(_) => write!(f, "{} linearizable reads are already waiting; retry later", limits::GROUP_READS),
+            Self::GroupTerminated(_) => f.write_str("this node has left the group or has shut down"),
             Self::Fenced(_, why) => {
-                write!(f, "this member's state machine serves no reads any more: {why}")
+                write!(f, "this member's state machine has stopped: {why}; query another member")
             }
-            Self::Panicked(what) => write!(f, "the state machine failed over the query: {what}"),
+            Self::Panicked(what) => write!(f, "the query failed in the state machine: {what}"),
         }
     }
 }

@@ -11,196 +11,260 @@ use mosaik_proto::{
 
 use super::{
     admin::Admin,
-    bonds::Bonds,
-    cell::GroupCell,
-    commands::{UnsentWrite, Until},
-    encoding,
-    execute::{ExecuteFuture, ExecuteManyFuture},
-    futures::QueryFuture,
-    handles::Access,
-    hosted::Hosted,
-    machine::StateMachine,
-    settings::GroupConfig,
-    view::View,
-    when::{GroupFuture, When},
+    apply::machine_lock::MachineLock,
+    client::{
+        command_queue::{UnsentWrite, Until},
+        encoding,
+        execute::{ExecuteFuture, ExecuteManyFuture},
+        query::QueryFuture,
+    },
+    config::GroupConfig,
+    member::{LocalMember, handle_counts::Access, view::View},
+    member_connections::Bonds,
+    state_machine::StateMachine,
+    wait_conditions::{GroupFuture, When},
 };
 use crate::{shared::Shared, sync::broadcast::Events};
 
-/// How recent the state must be that answers a query.
+/// The consistency level of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Consistency {
-    /// The state that this member has applied: at once, perhaps behind others.
+    /// Reads this member's state without contacting other members. The result may be stale.
     Weak,
-    /// A state with everything that was in force anywhere when the query was made (linearizable): a
-    /// round trip.
+    /// A linearizable read, which sees every write that was committed before the query. It needs a
+    /// round trip to a quorum.
+    #[doc(alias = "linearizable")]
     Strong,
 }
 
-/// A group that this node is in.
+/// A handle of a group (a Raft cluster) that this node has joined.
 ///
-/// Clones and further [`join`](crate::groups::GroupBuilder::join)s give handles of the same member; the
-/// group is left, in good order, when the last one is dropped or the node ends.
+/// Clones and further [`join`](crate::groups::GroupBuilder::join)s are handles of the same member.
+/// The node leaves the group gracefully when the last handle is dropped or the node shuts down.
 ///
 /// # Write order
 ///
-/// [`execute`](Self::execute), [`feed`](Self::feed) and their variants queue their commands before they
-/// return, and dropping the future does not withdraw them. The commands of one node are applied in
-/// call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with [`Rejection::QueueFull`].
+/// [`execute`](Self::execute), [`feed`](Self::feed) and their variants queue their commands before
+/// they return, and dropping the future does not cancel them. The commands of one node are applied
+/// in call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with
+/// [`Rejection::QueueFull`].
 ///
-/// If a command fails and its future was dropped without being polled, the next awaited call fails with
-/// [`Rejection::EarlierWriteFailed`]. So it is enough to await the last of a series.
+/// If a command fails and its future was dropped without being polled, the next awaited call fails
+/// with [`Rejection::EarlierWriteFailed`]. So it is enough to await the last of a series.
 ///
 /// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
 /// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull
 /// [`Rejection::EarlierWriteFailed`]: mosaik_proto::groups::Rejection::EarlierWriteFailed
+#[doc(alias = "raft", alias = "cluster")]
 pub struct Group<M: StateMachine> {
-    cell: Arc<GroupCell>,
-    hosted: Arc<Hosted<M>>,
+    member: Arc<LocalMember>,
+    machine_lock: Arc<MachineLock<M>>,
     shared: Arc<Shared>,
     when: When,
     access: Access,
 }
 
 impl<M: StateMachine> Group<M> {
-    /// A handle of a cell that was [adopted](GroupCell::adopt).
+    /// Creates a handle that has already been counted with [`LocalMember::adopt`] or `join`.
     pub(crate) fn of(
-        cell: Arc<GroupCell>,
-        hosted: Arc<Hosted<M>>,
+        member: Arc<LocalMember>,
+        machine_lock: Arc<MachineLock<M>>,
         shared: Arc<Shared>,
         access: Access,
     ) -> Self {
-        let when = When::new(*cell.id(), Arc::clone(&cell.shown));
-        Self { cell, hosted, shared, when, access }
+        let when = When::new(*member.id(), Arc::clone(&member.published));
+        Self { member, machine_lock, shared, when, access }
     }
 
     fn writes(&self) -> bool {
         self.access != Access::Read
     }
 
-    // --- what it is ------------------------------------------------------------------------
+    // --- status ----------------------------------------------------------------------------
 
-    /// The id of the group: a digest of its key and of its machine's signature.
+    /// Returns the group's id: a hash of its key and its state machine's signature.
     #[must_use]
     pub fn id(&self) -> &GroupId {
-        self.cell.id()
+        self.member.id()
     }
 
-    /// The configuration of this member.
+    /// Returns this member's configuration.
     #[must_use]
     pub fn config(&self) -> &GroupConfig {
-        &self.cell.settings
+        &self.member.settings
     }
 
-    /// Futures that wait for states of the group.
+    /// Returns futures that wait for the group to reach a state, such as being online.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, StateMachine};
+    /// # async fn example<M: StateMachine>(group: Group<M>) {
+    /// group.when().online().await;
+    /// let leader = group.when().leader_changed().await;
+    /// println!("{leader} is the new leader");
+    /// # }
+    /// ```
     #[must_use]
     pub const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The members that this node is bonded with: all that it can reach.
+    /// Returns a live view of the other members that this node is connected to.
     #[must_use]
     pub fn bonds(&self) -> Bonds {
-        Bonds::new(Arc::clone(&self.cell.shown), Arc::clone(&self.shared))
+        Bonds::new(Arc::clone(&self.member.published), Arc::clone(&self.shared))
     }
 
-    /// The status of the group, as this member knows it: role, voters, lag, and why it is not
-    /// online.
+    /// Returns this member's view of the group: its role, the voters, their lag, and the reason if
+    /// it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.cell.shown.view.read(|view| Arc::clone(&view.status))
+        self.member.published.view.read(|view| Arc::clone(&view.status))
     }
 
-    /// Events of the group that an operator should know, from now on or from the start
-    /// ([`with_history`](Events::with_history)).
+    /// Subscribes to events that an operator should know about, such as a split brain. Use
+    /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
     pub fn notices(&self) -> Events<Notice> {
-        self.cell.shown.notices.subscribe()
+        self.member.published.notices.subscribe()
     }
 
-    /// True if writes and linearizable reads work here, as far as this member knows.
+    /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.cell.shown.view.read(|view| view.is_online())
+        self.member.published.view.read(|view| view.is_online())
     }
 
-    /// True if this node leads, and a majority was there to follow it a moment ago: not while it is cut
-    /// off, waits for founders, or gives way to another history.
+    /// Returns true if this node is the leader and recently had a quorum. It is false while the
+    /// node is partitioned, waits for the initial members, or has stopped because of a split brain.
     ///
-    /// Time passes between this answer and what is done with it, and a process may sleep in
-    /// between. Work that must never be done by two at once needs a token that rises, such as the
-    /// place of a command, and something that refuses a lower one: see `docs/operating-groups.md`.
+    /// The result may be stale by the time it is used, for example if the process is paused. Work
+    /// that must never run twice at once needs a fencing token, such as a command's log index: see
+    /// [`singleton`](crate::groups::GroupBuilder::singleton).
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.cell.shown.view.read(View::leads)
+        self.member.published.view.read(View::leads)
     }
 
-    /// The leader, as far as this member knows.
+    /// Returns the current leader, if this member knows one.
     #[must_use]
     pub fn leader(&self) -> Option<PeerId> {
-        self.cell.shown.view.read(|view| view.status.leader)
+        self.member.published.view.read(|view| view.status.leader)
     }
 
-    /// The last command that is committed and applied here.
+    /// Returns the log index of the last command that is committed and applied on this member.
     #[must_use]
     pub fn committed(&self) -> Index {
-        self.cell.shown.applied.read(|at| at.index())
+        self.member.published.applied.read(|at| at.index())
     }
 
-    /// The last command in this member's log.
+    /// Returns the term and index of the last command in this member's log, which may be
+    /// uncommitted.
     #[must_use]
     pub fn log_position(&self) -> Cursor {
-        self.cell.shown.log.read(|at| *at)
+        self.member.published.log.read(|at| *at)
     }
 
     // --- commands --------------------------------------------------------------------------
 
-    /// Has a command applied by all members. `Ok` with its place means that it is in force for ever and
-    /// applied here.
+    /// Replicates a command. Resolves to its log index once it is committed and applied on this
+    /// member.
+    ///
+    /// If there is no leader, the command waits for one for up to
+    /// [`command_timeout`](crate::groups::ConsensusConfig::command_timeout). It is applied at most
+    /// once, even if the leader changes.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, StateMachine};
+    /// # async fn example(counter: Group<impl StateMachine<Command = i64>>) {
+    /// match counter.execute(5).await {
+    ///     Ok(index) => println!("committed at {index}"),
+    ///     Err(error) if error.is_certain() => println!("not committed, safe to retry: {error}"),
+    ///     Err(error) => println!("may be committed, check before retrying: {error}"),
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// The command is queued before this method returns. Dropping the future does not cancel it:
+    /// see [Write order](#write-order).
     ///
     /// # Errors
-    /// [`CommandError`](crate::groups::CommandError) says whether anything changed, or may have.
+    /// A [`CommandError`](crate::groups::CommandError), which says whether the command may have
+    /// been committed.
+    #[doc(alias = "propose", alias = "write")]
     pub fn execute(&self, command: M::Command) -> ExecuteFuture<M> {
         self.send(Until::Applied, command)
     }
 
-    /// Sends a command of a layer above, which may be lost without the application being told.
+    /// Submits an internal command of a collection. Its failure is not reported to the application.
     #[doc(hidden)]
     pub fn execute_in_background(&self, command: &M::Command) {
-        let callers = &self.cell.callers;
+        let callers = &self.member.callers;
         let encode = |batch: &mut _, long| encoding::write(command, batch, long, &callers.tracer);
         if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
-            self.cell.out.announce();
+            self.member.out.notify();
         }
     }
 
-    /// Stands for a write that a layer above could not turn into a command.
+    /// Returns a guard for a write that a collection could not encode as a command.
     #[doc(hidden)]
     #[must_use]
     pub fn unsent_write(&self) -> UnsentWrite {
-        self.cell.callers.commands.unsent()
+        self.member.callers.commands.unsent()
     }
 
     pub(super) fn send(&self, until: Until, command: M::Command) -> ExecuteFuture<M> {
-        ExecuteFuture::new(&self.cell, self.writes(), until, command)
+        ExecuteFuture::new(&self.member, self.writes(), until, command)
     }
 
-    /// As [`execute`](Self::execute), for commands in this order. Their places follow each other, unless
-    /// they are so many or so large that they do not travel together.
+    /// Replicates several commands in order. Resolves to the range from the first log index to the
+    /// last once all are committed and applied on this member.
+    ///
+    /// This is not a transaction. If the commands do not fit in one batch, commands of other nodes
+    /// may come between them, and only some of them may be committed.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{CommandError, Group, StateMachine};
+    /// # async fn example<M: StateMachine<Command = i64>>(counter: Group<M>) -> Result<(), CommandError<M>> {
+    /// let indexes = counter.execute_many([1, 2, 3]).await?;
+    /// assert!(counter.committed() >= *indexes.end());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// All commands are queued before this method returns. Dropping the future does not cancel
+    /// them.
     ///
     /// # Errors
-    /// As [`execute`](Self::execute). If a command cannot be sent, those before it are under way
-    /// and only the others come back.
+    /// As [`execute`](Self::execute), and [`NoCommands`](crate::groups::CommandError::NoCommands)
+    /// for an empty list. If a command is too large or cannot be encoded, those before it are still
+    /// submitted, and the error holds it and the rest.
     pub fn execute_many(
         &self,
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(&self.cell, self.writes(), Until::Applied, commands)
+        ExecuteManyFuture::new(&self.member, self.writes(), Until::Applied, commands)
     }
 
-    /// As [`execute`](Self::execute), but resolves as soon as the leader has the command in its log.
-    /// That is a first word, not the last: the command, and its place, may still be lost with that
-    /// leader.
+    /// Replicates a command like [`execute`](Self::execute), but resolves as soon as the leader has
+    /// appended it to its log.
+    ///
+    /// The command is not committed yet. If that leader fails, the command may be lost and its log
+    /// index reused. To learn that a series of commands was committed, `execute` the last one.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{CommandError, Group, StateMachine};
+    /// # async fn example<M: StateMachine<Command = i64>>(counter: Group<M>) -> Result<(), CommandError<M>> {
+    /// let tentative_index = counter.feed(1).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// The command is queued before this method returns. Dropping the future does not cancel it.
     ///
     /// # Errors
     /// As [`execute`](Self::execute).
@@ -208,7 +272,8 @@ impl<M: StateMachine> Group<M> {
         self.send(Until::Taken, command)
     }
 
-    /// As [`feed`](Self::feed), for commands in this order.
+    /// Replicates several commands in order, and resolves as soon as the leader has appended them,
+    /// like [`feed`](Self::feed). Dropping the future does not cancel them.
     ///
     /// # Errors
     /// As [`execute_many`](Self::execute_many).
@@ -217,43 +282,83 @@ impl<M: StateMachine> Group<M> {
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
         let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(&self.cell, self.writes(), Until::Taken, commands)
+        ExecuteManyFuture::new(&self.member, self.writes(), Until::Taken, commands)
     }
 
-    /// Asks this member's machine. A [`Strong`](Consistency::Strong) query waits until everything that
-    /// was in force when it was made is applied here; a [`Weak`](Consistency::Weak) one does not wait.
+    /// Runs [`StateMachine::query`] on this member's state machine.
+    ///
+    /// A [`Strong`](Consistency::Strong) query is linearizable: it first waits until this member
+    /// has applied every write that was committed before the call. A [`Weak`](Consistency::Weak)
+    /// query reads the local state, which may be stale, and works without a quorum.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Consistency, Group, QueryError, StateMachine};
+    /// # async fn example<M>(counter: Group<M>) -> Result<(), QueryError<M>>
+    /// # where M: StateMachine<Query = (), QueryResult = i64> {
+    /// let total = counter.query((), Consistency::Strong).await?;
+    /// println!("{} as of log index {}", total.result, total.at_position);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// Cancel safe: a query changes nothing.
     ///
     /// # Errors
-    /// [`QueryError`](crate::groups::QueryError) says why there is no answer.
+    /// [`QueryError::Offline`](crate::groups::QueryError::Offline) if no quorum confirms a strong
+    /// query within [`query_timeout`](crate::groups::ConsensusConfig::query_timeout). Any query
+    /// fails if the node has left the group, or if the state machine has failed or panics.
     pub fn query(&self, query: M::Query, consistency: Consistency) -> QueryFuture<M> {
         let strong = consistency == Consistency::Strong;
-        QueryFuture::new(Arc::clone(&self.cell), Arc::clone(&self.hosted), query, strong)
+        QueryFuture::new(Arc::clone(&self.member), Arc::clone(&self.machine_lock), query, strong)
     }
 
-    /// Looks at this member's machine as it is now, on the caller's thread. Nothing is applied meanwhile, so only
-    /// for what is quick; a [`query`](Self::query) may take its time, and can wait for what is in force.
-    pub fn read<R>(&self, look: impl FnOnce(&M) -> R) -> R {
-        self.read_at(|machine, _| look(machine))
+    /// Calls `f` with this member's state machine, on the current thread. The state may be stale.
+    ///
+    /// This blocks while commands are being applied, and no command is applied while `f` runs. Use
+    /// [`query`](Self::query) for slow or linearizable reads.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, StateMachine};
+    /// # fn example<M: StateMachine + Clone>(group: Group<M>) {
+    /// let copy = group.read(|state| state.clone());
+    /// # }
+    /// ```
+    pub fn read<R>(&self, f: impl FnOnce(&M) -> R) -> R {
+        self.read_at(|machine, _| f(machine))
     }
 
-    /// As [`read`](Self::read), with the place of the last command that the machine applied.
-    pub fn read_at<R>(&self, look: impl FnOnce(&M, Index) -> R) -> R {
-        let state = self.hosted.read();
-        look(&state.machine, state.applied.index())
+    /// Like [`read`](Self::read), and also passes the log index of the last applied command.
+    pub fn read_at<R>(&self, f: impl FnOnce(&M, Index) -> R) -> R {
+        let state = self.machine_lock.read();
+        f(&state.machine, state.applied.index())
     }
 
-    // --- operators -------------------------------------------------------------------------
+    // --- administration --------------------------------------------------------------------
 
-    /// The handle for operating this member, which collections and stores have too.
+    /// Returns the handle for inspecting and operating this member. Collections and stores have one
+    /// too.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, OperatorError, StateMachine};
+    /// # async fn example<M: StateMachine>(group: Group<M>) -> Result<(), OperatorError> {
+    /// let admin = group.admin();
+    /// for voter in admin.status().voters.iter().filter(|voter| !voter.linked) {
+    ///     admin.remove_member(voter.seat.peer).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn admin(&self) -> Admin {
-        Admin { cell: Arc::clone(&self.cell) }
+        Admin { member: Arc::clone(&self.member) }
     }
 
-    /// Hands leadership over, to this voter or to the best one. Only the leader can.
+    /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the
+    /// leader. Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// [`OperatorError`] says why not.
+    /// [`OperatorError`] if this member is not the leader or the peer cannot take over.
     pub fn transfer(
         &self,
         to: impl Into<Option<PeerId>>,
@@ -261,20 +366,25 @@ impl<M: StateMachine> Group<M> {
         self.admin().transfer(to)
     }
 
-    /// Goes on without these voters, whose stores are lost for good, where too few are left to
-    /// elect a leader. Call this at the most advanced survivor while all survivors are linked.
-    /// Commands that only the lost voters had are lost; the history is a new one, made from this
-    /// member's.
+    /// Forces a new cluster from this member's log after quorum was lost permanently. `gone` lists
+    /// the lost voters. **Writes that only they had are lost.**
     ///
-    /// Without names this helps in two more cases. A member that waits for a history which nobody
-    /// has any more ([`Blocked::HistoryAway`]) begins anew. The leader of a history that stopped
-    /// for another one ([`Blocked::Stopped`]) has its own go on, and the other stops.
+    /// Call it on the survivor with the most up-to-date log, while all survivors are connected.
+    /// Dropping the future does not cancel the request.
+    ///
+    /// An empty list has two other uses:
+    ///
+    /// - A member that waits for a cluster which no longer exists ([`Blocked::HistoryAway`])
+    ///   bootstraps a new one.
+    /// - After a split brain, the leader of the stopped cluster ([`Blocked::Stopped`]) makes its
+    ///   own cluster continue, and the other one stops.
     ///
     /// [`Blocked::HistoryAway`]: crate::groups::Blocked::HistoryAway
     /// [`Blocked::Stopped`]: crate::groups::Blocked::Stopped
     ///
     /// # Errors
-    /// [`OperatorError`] says why not; then nothing changed.
+    /// [`OperatorError`] if a listed voter is reachable, an unlisted one is not, or a survivor is
+    /// ahead. Nothing is changed then.
     pub fn recover(
         &self,
         gone: impl IntoIterator<Item = PeerId>,
@@ -282,33 +392,52 @@ impl<M: StateMachine> Group<M> {
         self.admin().recover(gone)
     }
 
-    /// Ends a conflict of two histories: this member's gives way to the one named, and commands
-    /// that only it had are dropped. Call this on its leader.
+    /// Resolves a split brain: this member's cluster **discards its writes** and joins the cluster
+    /// with the id `lineage`. Call it on the leader. Dropping the future does not cancel the
+    /// request.
     ///
     /// # Errors
-    /// [`OperatorError`] says why not; then nothing changed.
+    /// [`OperatorError`] if this member is not the leader or does not know that lineage. Nothing is
+    /// changed then.
+    #[doc(alias = "split brain")]
     pub fn yield_to(&self, lineage: Lineage) -> GroupFuture<Result<(), OperatorError>> {
         self.admin().yield_to(lineage)
     }
 
-    /// Leaves the group for good: the others do not count on this member any more, also if it has a
-    /// store, whose seat a mere [`leave`](Self::leave) would keep for the next start. Resolves when
-    /// that is in force and the group was left, by this and every other handle. This takes as long
-    /// as the voters need; a caller that drops the future has left as with `leave`.
+    /// Leaves the group permanently. Unlike [`leave`](Self::leave), this also removes a durable
+    /// member from the voters.
     ///
-    /// What is on disk stays there, and joining again takes part again. Prefer [`Admin::retire`], which
-    /// does not wait for other handles and returns an error if the member cannot retire.
+    /// Resolves when the removal is committed and all other handles have been dropped; there is no
+    /// timeout. Dropping the future has the effect of `leave`. The files stay on disk, and joining
+    /// again makes the node a member again.
+    ///
+    /// Prefer [`Admin::retire`], which does not wait for other handles and returns an error if the
+    /// member cannot retire.
     pub fn retire(self) -> GroupFuture<()> {
-        self.cell.change_handles(|handles| handles.read_only = true);
-        let let_go = self.when.let_go();
+        self.member.change_handles(|handles| handles.read_only = true);
+        let released = self.when.released();
         Box::pin(async move {
-            let_go.await;
+            released.await;
             self.leave().await;
         })
     }
 
-    /// Drops this handle and resolves when the group was left, which is when no other handle of it is
-    /// alive.
+    /// Drops this handle, and resolves when the node has left the group. That happens once all its
+    /// handles are dropped, so the future stays pending while a clone is alive.
+    ///
+    /// Queued commands are submitted first. A durable member normally remains a voter, so that it
+    /// can resume after a restart; use [`Admin::retire`] to remove it permanently.
+    ///
+    /// ```no_run
+    /// # use mosaik_driver::groups::{Group, StateMachine};
+    /// # async fn example<M: StateMachine>(group: Group<M>) {
+    /// group.leave().await;
+    /// # }
+    /// ```
+    ///
+    /// # Cancel safety
+    /// The handle is dropped before this method returns, so the node also leaves if the future is
+    /// dropped.
     pub fn leave(self) -> GroupFuture<()> {
         let closed = self.when.closed();
         drop(self);
@@ -318,21 +447,21 @@ impl<M: StateMachine> Group<M> {
 
 impl<M: StateMachine> Clone for Group<M> {
     fn clone(&self) -> Self {
-        self.cell.join(self.access);
-        let (cell, hosted) = (Arc::clone(&self.cell), Arc::clone(&self.hosted));
-        Self::of(cell, hosted, Arc::clone(&self.shared), self.access)
+        self.member.join(self.access);
+        let (member, machine_lock) = (Arc::clone(&self.member), Arc::clone(&self.machine_lock));
+        Self::of(member, machine_lock, Arc::clone(&self.shared), self.access)
     }
 }
 
 impl<M: StateMachine> Drop for Group<M> {
     fn drop(&mut self) {
-        self.cell.leave(self.access);
+        self.member.leave(self.access);
     }
 }
 
 impl<M: StateMachine> fmt::Display for Group<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Group({})", mosaik_proto::Short(self.cell.id()))
+        write!(f, "Group({})", mosaik_proto::Short(self.member.id()))
     }
 }
 

@@ -1,13 +1,13 @@
-//! The machine of a group that replicates nothing.
+//! The default state machine, which replicates nothing.
 
 use mosaik_proto::ids::UniqueId;
 
 use super::{
-    machine::{ApplyContext, StateMachine},
+    state_machine::{ApplyContext, StateMachine},
     state_sync::LogReplaySync,
 };
 
-/// A machine without state, for groups that only elect a leader.
+/// A state machine without state, for groups that only elect a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NoOp;
 

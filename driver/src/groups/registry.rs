@@ -1,4 +1,4 @@
-//! The groups that a node is in.
+//! The registry of the groups that this node has joined.
 
 mod inspect;
 
@@ -19,32 +19,29 @@ use mosaik_proto::{
 };
 
 use super::{
-    cell::{GroupCell, Start},
-    handles::Access,
-    hosted::Hosted,
-    label::Labels,
-    machine::StateMachine,
-    problem::Problem,
+    apply::machine_lock::MachineLock,
+    member::{LocalMember, Start, handle_counts::Access, problem::Problem},
+    persist::store_label::Labels,
+    state_machine::StateMachine,
 };
 use crate::{
-    shared::{Life, Shared},
-    sync::cell::lock,
-    zones::Part,
+    shared::{Lifecycle, Shared, zones::ZoneResource},
+    sync::watch::lock,
 };
 
-/// The groups that this node is in.
+/// The groups that this node has joined, by id.
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
-    groups: Mutex<BTreeMap<GroupId, Arc<GroupCell>>>,
-    /// The labels of the stores beside theirs.
-    pub(super) labels: Arc<Labels>,
-    /// The source of numbers that members draw, and how many it gave.
-    chance: (Digest, AtomicU64),
+    groups: Mutex<BTreeMap<GroupId, Arc<LocalMember>>>,
+    /// The cached labels of the stores in this node's data directories.
+    pub(crate) labels: Arc<Labels>,
+    /// The seed and counter from which [`draw`](Self::draw) derives random values.
+    entropy: (Digest, AtomicU64),
     /// The highest log index that this node has seen in a singleton's group.
     pub(super) last_token: AtomicU64,
     #[cfg(feature = "conformance")]
-    pub(super) stores: Option<Arc<dyn crate::conformance::Stores>>,
+    pub(crate) stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
 }
 
 impl Registry {
@@ -53,150 +50,155 @@ impl Registry {
             shared,
             groups: Mutex::default(),
             labels: Arc::default(),
-            chance: (Digest::from_bytes(seed).derive("groups"), AtomicU64::new(0)),
+            entropy: (Digest::from_bytes(seed).derive("groups"), AtomicU64::new(0)),
             last_token: AtomicU64::new(0),
             #[cfg(feature = "conformance")]
             stores: None,
         }
     }
 
-    /// Has groups that name no store keep their logs there.
+    /// Sets the simulated storage for groups that configure none of their own.
     #[cfg(feature = "conformance")]
-    pub(crate) fn with_stores(self, stores: Option<Arc<dyn crate::conformance::Stores>>) -> Self {
+    pub(crate) fn with_stores(
+        self,
+        stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
+    ) -> Self {
         Self { stores, ..self }
     }
 
-    /// The member of a group, with one handle more.
+    /// Returns this node's member of a group and counts a new handle. Calls `start` if there is
+    /// none.
     pub(super) fn join<M: StateMachine>(
         &self,
         id: GroupId,
         access: Access,
-        start: impl FnOnce() -> (Start, Arc<Hosted<M>>),
-    ) -> (Arc<GroupCell>, Arc<Hosted<M>>) {
+        start: impl FnOnce() -> (Start, Arc<MachineLock<M>>),
+    ) -> (Arc<LocalMember>, Arc<MachineLock<M>>) {
         let shared = &self.shared;
         let mut groups = lock(&self.groups);
-        if let Some(cell) = groups.get(&id)
-            && cell.adopt(access)
+        if let Some(member) = groups.get(&id)
+            && member.adopt(access)
         {
-            let hosted = Arc::clone(&cell.hosted).downcast::<Hosted<M>>();
-            let hosted = hosted.unwrap_or_else(|_| {
-                cell.leave(access);
-                panic!("this node is in the group {id} with a machine of another type");
+            let machine_lock = Arc::clone(&member.machine_lock).downcast::<MachineLock<M>>();
+            let machine_lock = machine_lock.unwrap_or_else(|_| {
+                member.leave(access);
+                panic!("this node has already joined group {id} with a state machine of a different type");
             });
-            cell.out.announce();
-            return (Arc::clone(cell), hosted);
+            member.out.notify();
+            return (Arc::clone(member), machine_lock);
         }
-        let (mut start, hosted) = start();
+        let (mut start, machine_lock) = start();
         let zone = start.zone.take();
-        let cell = Arc::new(GroupCell::new(start, shared));
-        cell.adopt(access);
-        if let Some(why) = shared.waits() {
+        let member = Arc::new(LocalMember::new(start, shared));
+        member.adopt(access);
+        if let Some(why) = shared.lock_conflict() {
             let why = Some(Blocked::InUse(why));
-            cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
+            member.published.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
         }
-        let running = shared.life.read(|life| *life == Life::Running);
+        let running = shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Running);
         let has_room = (groups.len() < limits::GROUPS || groups.contains_key(&id))
-            && (!running || zone.is_some() || advertise(&groups, &cell, shared).is_ok());
+            && (!running || zone.is_some() || advertise(&groups, &member, shared).is_ok());
         if !has_room {
-            // Unadvertised, it would bootstrap alone and never replicate.
-            refuse(&cell);
-            return (cell, hosted);
+            // A member that is not advertised would bootstrap alone and never replicate.
+            refuse(&member);
+            return (member, machine_lock);
         }
-        // A member that is still leaving goes on until it has left; then this one begins.
-        groups.insert(id, Arc::clone(&cell));
+        // If a previous member is still leaving, the event loop starts this one afterwards.
+        groups.insert(id, Arc::clone(&member));
         shared.metrics.groups.set(groups.len() as f64);
         if running {
-            cell.out.announce();
-            for id in [id].into_iter().chain(cell.settings.family()) {
-                zone.as_ref().inspect(|zone| shared.enter_zone(zone, Part::Group(id)));
+            member.out.notify();
+            for id in [id].into_iter().chain(member.settings.family()) {
+                zone.as_ref().inspect(|zone| shared.enter_zone(zone, ZoneResource::Group(id)));
             }
         } else {
-            cell.shut();
+            member.shut_down();
         }
-        (cell, hosted)
+        (member, machine_lock)
     }
 
-    /// Forgets a member that left its group: the node does not advertise it any more, unless it has
-    /// joined again.
-    pub(crate) fn left(&self, cell: &Arc<GroupCell>) {
+    /// Removes a member that has left and stops advertising its group, unless the node has
+    /// rejoined.
+    pub(crate) fn left(&self, member: &Arc<LocalMember>) {
         let (shared, mut groups) = (&self.shared, lock(&self.groups));
-        if groups.get(cell.id()).is_some_and(|known| Arc::ptr_eq(known, cell)) {
-            groups.remove(cell.id());
+        if groups.get(member.id()).is_some_and(|known| Arc::ptr_eq(known, member)) {
+            groups.remove(member.id());
             shared.metrics.groups.set(groups.len() as f64);
-            unlist(&groups, cell, shared);
+            unlist(&groups, member, shared);
         }
     }
 
-    /// Stops advertising a member that takes no part, so that the others do not wait for it.
-    pub(super) fn withdraw(&self, cell: &GroupCell) {
-        unlist(&lock(&self.groups), cell, &self.shared);
+    /// Stops advertising a member that cannot participate, so that the others do not wait for it.
+    pub(super) fn withdraw(&self, member: &LocalMember) {
+        unlist(&lock(&self.groups), member, &self.shared);
     }
 
-    /// A number that nobody else draws; from the runtime's entropy, so that simulators can repeat it.
+    /// Returns a unique random value. It derives from the runtime's entropy, so simulations are
+    /// repeatable.
     pub(crate) fn draw(&self) -> Digest {
-        let (seed, drawn) = &self.chance;
+        let (seed, drawn) = &self.entropy;
         seed.derive(drawn.fetch_add(1, Ordering::Relaxed).to_le_bytes())
     }
 
-    /// The groups with this key or declared name that this node is in.
+    /// Returns the joined groups that have this key or declared name.
     pub(crate) fn named(&self, key: &GroupKey, name: &str) -> Vec<GroupId> {
-        let named = self.cells().into_iter().filter(|cell| {
-            cell.settings.key == *key || cell.settings.name.as_deref() == Some(name)
+        let named = self.members().into_iter().filter(|member| {
+            member.settings.key == *key || member.settings.name.as_deref() == Some(name)
         });
-        named.map(|cell| *cell.id()).collect()
+        named.map(|member| *member.id()).collect()
     }
 
     /// Describes why a group is offline or degraded on this node.
     pub(crate) fn problem(&self, group: &GroupId) -> Option<String> {
-        let view = self.find(group)?.shown.view.read(Clone::clone);
+        let view = self.find(group)?.published.view.read(Clone::clone);
         let problem = Problem::of(&view.status).or_else(|| view.blocked().map(Problem::Blocked));
         problem.map(|problem| problem.to_string())
     }
 
-    /// All groups that this node is in.
-    pub(crate) fn cells(&self) -> Vec<Arc<GroupCell>> {
+    /// Returns this node's members of all groups.
+    pub(crate) fn members(&self) -> Vec<Arc<LocalMember>> {
         lock(&self.groups).values().cloned().collect()
     }
 
-    /// The member that is, or will be, in this group.
-    pub(crate) fn find(&self, group: &GroupId) -> Option<Arc<GroupCell>> {
+    /// Returns this node's member of the group, which may not have started yet.
+    pub(crate) fn find(&self, group: &GroupId) -> Option<Arc<LocalMember>> {
         lock(&self.groups).get(group).cloned()
     }
 
-    /// Ends every handle, because the node has ended.
+    /// Closes all groups, because the node has shut down.
     pub(crate) fn end(&self) {
-        self.cells().iter().for_each(|cell| cell.shut());
+        self.members().iter().for_each(|member| member.shut_down());
     }
 }
 
-/// GRP-01: lists a group in our entry. Its key and the id that the first release looks for are listed
-/// as long as there is room. Family ids are the last to go.
+/// GRP-01: lists a group in this node's discovery record. If the record is full, legacy ids and key
+/// hashes are dropped first, and the ids that versions of a collection share are dropped last.
 fn advertise(
-    groups: &BTreeMap<GroupId, Arc<GroupCell>>,
-    cell: &GroupCell,
+    groups: &BTreeMap<GroupId, Arc<LocalMember>>,
+    member: &LocalMember,
     shared: &Shared,
 ) -> Result<(), EntryError> {
     let full = shared.edit(|entry| {
-        entry.groups().extend([*cell.id(), cell.settings.former]);
-        entry.set_group_key(cell.id(), Some(cell.settings.key.trace()));
+        entry.groups().extend([*member.id(), member.settings.former]);
+        entry.set_group_key(member.id(), Some(member.settings.key.trace()));
     });
     let listed = full.or_else(|_| {
         shared.edit(|entry| {
-            let unversioned = groups.values().filter(|cell| cell.settings.family().is_none());
-            let former: BTreeSet<_> = unversioned.map(|cell| cell.settings.former).collect();
+            let unversioned = groups.values().filter(|member| member.settings.family().is_none());
+            let former: BTreeSet<_> = unversioned.map(|member| member.settings.former).collect();
             entry.groups().retain(|id| !former.contains(id));
             if groups.len() >= limits::ENTRY_LIST / 2 {
                 entry.clear_group_keys();
             }
-            entry.add_group(*cell.id());
-            cell.settings.family().inspect(|family| entry.add_group(*family));
+            entry.add_group(*member.id());
+            member.settings.family().inspect(|family| entry.add_group(*family));
         })
     });
     listed.or_else(|_| {
-        let families = || groups.values().filter_map(|cell| cell.settings.family());
+        let families = || groups.values().filter_map(|member| member.settings.family());
         shared.edit(|entry| {
             families().for_each(|family| entry.remove_group(&family));
-            entry.add_group(*cell.id());
+            entry.add_group(*member.id());
         })?;
         tracing::warn!(
             "too many collections to advertise them to other versions of their types; do not change \
@@ -206,23 +208,24 @@ fn advertise(
     })
 }
 
-/// Removes a group from our entry or its zone. Its family id stays if another version is open.
-fn unlist(groups: &BTreeMap<GroupId, Arc<GroupCell>>, cell: &GroupCell, shared: &Shared) {
-    let settings = &cell.settings;
+/// Removes a group from this node's discovery record or its zone. The id that versions of a
+/// collection share stays if another version is open.
+fn unlist(groups: &BTreeMap<GroupId, Arc<LocalMember>>, member: &LocalMember, shared: &Shared) {
+    let settings = &member.settings;
     let keeps = settings.family().is_some()
         && groups.values().any(|other| other.settings.is_other_version(settings));
     let ids = [Some(settings.id), (!keeps).then_some(settings.former)].into_iter().flatten();
-    if ids.clone().filter(|id| shared.leave_zone(&Part::Group(*id))).count() == 0 {
-        // An entry that shrinks cannot exceed a limit.
+    if ids.clone().filter(|id| shared.leave_zone(&ZoneResource::Group(*id))).count() == 0 {
+        // Removing ids cannot exceed a limit of the record.
         let _ = shared.edit(|entry| ids.for_each(|id| entry.remove_group(&id)));
     }
 }
 
 /// Closes a group for which the node has no room.
-fn refuse(cell: &GroupCell) {
+fn refuse(member: &LocalMember) {
     let why = Blocked::TooManyGroups;
-    tracing::error!(group = %cell.settings.title(), "{why}");
-    cell.shown.view.change(|view| Arc::make_mut(&mut view.status).blocked = Some(why));
-    cell.callers.commands.refuse(Rejection::TooManyGroups);
-    cell.shut();
+    tracing::error!(group = %member.settings.title(), "{why}");
+    member.published.view.change(|view| Arc::make_mut(&mut view.status).blocked = Some(why));
+    member.callers.commands.refuse(Rejection::TooManyGroups);
+    member.shut_down();
 }

@@ -10,13 +10,15 @@ use mosaik_proto::{
 };
 
 use super::{
-    barrier,
-    cell::GroupCell,
-    outgoing::Message,
-    problem::{list, unreachable_voters},
-    view::View,
+    client::read_barrier,
+    member::{
+        LocalMember,
+        outbox::Message,
+        problem::{list, unreachable_voters},
+        view::View,
+    },
 };
-use crate::sync::cell::Watched;
+use crate::sync::watch::Watched;
 
 /// A member could not retire. Keep its data directory: the group may still need it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,53 +52,53 @@ pub enum RetireError {
 
 /// One call of `Admin::retire`. Dropping it before it succeeds restores the member's vote.
 pub(super) struct Retirement {
-    cell: Arc<GroupCell>,
+    member: Arc<LocalMember>,
     demoted: bool,
     /// Cancels the timers when set.
     ended: Arc<Watched<bool>>,
 }
 
 impl Retirement {
-    pub(super) fn new(cell: Arc<GroupCell>) -> Self {
-        cell.change_handles(|handles| handles.retirements += 1);
-        Self { cell, demoted: false, ended: Arc::default() }
+    pub(super) fn new(member: Arc<LocalMember>) -> Self {
+        member.change_handles(|handles| handles.retirements += 1);
+        Self { member, demoted: false, ended: Arc::default() }
     }
 
     pub(super) async fn run(mut self) -> Result<(), RetireError> {
-        let deadline = self.timer(self.cell.settings.timing.command_timeout);
+        let deadline = self.timer(self.member.settings.timing.command_timeout);
         let removed = match select(pin!(self.remove()), pin!(deadline)).await {
             Either::Left((removed, _)) => removed,
             Either::Right(_) => Err(RetireError::TimedOut),
         };
         // An earlier or concurrent call may have succeeded, which closes the group.
-        let retired = self.cell.change_handles(|handles| {
+        let retired = self.member.change_handles(|handles| {
             handles.retired |= removed.is_ok();
             handles.retired
         });
         if !retired {
             return removed;
         }
-        self.cell.shown.view.until(|view| view.closed.then_some(())).await;
-        tracing::info!(group = %self.cell.settings.title(), "retired from the group");
+        self.member.published.view.until(|view| view.closed.then_some(())).await;
+        tracing::info!(group = %self.member.settings.title(), "retired from the group");
         Ok(())
     }
 
     async fn remove(&mut self) -> Result<(), RetireError> {
-        let is_singleton = self.cell.settings.retires_on_leave;
+        let is_singleton = self.member.settings.retires_on_leave;
         let status = self.wait_for(|status| check(status, is_singleton)).await?;
         self.demoted = true;
-        self.cell.change_handles(|handles| handles.demotions += 1);
+        self.member.change_handles(|handles| handles.demotions += 1);
         if is_dispensable(&status, is_singleton) {
             // A write or a promotion may have arrived before the core gave up the vote.
             let demoted = |view: &mut View| {
                 (view.closed || !view.status.can_vote).then(|| Arc::clone(&view.status))
             };
-            if is_dispensable(&*self.cell.shown.view.until(demoted).await, is_singleton) {
+            if is_dispensable(&*self.member.published.view.until(demoted).await, is_singleton) {
                 return Ok(());
             }
         } else if !is_voter(&status) {
             // The leader may have promoted this learner in an entry that has not arrived yet.
-            barrier::sync(&self.cell).await.map_err(|_| RetireError::TimedOut)?;
+            read_barrier::sync(&self.member).await.map_err(|_| RetireError::TimedOut)?;
         }
         let has_successor = |status: &Status| {
             if is_only_voter(status) { Err(RetireError::LastVoter) } else { Ok(()) }
@@ -105,12 +107,13 @@ impl Retirement {
         self.committed().await
     }
 
-    /// Waits for the core's confirmation: the status lists voters that may be uncommitted.
+    /// Waits until the core confirms that the removal is committed. The status alone is not enough,
+    /// because it lists voters that may be uncommitted.
     async fn committed(&self) -> Result<(), RetireError> {
-        let (group, peer) = (*self.cell.id(), self.cell.me);
+        let (group, peer) = (*self.member.id(), self.member.me);
         loop {
             let remove = |request| Message::Fact(Fact::RemoveVoter { group, request, peer });
-            match self.cell.callers.request(remove).until(Option::take).await {
+            match self.member.callers.request(remove).until(Option::take).await {
                 Ok(()) => return Ok(()),
                 Err(OperatorError::Closed) => return Err(RetireError::Closed),
                 Err(_) => self.timer(limits::COMMAND_RETRY).await,
@@ -129,7 +132,7 @@ impl Retirement {
             }
             check(&view.status).map(|()| Arc::clone(&view.status))
         };
-        let view = &self.cell.shown.view;
+        let view = &self.member.published.view;
         let passed = view.until(|view| Some(result(view)).filter(|it| it.is_ok() || view.closed));
         match select(pin!(passed), pin!(self.timer(limits::RETIRE_WAIT))).await {
             Either::Left((passed, _)) => passed,
@@ -140,7 +143,7 @@ impl Retirement {
     fn timer(&self, after: Duration) -> impl Future<Output = ()> + use<> {
         let fired = Arc::new(Watched::new(false));
         let (fire, ended) = (Arc::clone(&fired), Arc::clone(&self.ended));
-        let background = &self.cell.background;
+        let background = &self.member.background;
         background.call_at(
             background.now() + after,
             async move { ended.until(|ended| ended.then_some(())).await },
@@ -153,7 +156,7 @@ impl Retirement {
 impl Drop for Retirement {
     fn drop(&mut self) {
         self.ended.change(|ended| *ended = true);
-        self.cell.change_handles(|handles| {
+        self.member.change_handles(|handles| {
             handles.retirements -= 1;
             handles.demotions -= usize::from(self.demoted);
         });
@@ -176,7 +179,7 @@ fn check(status: &Status, is_singleton: bool) -> Result<(), RetireError> {
     Ok(())
 }
 
-/// True if the member has no vote and no data that another member has to take over.
+/// Returns true if the member has no vote and no data that another member has to take over.
 fn is_dispensable(status: &Status, is_singleton: bool) -> bool {
     if is_only_voter(status) {
         status.log.index().is_zero() || is_singleton && status.bonds.is_empty()

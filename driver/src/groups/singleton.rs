@@ -15,8 +15,9 @@ use mosaik_proto::groups::{GroupKey, Index};
 use super::{Group, Groups, NoOp, builder::GroupBuilder};
 
 impl Groups {
-    /// Runs a task on one of the nodes that ask for it with this key, with the defaults of a group; see
-    /// [`GroupBuilder::singleton`].
+    /// Runs a task on one of the nodes that call this with the same key, and fails over to another
+    /// when that node is lost. Uses a group with default settings; see [`GroupBuilder::singleton`].
+    #[doc(alias = "leader election", alias = "failover")]
     pub async fn singleton<F, Fut>(&self, key: impl Into<GroupKey>, task: F) -> Option<Fut::Output>
     where
         F: FnMut(Index) -> Fut,
@@ -27,19 +28,14 @@ impl Groups {
 }
 
 impl GroupBuilder<'_, NoOp> {
-    /// Runs a task on one member of the group at a time. When that member dies, is cut off or leaves, another one begins
-    /// the task anew; here it is then dropped at its next `await`. Resolves to what the task returns, and then this node
-    /// leaves the group, so that the next one runs it; to `None` when the node has ended or retired.
+    /// Runs a task on the group's leader only, with failover.
     ///
-    /// A member gives up its vote when its task returns, when this future is dropped and when the node shuts
-    /// down, so the remaining members keep their quorum.
+    /// When the leader crashes, is partitioned or leaves, the new leader starts the task from the
+    /// beginning. On a node that loses leadership, the task is dropped at its next `await`, and
+    /// `task` is called again if the node is re-elected.
     ///
-    /// The task gets a fencing token. A paused process can wake when another member already runs the task,
-    /// so pass the token to whatever the task changes, and have that reject lower ones.
-    ///
-    /// The token is higher than every earlier one as long as the group's log survives: in a data directory, or
-    /// on a member that stays. It is also higher than every token that this node has seen. It starts over only
-    /// if all members are in memory and all their nodes end.
+    /// Resolves to the task's output, after this node has left the group so that another one runs
+    /// the task. Resolves to `None` if the node shuts down or retires first.
     ///
     /// ```no_run
     /// # use mosaik_driver::groups::GroupKey;
@@ -50,18 +46,31 @@ impl GroupBuilder<'_, NoOp> {
     /// # }
     /// ```
     ///
-    /// A part of the group that was cut off for long may elect a leader of its own, unless
-    /// [`with_founders`](Self::with_founders) names how many members there are.
+    /// # Fencing
+    /// The task gets a fencing token. A paused process can wake when another member already runs
+    /// the task, so pass the token to whatever the task changes, and have that reject lower ones.
+    ///
+    /// The token is higher than every earlier one as long as the group's log survives, in a data
+    /// directory or on a running member. It is also higher than every token that this node has
+    /// seen. It starts over only if all members are in memory and all their nodes stop.
+    ///
+    /// Members that are partitioned for a long time may elect their own leader, unless
+    /// [`with_founders`](Self::with_founders) gives the size of the group.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the task and leaves the group. The member gives up its vote then,
+    /// as it does when the task returns or the node shuts down, so the others keep their quorum.
     pub async fn singleton<F, Fut>(self, mut task: F) -> Option<Fut::Output>
     where
         F: FnMut(Index) -> Fut,
         Fut: Future,
     {
         let registry = Arc::clone(&self.groups.registry);
-        // Others may use the same key for a group of their own.
+        // Derive a separate key, because the application may use the same one for an ordinary
+        // group.
         let group =
             self.with_key_of(|secret| secret.derive("mosaik singleton")).retiring_on_leave().join();
-        let seen = Seen { group: &group, last_token: &registry.last_token };
+        let recorder = TokenRecorder { group: &group, last_token: &registry.last_token };
         loop {
             let leads = pin!(group.when().is_leader());
             if let Either::Right(_) = select(leads, pin!(group.when().closed())).await {
@@ -78,7 +87,7 @@ impl GroupBuilder<'_, NoOp> {
             }
             let over = select(group.when().is_follower(), group.when().closed());
             if let Either::Left((output, _)) = select(pin!(task(fence)), over).await {
-                drop(seen);
+                drop(recorder);
                 group.leave().await;
                 return Some(output);
             }
@@ -88,12 +97,12 @@ impl GroupBuilder<'_, NoOp> {
 }
 
 /// Records the last token of a group when the node leaves it, also by cancellation.
-struct Seen<'a> {
+struct TokenRecorder<'a> {
     group: &'a Group<NoOp>,
     last_token: &'a AtomicU64,
 }
 
-impl Drop for Seen<'_> {
+impl Drop for TokenRecorder<'_> {
     fn drop(&mut self) {
         self.last_token.fetch_max(self.group.committed().0, Ordering::Relaxed);
     }

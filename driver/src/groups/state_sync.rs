@@ -1,17 +1,17 @@
-//! Ways in which a member gets a state that the log does not hold any more.
+//! The two ways in which a new or lagging member catches up: snapshots and log replay.
 
 use std::{error::Error, fmt, marker::PhantomData, num::NonZeroU64, time::Duration};
 
 use mosaik_proto::{Digest, ids::UniqueId};
 
-use super::machine::{Image, StateMachine, StateSync};
+use super::state_machine::{Image, StateMachine, StateSync};
 
-/// A machine whose state can be written down and read back, so that the log need not be kept: with
-/// [`SnapshotSync`] its members keep a snapshot and the log behind it.
+/// A state machine that supports snapshots. With [`SnapshotSync`], members compact their log and
+/// keep only a snapshot and the entries after it.
 ///
-/// The bytes are *canonical*: members that applied the same commands write the same bytes, whatever
-/// they were restored from. Then a newcomer fetches them from all of them at once. No hash maps, no
-/// addresses, no times.
+/// The encoding must be *canonical*: members that applied the same commands write the same bytes,
+/// whatever they were restored from. A new member can then fetch chunks from all of them in
+/// parallel. Avoid hash maps, memory addresses and timestamps.
 ///
 /// ```
 /// use std::{collections::BTreeMap, error::Error};
@@ -44,7 +44,7 @@ use super::machine::{Image, StateMachine, StateSync};
 ///
 /// impl SnapshotMachine for Names {
 ///     fn freeze(&self) -> Image {
-///         // With maps that share their content this would be at once.
+///         // A persistent (structurally shared) map would make this clone cheap.
 ///         let names = self.0.clone();
 ///         Image::later(move |bytes| *bytes = postcard::to_extend(&names, std::mem::take(bytes)).unwrap())
 ///     }
@@ -54,19 +54,20 @@ use super::machine::{Image, StateMachine, StateSync};
 /// }
 /// ```
 pub trait SnapshotMachine: StateMachine {
-    /// The state as it is now. Nothing is applied while this runs, so it should be quick: slow work
-    /// can be done [later](Image::later), on another thread.
+    /// Takes a snapshot of the current state. No command is applied meanwhile, so it should be
+    /// fast: use [`Image::later`] to serialize on another thread.
+    #[doc(alias = "snapshot")]
     fn freeze(&self) -> Image;
 
-    /// A machine with the state that these bytes hold and the configuration of this one.
+    /// Creates a state machine from snapshot bytes, with the configuration of `self`.
     ///
     /// # Errors
-    /// The reason why the bytes are no state. Nothing changes then.
+    /// If the bytes are not a valid snapshot. The current state is then kept.
     fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>>;
 }
 
-/// A state sync by snapshots: members keep a snapshot of the machine and the log behind it. A
-/// member that lacks more than the log holds fetches the snapshot, from several members at once.
+/// Catch-up by snapshots: members keep a snapshot and the log entries after it. A member that needs
+/// compacted entries fetches the snapshot, from several members in parallel.
 pub struct SnapshotSync<M>(PhantomData<fn() -> M>);
 
 impl<M> Default for SnapshotSync<M> {
@@ -111,7 +112,8 @@ pub(super) fn snapshot_signature() -> UniqueId {
     Digest::from_parts(&[&b"mosaik.groups.snapshot"[..]])
 }
 
-/// A state sync by the log alone, which is kept whole.
+/// Catch-up by replaying the log. The log is never compacted, so writes fail once it reaches
+/// [`limits::LOG_BYTES`](mosaik_proto::limits::LOG_BYTES).
 pub struct LogReplaySync<M> {
     batch_size: u64,
     fetch_timeout: Duration,
@@ -119,16 +121,17 @@ pub struct LogReplaySync<M> {
 }
 
 impl<M> LogReplaySync<M> {
-    /// Kept for programs written for mosaik 0.4: batches are bounded in bytes here, by
-    /// [`limits::APPEND_BYTES`](mosaik_proto::limits::APPEND_BYTES). Part of the group's id.
+    /// Has no effect on replication, where
+    /// [`limits::APPEND_BYTES`](mosaik_proto::limits::APPEND_BYTES) bounds batches. Kept for source
+    /// compatibility; it changes only the [signature](StateSync::signature).
     #[must_use]
     pub const fn with_batch_size(mut self, entries: NonZeroU64) -> Self {
         self.batch_size = entries.get();
         self
     }
 
-    /// Kept for programs written for mosaik 0.4: lost entries are sent again as soon as the loss is
-    /// noticed. Part of the group's id.
+    /// Has no effect on replication, which resends lost entries as soon as it detects the loss.
+    /// Kept for source compatibility; it changes only the [signature](StateSync::signature).
     #[must_use]
     pub const fn with_fetch_timeout(mut self, timeout: Duration) -> Self {
         self.fetch_timeout = timeout;
@@ -161,7 +164,7 @@ impl<M> fmt::Debug for LogReplaySync<M> {
 impl<M: StateMachine> StateSync for LogReplaySync<M> {
     type Machine = M;
 
-    /// The signature has no names of types: these change with compilers and module paths.
+    /// The signature contains no type names, because they change with compilers and module paths.
     fn signature(&self) -> UniqueId {
         let parts = [
             &b"mosaik.groups.log-replay"[..],

@@ -1,33 +1,65 @@
-//! `network.admission()`: the rules for peers that want a link with this node.
+//! `network.admission()`: the rules that decide which peers may connect to this node.
 
 use std::sync::Arc;
 
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
-    links::{LimitsError, LinkLimits, Policy},
+    links::{LimitsError, LinkLimits, Policy, SecretError},
     tickets::TicketValidator,
 };
 
-use crate::{
-    guard::{Guarded, guard},
+use crate::shared::{
+    Shared,
+    catch_panics::{Guarded, guard},
     one_or_many::OneOrMany,
-    shared::Shared,
 };
 
-/// The rules for peers that want a link with this node. Get them from `network.admission()`.
+/// The rules that decide which peers may connect to this node. Returned by `network.admission()`.
 ///
-/// The decision is made on the authenticated key before anything but the hello is parsed, for links
-/// of both directions. Changes hold at once, also for present links: a peer that does not fit any
-/// more is put out with [`NOT_ADMITTED`](mosaik_proto::wire::CloseCode::NOT_ADMITTED). A peer
-/// without a link may still be known from others.
+/// The rules apply to incoming and outgoing connections. They are checked against the peer's
+/// authenticated key before anything but its hello message is parsed. Changes take effect
+/// immediately: a connected peer that no longer qualifies is disconnected with
+/// [`NOT_ADMITTED`](mosaik_proto::wire::CloseCode::NOT_ADMITTED). A peer that is not admitted may
+/// still be discovered through gossip.
 #[derive(Clone, Debug)]
 pub struct Admission {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Admission {
-    /// Never admits these peers, nor those of earlier calls, whatever else they satisfy.
+    /// Replaces the [network secrets](crate::NetworkBuilder::with_secret) of the running node.
+    ///
+    /// Connected peers prove their secrets again without reconnecting. A connection whose ends no
+    /// longer share a secret is closed after [five seconds](mosaik_proto::limits::SECRET_GRACE).
+    /// If the node had no secret, all its connections close immediately, and peers that have the
+    /// secret reconnect.
+    ///
+    /// The change lasts until the node restarts or its secret file changes.
+    ///
+    /// # Errors
+    /// Returns [`SecretError`] if there is no secret or one is too weak. The previous secrets then
+    /// stay in effect.
+    ///
+    /// # Examples
+    /// ```
+    /// # fn rotate(network: &mosaik_driver::Network, old: &str, new: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// network.admission().set_secrets([old, new])?;
+    /// // Once every node has both:
+    /// network.admission().set_secrets([new])?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn set_secrets(
+        &self,
+        secrets: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<(), SecretError> {
+        let secrets = super::secrets::merge(secrets.into_iter().map(|it| it.as_ref().parse()))?;
+        self.shared.change_policy(|policy| policy.require_secret(secrets));
+        Ok(())
+    }
+
+    /// Adds peers to the deny list. They are never admitted, whatever other rules they satisfy.
     pub fn deny<V>(&self, peers: impl OneOrMany<PeerId, V>) {
         self.shared.change_policy(|policy| policy.denied().extend(peers.into_items()));
     }
@@ -41,38 +73,41 @@ impl Admission {
         });
     }
 
-    /// Admits only peers whose entry passes this test, which replaces the one before. It is called
-    /// again whenever an entry changes, inside the event loop: it must be quick and must not block;
-    /// a panic refuses.
+    /// Admits only peers whose entry satisfies this predicate, which replaces the previous one.
+    ///
+    /// The predicate runs in the event loop whenever an entry changes, so it must be fast and must
+    /// not block. If it panics, the peer is refused.
     pub fn require(&self, test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static) {
         let guarded = guard(test);
         self.shared.change_policy(|policy| policy.require(guarded));
     }
 
-    /// Admits only peers with a ticket that this validator accepts. May be repeated: all must accept. The tickets of
-    /// present links are looked at now and again every second; one that is over ends the link, unless a fresh one is
-    /// in the peer's entry.
+    /// Admits only peers with a ticket that this validator accepts. If called repeatedly, every
+    /// validator must accept.
+    ///
+    /// The tickets of connected peers are checked immediately and then every second. An expired
+    /// ticket closes the connection, unless the peer's entry contains a renewed one.
     pub fn require_ticket(&self, validator: impl TicketValidator) {
         let guarded = Guarded::new(validator, &self.shared);
         self.shared.change_policy(|policy| policy.require_ticket(guarded));
     }
 
-    /// Asks for no tickets any more.
+    /// Removes all ticket validators, so that peers no longer need a ticket.
     pub fn forget_tickets(&self) {
         self.shared.change_policy(Policy::forget_tickets);
     }
 
-    /// The limits on what others may make this node hold.
+    /// Returns the limits on the connections and other resources that peers can use on this node.
     #[must_use]
     pub fn limits(&self) -> LinkLimits {
         self.shared.limits()
     }
 
-    /// Replaces the limits on what others may make this node hold. Lower limits refuse newcomers;
-    /// present links stay.
+    /// Replaces the limits on the connections and other resources that peers can use on this node.
+    /// Lower limits refuse new connections; existing ones stay open.
     ///
     /// # Errors
-    /// [`LimitsError`] if they make no sense; then nothing changed.
+    /// Returns [`LimitsError`] if the limits are invalid. The previous limits then stay in effect.
     pub fn set_limits(&self, limits: LinkLimits) -> Result<(), LimitsError> {
         limits.check()?;
         self.shared.change_limits(limits);

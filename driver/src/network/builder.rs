@@ -1,4 +1,4 @@
-//! Configuring a node, and starting it on a runtime.
+//! The builder that configures a node and starts it on an async runtime.
 
 use std::{
     collections::BTreeSet, fmt, marker::PhantomData, net::SocketAddr, ops::Deref, path::PathBuf,
@@ -15,57 +15,97 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::{Network, config::Config, error::Error};
+use super::{Network, config::Config, inspect::Inspection};
 use crate::{
-    book::{Books, seed::Seeds},
+    bootstrap::{address_book::Books, seed::Seeds},
     discovery::ConfigBuilder,
     groups::FoundersArg,
-    guard::guard,
-    inspect::Inspection,
-    one_or_many::{OneOrMany, Variant},
+    network::error::Error,
+    shared::{
+        catch_panics::guard,
+        one_or_many::{OneOrMany, Variant},
+    },
 };
 
-/// A runtime on which nodes are started: what a driver crate adds to [`NetworkBuilder`]. The
-/// default value is the runtime for programs that name none.
+/// An async runtime that can start nodes. Each driver crate implements this for use with
+/// [`NetworkBuilder`]. The `Default` value is used if the program does not choose a runtime.
 pub trait Launch: Default {
-    /// Starts a node.
+    /// Starts a node with this configuration.
     ///
     /// # Errors
-    /// [`Error`] says what was wrong; nothing is running then.
+    /// Returns an [`Error`] if the node cannot start. Nothing is left running.
     fn launch(self, config: Config) -> Result<Network, Error>;
 }
 
 /// Configures a node; [`build`](Self::build) starts it.
-#[must_use = "a node is started by build()"]
+#[must_use = "the node is not started until `build()` is called"]
 pub struct NetworkBuilder<L> {
     config: Config,
     launch: L,
 }
 
 impl<L: Launch> NetworkBuilder<L> {
-    /// The defaults for a network.
+    /// Creates a builder with default settings for a node in the given network.
     pub fn new(network: impl Into<NetworkId>) -> Self {
-        Self { config: Config::new(crate::inspect::names::declare(network)), launch: L::default() }
+        Self {
+            config: Config::new(crate::telemetry::id_names::declare(network)),
+            launch: L::default(),
+        }
     }
 
-    /// The runtime to start on. Default: the one that the driver crate names.
+    /// Sets the runtime that the node runs on. Default: the driver crate's default runtime.
     pub fn with_runtime(mut self, launch: L) -> Self {
         self.launch = launch;
         self
     }
 
-    /// The network.
+    /// Sets the id of the network to join.
     pub fn with_network_id(mut self, network: impl Into<NetworkId>) -> Self {
-        self.config.network = crate::inspect::names::declare(network);
+        self.config.network = crate::telemetry::id_names::declare(network);
         self
     }
 
-    /// The home of the node, one directory for each: its key, so that it is the same peer after every
-    /// start, and what its groups must not forget ([`GroupBuilder::with_data_dir`] names another place for
-    /// one of them). It is made if it is not there. Restoring it from a copy counts as losing the groups'
-    /// part of it.
+    /// Makes the network private: the node connects only to peers that prove the same secret.
     ///
-    /// Such a node looks for others from its start, as with
+    /// Both ends prove it before they send anything else, and the node's mDNS and DHT names derive
+    /// from it. Generate one with `mosaik secret generate` or `openssl rand -hex 32`.
+    /// [`build`](Self::build) fails with [`Error::Secret`] if it has fewer than 22 characters or is
+    /// a simple pattern. The [text](mosaik_proto::links::Secrets) may end with a newline.
+    ///
+    /// Each call adds a secret, and two nodes connect if they have one in common. To rotate, give
+    /// every node both secrets, and then only the new one: by restarts, through
+    /// [`with_secret_file`](Self::with_secret_file), or with
+    /// [`Admission::set_secrets`](super::admission::Admission::set_secrets). Ids and stored data do
+    /// not depend on the secret.
+    ///
+    /// Default: the file that `MOSAIK_SECRET_FILE` names, or else the value of `MOSAIK_SECRET`. If
+    /// neither variable is set, the network is open.
+    ///
+    /// This is unrelated to [`with_secret_key`](Self::with_secret_key), the identity of one node.
+    pub fn with_secret(mut self, secret: impl AsRef<str>) -> Self {
+        self.config.secrets.given.push(secret.as_ref().parse());
+        self
+    }
+
+    /// Like [`with_secret`](Self::with_secret), but reads the secrets from a file, one per line.
+    /// This replaces an earlier file.
+    ///
+    /// [`build`](Self::build) fails with [`Error::SecretFile`] if the file is missing or invalid.
+    /// The running node reads it again every second and applies changes. While it is invalid, the
+    /// node keeps its previous secrets and logs a warning.
+    pub fn with_secret_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.config.secrets.file = Some(path.into());
+        self
+    }
+
+    /// Sets the node's data directory, which is created if it does not exist. Every node needs its
+    /// own.
+    ///
+    /// The directory holds the node's secret key, so that the peer id survives restarts, and the
+    /// persistent state of its groups ([`GroupBuilder::with_data_dir`] overrides the location for
+    /// one group). Restoring the directory from a copy counts as losing that group state.
+    ///
+    /// A node with a data directory searches for peers as soon as it starts, as with
     /// [`with_local_discovery(true)`](ConfigBuilder::with_local_discovery).
     ///
     /// [`GroupBuilder::with_data_dir`]: crate::groups::GroupBuilder::with_data_dir
@@ -74,97 +114,104 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// The key, and with it the identity. Default: that of the data directory, else a fresh one.
+    /// Sets the secret key, which determines the peer id. Default: the key in the data directory,
+    /// or else a newly generated one.
     ///
-    /// Beside a data directory it must be the key of the node that lives there. It is not saved: the next
-    /// start needs it again.
+    /// With a data directory, this must be the key of the node that owns the directory. The key is
+    /// not saved, so pass it again on every start.
     pub fn with_secret_key(mut self, key: impl Into<SecretKey>) -> Self {
         self.config.identity.key = key.into();
         self.config.identity.given = true;
         self
     }
 
-    /// The address to bind, or several, replacing earlier ones. Default: all interfaces, a free
-    /// port.
+    /// Sets one or more local addresses to bind, replacing earlier ones. Default: a free port on
+    /// all interfaces.
     pub fn with_addresses<V>(mut self, addrs: impl Addresses<V>) -> Self {
         self.config.addrs = addrs.into_addresses();
         self
     }
 
-    /// Addresses under which others reach the node, besides those of its interfaces and of earlier
-    /// calls: of a router or a container host that passes packets on.
+    /// Adds addresses that the node advertises in addition to those of its interfaces, such as the
+    /// address of a router or container host that forwards packets to it.
     pub fn with_announced_addresses<V>(mut self, addrs: impl OneOrMany<SocketAddr, V>) -> Self {
         self.config.reach.stated.extend(addrs.into_items());
         self
     }
 
-    /// An address under which others reach the node although no interface has it: a forwarded port, the public address of
-    /// a cloud machine. It is announced from the first moment, and a peer checks it
-    /// ([`Network::reachability`]). The same as [`with_announced_addresses`](Self::with_announced_addresses) for one.
+    /// Adds an address at which peers can reach the node although no local interface has it, such
+    /// as a forwarded port or the public address of a cloud VM.
+    ///
+    /// The address is advertised from the start, and a peer verifies it
+    /// ([`Network::reachability`]). This is
+    /// [`with_announced_addresses`](Self::with_announced_addresses) for a single address.
     pub fn with_external_addr(mut self, addr: SocketAddr) -> Self {
         self.config.reach.stated.insert(addr);
         self
     }
 
-    /// The node's part in hole punching and relays. Default: [`RelayMode::Auto`].
+    /// Sets the node's role in NAT hole punching and relaying. Default: [`RelayMode::Auto`].
     pub fn with_relay_mode(mut self, mode: RelayMode) -> Self {
         self.config.reach.mode = mode;
         self
     }
 
-    /// The bytes per second that the node relays for all others together; with zero it only introduces them. Default:
-    /// 16 MiB.
+    /// Limits the total bytes per second that the node relays for other peers. With zero it only
+    /// helps them with hole punching. Default: 16 MiB per second.
     pub fn with_relay_rate(mut self, bytes_per_second: u64) -> Self {
         self.config.reach.relay_rate = bytes_per_second;
         self
     }
 
-    /// The configuration of discovery. Peers and tags of [`with_bootstrap`](Self::with_bootstrap)
-    /// and [`with_tags`](Self::with_tags) are added to it, in whichever order the calls come.
+    /// Sets the discovery configuration. Peers from [`with_bootstrap`](Self::with_bootstrap) and
+    /// tags from [`with_tags`](Self::with_tags) are added to it, regardless of the order of the
+    /// calls.
     pub fn with_discovery(mut self, discovery: ConfigBuilder) -> Self {
         self.config.discovery = discovery;
         self
     }
 
-    /// A peer to begin with, or several, besides those of earlier calls: by id, by id and address, or by the name and port
-    /// of a host (`"seed.example:4400"`), behind which there may be many. They are tried from the first moment and never
-    /// forgotten; names are resolved again while a node behind them is missing.
+    /// Adds one or more seed (bootstrap) peers: by id, by id and address, or by host name and port
+    /// (`"seed.example:4400"`). A host name may resolve to several nodes.
     ///
-    /// A new group or collection does not bootstrap until one of these seeds has admitted the node. If the
-    /// node is one of the seeds, it waits for a majority of them. See
+    /// Seeds are dialled from the start and are never forgotten. A host name is resolved again
+    /// while one of its nodes is not connected.
+    ///
+    /// A new group or collection does not bootstrap until one of these seeds has admitted the node.
+    /// If the node is one of the seeds, it waits for a majority of them. See
     /// [`with_solo_bootstrap`](Self::with_solo_bootstrap).
     ///
-    /// The node that answers behind a name proves its key, and has to be in the same network. `"<peer id>@seed.example:4400"` takes
-    /// only that peer.
+    /// Any authenticated node of the same network is accepted at a host name. Write `"<peer
+    /// id>@seed.example:4400"` to accept only that peer.
     pub fn with_bootstrap<V>(mut self, peers: impl Seeds<V>) -> Self {
-        self.config.besides.bootstrap.extend(peers.into_seeds());
+        self.config.extras.bootstrap.extend(peers.into_seeds());
         self
     }
 
     /// Allows new groups and collections to bootstrap while the [seeds](Self::with_bootstrap) are
     /// unreachable. Default: `false`.
     ///
-    /// If the group already exists behind the seeds, this creates a second cluster, and the writes
-    /// of one of the two are lost when they meet.
+    /// If the group already exists on the seeds' side, this creates a second cluster (split brain),
+    /// and the writes of one of the two are lost when they connect.
     pub fn with_solo_bootstrap(mut self, allowed: bool) -> Self {
-        self.config.rendezvous.solo = allowed;
+        self.config.peer_sources.solo = allowed;
         self
     }
 
-    /// Sets the founders of every group and collection on this node that names none itself; see
+    /// Sets the default founders (initial members) for the groups and collections on this node; see
     /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders).
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
         self.config.founders = founders.into().0;
         self
     }
 
-    /// A label that the node gives itself, or several, besides those of earlier calls.
+    /// Adds one or more tags, which are labels that the node advertises about itself.
     pub fn with_tags<V>(mut self, tags: impl OneOrMany<Tag, V>) -> Self {
-        self.config.besides.tags.extend(tags.into_items());
+        self.config.extras.tags.extend(tags.into_items());
         self
     }
 
-    /// Admits only peers whose entry passes this test; see
+    /// Admits only peers whose entry satisfies this predicate; see
     /// [`Admission::require`](super::admission::Admission::require).
     pub fn with_admission(
         mut self,
@@ -181,14 +228,15 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// The peers that may see inside the node with `mosaik top` and `mosaik why`. Default: whom `MOSAIK_INSPECTION` in the
-    /// environment names (`anybody`, or peer ids), else nobody. It costs nothing while nobody looks.
+    /// Sets which peers may inspect the node with `mosaik top` and `mosaik why`. Default: the value
+    /// of the environment variable `MOSAIK_INSPECTION` (`anybody`, or peer ids), or else no peer.
+    /// Inspection costs nothing while it is not in use.
     pub fn with_inspection(mut self, inspection: Inspection) -> Self {
         self.config.identity.inspection = Some(inspection);
         self
     }
 
-    /// Has the whole node in a zone: it has links with members only.
+    /// Restricts the whole node to a zone, so that it connects only to members of that zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         for validator in zone.validators() {
             self.config.policy.require_ticket(Arc::clone(validator));
@@ -196,73 +244,140 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Whether the node finds others on the local network, and they find it, by multicast DNS. Default: yes, once it searches
-    /// for peers. Books that the program [names](Self::with_books) are left as they are. `MOSAIK_MDNS=off` in the environment
-    /// says no for all nodes.
-    pub fn with_mdns(mut self, wanted: bool) -> Self {
-        self.config.rendezvous.mdns = wanted;
-        self
-    }
-
-    /// Finds others of the network, and lets them find this node, through a Mainline DHT. Default: none.
+    /// Enables or disables discovery on the local network by multicast DNS. Default: enabled, once
+    /// the node searches for peers.
     ///
-    /// Whoever knows the network's name can then learn the addresses of some of its nodes.
+    /// This does not affect address books set with [`with_books`](Self::with_books). The
+    /// environment variable `MOSAIK_MDNS=off` disables it for all nodes.
+    pub fn with_mdns(mut self, wanted: bool) -> Self {
+        self.config.peer_sources.mdns = wanted;
+        self
+    }
+
+    /// Enables discovery through a Mainline DHT, both to find peers and to be found. Default:
+    /// disabled.
+    ///
+    /// Anyone who knows the network's name can then learn the addresses of some of its nodes,
+    /// unless the network has a [secret](Self::with_secret).
     #[cfg(feature = "dht")]
-    pub fn with_dht(mut self, dht: crate::book::Dht) -> Self {
-        self.config.rendezvous.dht = Some(dht);
+    pub fn with_dht(mut self, dht: crate::bootstrap::address_book::Dht) -> Self {
+        self.config.peer_sources.dht = Some(dht);
         self
     }
 
-    /// Whether the node asks its gateway to forward a port, by PCP or NAT-PMP, and by UPnP with the feature `upnp`: from
-    /// its start, or never. Default: once peers have found it closed behind a NAT, unless it has an external address or
-    /// [books of its own](Self::with_books). `MOSAIK_PORT_MAPPING=off` in the environment says never for all nodes.
+    /// Sets whether the node asks its gateway to forward a port, by PCP or NAT-PMP, and by UPnP
+    /// with the `upnp` feature. With `true` it asks from the start, and with `false` never.
+    ///
+    /// By default it asks only if it has a [secret](Self::with_secret) or [requires
+    /// tickets](Self::require_ticket), once peers have found it unreachable behind a NAT, and
+    /// unless it has an external address or [custom address books](Self::with_books).
+    ///
+    /// The environment variable `MOSAIK_PORT_MAPPING=on` changes the default to `true`, and `off`
+    /// disables port mapping for all nodes.
     pub fn with_port_mapping(mut self, wanted: bool) -> Self {
-        self.config.rendezvous.port_mapping = Some(wanted);
+        self.config.peer_sources.port_mapping = Some(wanted);
         self
     }
 
-    /// The address books to use. Default: those that all nodes of this process and host share
-    /// ([`Books::standard`]).
+    /// Sets the congestion control for data that this node sends to other hosts. Default:
+    /// [`CongestionControl::Adaptive`](crate::quic::CongestionControl::Adaptive).
+    pub fn with_congestion_control(mut self, algorithm: crate::quic::CongestionControl) -> Self {
+        self.config.congestion_control = algorithm;
+        self
+    }
+
+    /// Sets the rustls provider that encrypts this node's connections. Default: *ring*.
+    ///
+    /// Pass `rustls::crypto::aws_lc_rs::default_provider()` for a post-quantum key exchange. The
+    /// provider must support Ed25519 and `TLS13_AES_128_GCM_SHA256`, or `build` fails. To connect
+    /// to nodes with the default provider it must also offer X25519.
+    pub fn with_crypto_provider(mut self, provider: rustls::crypto::CryptoProvider) -> Self {
+        self.config.crypto_provider = Some(provider.into());
+        self
+    }
+
+    /// Sets the address books, which are the sources in which the node looks up peers. Default:
+    /// those that all nodes of this process and host share ([`Books::standard`]).
     pub fn with_books(mut self, books: Books) -> Self {
-        self.config.rendezvous.books = Some(books);
+        self.config.peer_sources.books = Some(books);
         self
     }
 
-    /// Shows every event and action of the node to `tap`.
+    /// Passes every event and action of the node to `tap`, for tests.
     #[cfg(feature = "conformance")]
-    pub fn with_tap(mut self, tap: Arc<dyn crate::conformance::Tap>) -> Self {
+    pub fn with_tap(mut self, tap: Arc<dyn crate::shared::event_tap::Tap>) -> Self {
         self.config.tap = Some(tap);
         self
     }
 
-    /// Has groups that name no store of their own keep their logs there.
+    /// Sets the default log storage for groups that do not configure their own, for tests.
     #[cfg(feature = "conformance")]
-    pub fn with_stores(mut self, stores: Arc<dyn crate::conformance::Stores>) -> Self {
+    pub fn with_stores(mut self, stores: Arc<dyn crate::storage::store_factory::Stores>) -> Self {
         self.config.stores = Some(stores);
         self
     }
 
-    /// The limits on what others may make the node hold; see
+    /// Sets the limits on the connections and other resources that peers can use on this node; see
     /// [`Admission::set_limits`](super::admission::Admission::set_limits).
     pub fn with_link_limits(mut self, limits: LinkLimits) -> Self {
         self.config.limits = limits;
         self
     }
 
-    /// Serve this process's metrics in Prometheus' text format at this address. All nodes of a
-    /// process share one exporter: one address is enough, and asking for it again is no error.
+    /// Limits the memory for data in flight, in bytes. Default: 256 MiB.
+    ///
+    /// Flow-control windows grow with the bandwidth-delay product of each path, as far as this
+    /// budget allows. A quarter of it is for the transport's send buffers. The rest is shared by
+    /// the windows of consumers, the replay buffers of producers, and the growth of call streams
+    /// and snapshot transfers. When it is short, default windows and replay buffers shrink, down to
+    /// 16 KiB and one item or batch each. One stream gets at most 28 % of the budget.
+    ///
+    /// The budget does not cover windows and replay buffers whose size you set, producers' send
+    /// queues, jobs of workers, requests and responses of calls, or the logs and state of groups.
+    /// Those have their own limits.
+    ///
+    /// [`build`](Self::build) fails with [`Error::MemoryBudget`] below 8 MiB.
+    pub fn with_memory_budget(mut self, bytes: u64) -> Self {
+        self.config.memory_budget = bytes;
+        self
+    }
+
+    /// Serves this process's metrics in the Prometheus text format at this address. All nodes of a
+    /// process share one exporter, so one address is enough, and repeating it is not an error.
     #[cfg(feature = "prometheus")]
     pub fn with_prometheus_addr(mut self, addr: impl Into<Option<SocketAddr>>) -> Self {
         self.config.prometheus = addr.into();
         self
     }
 
-    /// Starts the node. Works without a network, and without any other node.
+    /// Starts the node.
+    ///
+    /// Resolves once the sockets are bound. It does not wait for peers, and it succeeds without
+    /// network connectivity.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped before it resolves, no node is started. The data directory may
+    /// already have been created.
     ///
     /// # Errors
-    /// [`Error`] says what was wrong; nothing is running then.
+    /// Returns an [`Error`] if the configuration is invalid, an address cannot be bound, or the
+    /// data directory cannot be used. Nothing is left running.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # use mosaik_driver::{Launch, NetworkBuilder};
+    /// # async fn example<L: Launch>(builder: NetworkBuilder<L>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let network = builder
+    ///     .with_data_dir("/var/lib/shop")
+    ///     .with_bootstrap("seed.example:4400")
+    ///     .build()
+    ///     .await?;
+    /// println!("started as {}", network.local().id());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn build(self) -> Result<NetworkOn<L>, Error> {
-        let config = self.config.settle().await?;
+        let config = self.config.finalize().await?;
         self.launch.launch(config).map(NetworkOn::new_running)
     }
 }
@@ -273,27 +388,31 @@ impl<L> fmt::Debug for NetworkBuilder<L> {
     }
 }
 
-/// A running node with the constructors of one runtime. Dereferences to the neutral [`Network`],
-/// where its methods are; that is also what functions for nodes on any runtime take. Clones are the same
-/// node, which ends when the last of them is dropped.
+/// A running node with the constructors for one async runtime.
+///
+/// It dereferences to the runtime-independent [`Network`], which has the node's methods. Take
+/// `&Network` in code that should work on any runtime. Clones refer to the same node, which shuts
+/// down when the last one is dropped.
 pub struct NetworkOn<L> {
     network: Network,
     launched: PhantomData<fn() -> L>,
 }
 
 impl<L: Launch> NetworkOn<L> {
-    /// Starts a node with the defaults. Works without any network, within milliseconds.
+    /// Starts a node with default settings; see [`NetworkBuilder::build`]. This takes milliseconds
+    /// and needs no network connectivity.
     ///
     /// # Errors
-    /// [`Error::Bind`] if no socket can be bound.
+    /// Returns [`Error::Bind`] if no socket can be bound.
     ///
     /// # Panics
-    /// On tokio outside of a tokio runtime with timers and I/O enabled; on smol never.
+    /// With tokio, panics outside of a runtime that has timers and I/O enabled. Never panics with
+    /// smol.
     pub async fn new(network: impl Into<NetworkId>) -> Result<Self, Error> {
         Self::builder(network).build().await
     }
 
-    /// Configures a node.
+    /// Returns a builder for a node in the given network.
     pub fn builder(network: impl Into<NetworkId>) -> NetworkBuilder<L> {
         NetworkBuilder::new(network)
     }
@@ -331,10 +450,10 @@ impl<L> fmt::Debug for NetworkOn<L> {
     }
 }
 
-/// One address to bind, or several: what [`NetworkBuilder::with_addresses`] takes. `V` tells the kinds
-/// apart and is inferred.
+/// One or more addresses to bind, as accepted by [`NetworkBuilder::with_addresses`]. The parameter
+/// `V` distinguishes the implementations and is inferred.
 pub trait Addresses<V> {
-    /// The addresses, as a set.
+    /// Converts the value into a set of socket addresses.
     fn into_addresses(self) -> BTreeSet<SocketAddr>;
 }
 

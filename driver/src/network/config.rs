@@ -1,4 +1,4 @@
-//! Settings of a node before it starts.
+//! The configuration of a node, as collected by its builder.
 
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc};
 
@@ -6,24 +6,26 @@ use mosaik_proto::{
     NetworkId,
     crypto::SecretKey,
     ids::Tag,
+    limits,
     links::{LinkLimits, Policy},
     raft::Founders,
     reach,
 };
 
-use super::error::Error;
+use super::{inspect::Inspection, secrets::SecretSources};
 use crate::{
-    book::{
-        Books,
+    bootstrap::{
+        address_book::Books,
         seed::{Name, ParseSeedError, Seed},
     },
     discovery::ConfigBuilder,
-    home::Home,
-    inspect::Inspection,
-    quic::given_back,
+    network::error::Error,
+    quic::{CongestionControl, wait_until_free},
+    shared::data_dir::DataDirectory,
 };
 
-/// All settings of a node before it starts. Driver crates have a builder over them.
+/// The complete configuration of a node that has not started yet. Driver crates wrap it in a
+/// builder.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub(crate) network: NetworkId,
@@ -31,57 +33,63 @@ pub struct Config {
     pub(crate) addrs: BTreeSet<SocketAddr>,
     pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
-    pub(super) besides: Besides,
-    pub(crate) rendezvous: Rendezvous,
+    pub(super) extras: DiscoveryExtras,
+    pub(crate) peer_sources: BootstrapConfig,
     pub(crate) policy: Policy,
+    pub(crate) secrets: SecretSources,
     pub(crate) limits: LinkLimits,
     pub(crate) founders: Founders,
+    pub(crate) memory_budget: u64,
+    pub(crate) congestion_control: CongestionControl,
+    pub(crate) crypto_provider: Option<Arc<rustls::crypto::CryptoProvider>>,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus: Option<SocketAddr>,
     #[cfg(feature = "conformance")]
-    pub(crate) tap: Option<Arc<dyn crate::conformance::Tap>>,
+    pub(crate) tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
     #[cfg(feature = "conformance")]
-    pub(crate) stores: Option<Arc<dyn crate::conformance::Stores>>,
+    pub(crate) stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
 }
 
-/// The ways in which a node finds others, and lets itself be found.
+/// The settings for how a node finds peers and how peers find it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rendezvous {
-    /// Peers to begin with that are known by name.
+pub(crate) struct BootstrapConfig {
+    /// Seed peers that are given by host name.
     pub(crate) names: Vec<Name>,
     /// True if groups may bootstrap before any seed is reached.
     pub(crate) solo: bool,
     pub(crate) books: Option<Books>,
-    /// True if the standard books include that of the local network.
+    /// True if the standard address books include mDNS on the local network.
     pub(crate) mdns: bool,
     #[cfg(feature = "dht")]
-    pub(crate) dht: Option<crate::book::Dht>,
-    /// The program's word on port mapping, if it said any.
+    pub(crate) dht: Option<crate::bootstrap::address_book::Dht>,
+    /// Whether port mapping is enabled; `None` if the program did not choose.
     pub(crate) port_mapping: Option<bool>,
 }
 
-/// The key of a node, the directory that holds it, and what the node tells of itself.
+/// A node's secret key, its data directory and its inspection policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub(crate) key: SecretKey,
-    /// True if the program gave the key, false if it was drawn.
+    /// True if the program supplied the key, false if it was generated.
     pub(super) given: bool,
     pub(super) data_dir: Option<PathBuf>,
-    /// The data directory, once the node has it or waits for it.
-    pub(crate) home: Option<Arc<Home>>,
-    /// The peers that may inspect the node, if the program says.
+    /// The data directory, once the node has locked it or is waiting for the lock.
+    pub(crate) opened_dir: Option<Arc<DataDirectory>>,
+    /// The peers that may inspect the node; `None` if the program did not choose.
     pub(crate) inspection: Option<Inspection>,
 }
 
-/// Settings of discovery that were made outside of its own configuration.
+/// Seeds and tags that were set on the node's builder, to be merged into the discovery
+/// configuration.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Besides {
+pub(super) struct DiscoveryExtras {
     pub(super) bootstrap: Vec<Result<Seed, ParseSeedError>>,
     pub(super) tags: Vec<Tag>,
 }
 
 impl Config {
-    /// The defaults for a network: a fresh key, all interfaces, a free port.
+    /// Creates the default configuration for a network: a new key, and a free port on all
+    /// interfaces.
     #[must_use]
     pub fn new(network: NetworkId) -> Self {
         Self {
@@ -90,17 +98,21 @@ impl Config {
                 key: SecretKey::generate(),
                 given: false,
                 data_dir: None,
-                home: None,
+                opened_dir: None,
                 inspection: None,
             },
             addrs: BTreeSet::new(),
             reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
-            besides: Besides::default(),
-            rendezvous: Rendezvous { mdns: true, ..Rendezvous::default() },
+            extras: DiscoveryExtras::default(),
+            peer_sources: BootstrapConfig { mdns: true, ..BootstrapConfig::default() },
             policy: Policy::everybody(),
+            secrets: SecretSources::default(),
             limits: LinkLimits::default(),
             founders: Founders::Anybody,
+            memory_budget: limits::MEMORY_BUDGET,
+            congestion_control: CongestionControl::default(),
+            crypto_provider: None,
             #[cfg(feature = "prometheus")]
             prometheus: None,
             #[cfg(feature = "conformance")]
@@ -110,7 +122,7 @@ impl Config {
         }
     }
 
-    /// The key that the node proves itself with.
+    /// Returns the secret key that the node authenticates with.
     #[must_use]
     pub const fn key(&self) -> &SecretKey {
         &self.identity.key
@@ -122,46 +134,69 @@ impl Config {
         &self.addrs
     }
 
-    /// The network that the node will be in.
+    /// Returns the id of the network that the node will join.
     #[must_use]
     pub const fn network(&self) -> &NetworkId {
         &self.network
     }
 
-    /// Uses these address books, unless the program asked for others.
+    /// The node's memory budget in bytes; see
+    /// [`with_memory_budget`](super::builder::NetworkBuilder::with_memory_budget).
     #[must_use]
-    pub fn or_books(mut self, books: Books) -> Self {
-        self.rendezvous.books.get_or_insert(books);
+    pub const fn memory_budget(&self) -> u64 {
+        self.memory_budget
+    }
+
+    /// Sets the node's memory budget in bytes; see
+    /// [`with_memory_budget`](super::builder::NetworkBuilder::with_memory_budget).
+    #[must_use]
+    pub const fn with_memory_budget(mut self, bytes: u64) -> Self {
+        self.memory_budget = bytes;
         self
     }
 
-    /// Joins the parts of the configuration, takes the data directory, and lets others give back the
-    /// ports that were asked for.
-    pub(super) async fn settle(mut self) -> Result<Self, Error> {
-        let Besides { bootstrap, tags } = std::mem::take(&mut self.besides);
+    /// Uses these address books, unless the program has already set some.
+    #[must_use]
+    pub fn or_books(mut self, books: Books) -> Self {
+        self.peer_sources.books.get_or_insert(books);
+        self
+    }
+
+    /// Ignores `MOSAIK_SECRET` and `MOSAIK_SECRET_FILE`, on which a simulation must not depend.
+    #[must_use]
+    pub const fn without_env_secret(mut self) -> Self {
+        self.secrets.ignore_env = true;
+        self
+    }
+
+    /// Finalizes the configuration: merges seeds and tags, opens the data directory, and waits for
+    /// nodes that are shutting down to release the requested ports.
+    pub(super) async fn finalize(mut self) -> Result<Self, Error> {
+        let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
         let mut peers = Vec::new();
         for seed in bootstrap {
             match seed? {
                 Seed::Peer(peer) => peers.push(peer),
-                Seed::Name(name) => self.rendezvous.names.push(name),
+                Seed::Name(name) => self.peer_sources.names.push(name),
             }
         }
         self.discovery = self.discovery.with_bootstrap(peers).with_tags(tags);
         let identity = &mut self.identity;
         if let Some(dir) = identity.data_dir.take() {
             let given = identity.given.then(|| identity.key.clone());
-            let (home, key) = Home::open(dir, given).await?;
-            (identity.home, identity.key) = (Some(home), key);
-            self.discovery.look_at_once();
+            let (opened_dir, key) =
+                DataDirectory::open(dir, given).await.map_err(Error::from_data_dir)?;
+            (identity.opened_dir, identity.key) = (Some(opened_dir), key);
+            self.discovery.search_at_start();
         }
-        given_back(&self.addrs).await;
+        wait_until_free(&self.addrs).await;
         Ok(self)
     }
 
-    /// Uses this tap, unless there is another one.
+    /// Uses this tap (an observer of events and actions), unless one is already set.
     #[cfg(feature = "conformance")]
     #[must_use]
-    pub fn or_tap(mut self, tap: Arc<dyn crate::conformance::Tap>) -> Self {
+    pub fn or_tap(mut self, tap: Arc<dyn crate::shared::event_tap::Tap>) -> Self {
         self.tap.get_or_insert(tap);
         self
     }

@@ -1,76 +1,97 @@
-//! Errors at the start of a node.
+//! Errors that can occur when a node starts.
 
 use std::{fmt, io, path::PathBuf};
 
 use mosaik_proto::{
     PeerId,
     discovery::{EndpointAddr, EntryError},
-    links::LimitsError,
+    limits::MEMORY_BUDGET_MIN,
+    links::{LimitsError, SecretError},
 };
 
-use crate::{book::seed::ParseSeedError, discovery::config::ConfigError};
+use crate::{
+    bootstrap::seed::ParseSeedError, discovery::config::ConfigError, shared::data_dir::OpenError,
+};
 
 /// The reason why a node could not be started. `Debug` prints the text too, because `main` and
 /// `unwrap` use it.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
+    /// The provider given to `with_crypto_provider` lacks an algorithm that nodes need.
+    #[error("the node did not start because its crypto provider is unusable: {0}")]
+    CryptoProvider(#[source] io::Error),
     /// The addresses could not be bound.
     #[error("the local addresses could not be bound: {0}")]
     Bind(#[source] io::Error),
-    /// The configuration of discovery makes no sense.
+    /// The discovery configuration is invalid.
     #[error("discovery is misconfigured: {0}")]
     DiscoveryConfig(#[from] ConfigError),
-    /// The limits on links make no sense.
-    #[error("the limits on links make no sense: {0}")]
+    /// The connection limits are invalid.
+    #[error("invalid connection limits: {0}")]
     LinkLimits(#[from] LimitsError),
-    /// A bootstrap peer has port 0, where nobody answers. A node that listens at port 0 got another
-    /// one, which its `local().addr()` tells.
+    /// The text given to `with_secret` cannot be used as a network secret.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    /// The file of network secrets cannot be read, or its content is invalid.
+    #[error("cannot use the network secret file {0}")]
+    SecretFile(#[source] io::Error),
+    /// `MOSAIK_SECRET` is set but invalid, or `MOSAIK_SECRET_FILE` is set but empty.
+    #[error("invalid MOSAIK_SECRET or MOSAIK_SECRET_FILE (unset both for an open network): {0}")]
+    SecretVariable(#[source] SecretError),
+    /// The memory budget, in bytes, is below the minimum.
+    #[error(
+        "the memory budget of {0} bytes is too small: pass at least {MEMORY_BUDGET_MIN} bytes to with_memory_budget"
+    )]
+    MemoryBudget(u64),
+    /// A bootstrap peer's address has port 0, which cannot be dialled. A node that binds port 0 is
+    /// assigned a free port, which its `local().addr()` returns.
     #[error("a bootstrap peer cannot be dialled at port 0: {0}")]
     Bootstrap(EndpointAddr),
-    /// An external address names no single host, or has port 0.
+    /// An external address is unspecified or multicast, or has port 0.
     #[error(
-        "nobody can dial the external address {0}: name the address and the port that are forwarded to this node"
+        "invalid external address {0}: use the unicast address and the non-zero port that are \
+         forwarded to this node"
     )]
     ExternalAddr(std::net::SocketAddr),
-    /// A peer to begin with cannot be read.
+    /// A seed (bootstrap) peer could not be parsed.
     #[error(transparent)]
     Seed(#[from] ParseSeedError),
-    /// The configured tags do not fit into an entry.
-    #[error("the node's entry would be too large: {0}")]
+    /// The configured tags exceed the size limit of the node's discovery entry.
+    #[error("the node's discovery entry would be too large: {0}")]
     Entry(#[from] EntryError),
-    /// Metrics could not be served: the port is taken, or the process has a recorder already.
+    /// Metrics could not be served: the port is in use, or the process already has a recorder.
     #[error("metrics cannot be served: {0}")]
     Prometheus(String),
-    /// The data directory belongs to a node that runs already: the program was started twice. The
-    /// running one is not disturbed.
+    /// The data directory is locked by a running node, usually because the program was started
+    /// twice. The running node is not affected.
     #[error(
-        "this node runs already (process {process}): {} is its data directory. {}",
+        "this node is already running (process {process}) with the data directory {}. {}",
         data_dir.display(), way_out(*process)
     )]
     Running {
-        /// The number of the process that runs the node.
+        /// The id of the process that runs the node.
         process: u32,
-        /// The directory.
+        /// The path of the data directory.
         data_dir: PathBuf,
     },
-    /// The data directory belongs to another peer than the given key. Nothing in it changed.
+    /// The data directory belongs to a different peer than the given key. It was not modified.
     #[error(
-        "{} is the data directory of the peer {key_of}, and the key that was given is that of {given}: give \
-         the key of that peer or none, or use another directory", data_dir.display()
+        "the data directory {} belongs to peer {key_of}, but the given secret key is that of \
+         peer {given}: pass the matching key or no key, or use a different directory", data_dir.display()
     )]
     OtherKey {
-        /// The directory.
+        /// The path of the data directory.
         data_dir: PathBuf,
         /// The peer that the directory belongs to.
         key_of: PeerId,
-        /// The peer of the given key.
+        /// The peer that the given key belongs to.
         given: PeerId,
     },
     /// The data directory cannot be used; its content is unchanged.
     #[error("the data directory {} cannot be used: {error}", data_dir.display())]
     DataDir {
-        /// The directory.
+        /// The path of the data directory.
         data_dir: PathBuf,
         /// The cause, and where possible what to do about it.
         #[source]
@@ -78,12 +99,25 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// Converts the error of opening the data directory.
+    pub(super) fn from_data_dir(error: OpenError) -> Self {
+        match error {
+            OpenError::Running { process, data_dir } => Self::Running { process, data_dir },
+            OpenError::OtherKey { data_dir, key_of, given } => {
+                Self::OtherKey { data_dir, key_of, given }
+            }
+            OpenError::Io { data_dir, error } => Self::DataDir { data_dir, error },
+        }
+    }
+}
+
 /// Advice for a data directory that is in use.
 fn way_out(process: u32) -> &'static str {
     if process == std::process::id() {
-        "Use a clone of the Network that this program has there, or another directory"
+        "Clone this program's existing `Network`, or use a different directory"
     } else {
-        "End that process first, or give this one a directory of its own"
+        "Stop that process first, or use a different directory"
     }
 }
 

@@ -6,12 +6,18 @@ use super::Network;
 use crate::groups::{Admin, RetireNodeError};
 
 impl Network {
-    /// Retires this node from every group, collection and store that it has open, as [`Admin::retire`]
-    /// does. Call it before [`shutdown`](Self::shutdown) when the node will not return, and before dropping
-    /// the handles: a group that is not open is not affected.
+    /// Removes this node permanently from every group, collection and store that it has open, as
+    /// [`Admin::retire`] does. Resolves when every group has removed the node or failed to.
+    ///
+    /// Call it before [`shutdown`](Self::shutdown) when the node will not return. Keep the handles
+    /// until then, because a group that is not open is not affected.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the node may have been removed from some groups only. Call it
+    /// again to finish.
     ///
     /// # Errors
-    /// [`RetireNodeError`] lists the groups that still need this node. The call can be repeated.
+    /// [`RetireNodeError`] lists the groups that still need this node. The call can be retried.
     pub async fn retire(&self) -> Result<(), RetireNodeError> {
         let admins = self.groups.admins();
         let results = join_all(admins.iter().map(Admin::retire)).await;

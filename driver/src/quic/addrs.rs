@@ -1,4 +1,4 @@
-//! The addresses that we tell others, and the order in which we try theirs.
+//! Selects the local addresses to advertise, and sorts a peer's addresses for dialling.
 
 use std::{
     collections::BTreeSet,
@@ -6,22 +6,22 @@ use std::{
     sync::Mutex,
 };
 
-use mosaik_proto::limits;
+use mosaik_proto::{limits, reach::is_private};
 
 use super::{
     interfaces::{self, HostAddr},
     loopback,
-    routes::has_route,
+    route_check::has_route,
 };
-use crate::sync::cell::lock;
+use crate::sync::watch::lock;
 
-/// The addresses under which sockets bound to `bound` can be reached, at most
-/// [`limits::ADDRS_PER_PEER`]. Loopback addresses come first when there are too many, because they
-/// are the only ones that always work on the same host; then those of the host, in its order.
+/// Returns up to [`limits::ADDRS_PER_PEER`] addresses at which sockets bound to `bound` are
+/// reachable. Loopback addresses take priority over the interface addresses in `host`, because only
+/// they always work on the same host.
 fn reachable(bound: &[SocketAddr], host: &[HostAddr]) -> BTreeSet<SocketAddr> {
     let (everywhere, named): (Vec<&SocketAddr>, Vec<&SocketAddr>) =
         bound.iter().partition(|addr| addr.ip().is_unspecified());
-    // A scope is the number of an interface of this host, so it means nothing to others.
+    // An IPv6 scope is a local interface index, so it is not advertised.
     let named = named.into_iter().map(|addr| SocketAddr::new(addr.ip(), addr.port()));
     let loopback = everywhere.iter().filter_map(|addr| match addr {
         SocketAddr::V4(_) => Some((Ipv4Addr::LOCALHOST, addr.port()).into()),
@@ -34,8 +34,8 @@ fn reachable(bound: &[SocketAddr], host: &[HostAddr]) -> BTreeSet<SocketAddr> {
     named.chain(loopback).chain(of_host).take(limits::ADDRS_PER_PEER).collect()
 }
 
-/// The first of these local addresses from which packets find a way to a remote one.
-pub(super) fn way(
+/// Returns the index of the first bound address that has a route to `remote`.
+pub(super) fn select_socket(
     bound: impl IntoIterator<Item = SocketAddr>,
     remote: SocketAddr,
 ) -> Option<usize> {
@@ -45,24 +45,26 @@ pub(super) fn way(
     })
 }
 
-/// The addresses of this host at the last check.
+/// The host's interface addresses as of the last query.
 #[derive(Debug, Default)]
-pub(super) struct Host(Mutex<Vec<HostAddr>>);
+pub(super) struct InterfaceCache(Mutex<Vec<HostAddr>>);
 
-impl Host {
-    /// The addresses under which sockets bound to `bound` can be reached now: interfaces come and go.
+impl InterfaceCache {
+    /// Queries the interfaces again and returns the addresses at which sockets bound to `bound` are
+    /// reachable.
     pub(super) fn reachable(&self, bound: &[SocketAddr]) -> BTreeSet<SocketAddr> {
         let mut host = lock(&self.0);
-        // A process that is out of descriptors cannot ask, and keeps the last answer.
+        // The query fails when the process is out of file descriptors. Keep the previous result
+        // then.
         if let Ok(now) = interfaces::addrs() {
             *host = now;
         }
         reachable(bound, &host)
     }
 
-    /// The addresses of a peer in the order in which to try them. Last come those of bridges that this host made for its
-    /// containers: other hosts have the same on theirs, so a peer with such an address is mostly not on this host. Its loopback
-    /// addresses come last too if all its others are foreign (REACH-05).
+    /// Sorts a peer's addresses for dialling (REACH-05). Addresses of local container bridges come
+    /// last, because other hosts use the same ones. Loopback addresses also come last unless the
+    /// peer has an address of this host.
     pub(super) fn in_dial_order(&self, addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
         let host = lock(&self.0);
         let ours = |ip, bridge| host.iter().any(|addr| addr.bridge == bridge && addr.ip == ip);
@@ -71,15 +73,15 @@ impl Host {
     }
 }
 
-/// A host may bind `[::]` and still have IPv6 switched off on all its interfaces.
+/// Returns true if IPv6 loopback works. Binding `[::]` can succeed even when IPv6 is disabled on
+/// all interfaces.
 fn has_loopback_v6() -> bool {
     has_route((Ipv6Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 9).into())
 }
 
-/// The addresses of a peer in the order in which to try them: this host, private networks, the
-/// rest, then those that are `unlikely`; otherwise as given. Addresses at which nobody can listen
-/// are left out, and so are those above [`limits::ADDRS_PER_PEER`]. IPv6 addresses keep their
-/// scope: without it the system finds no way to a link-local one.
+/// Sorts addresses for dialling: loopback, private, public, and last those that are `unlikely`. The
+/// sort is stable. Undialable addresses and those beyond [`limits::ADDRS_PER_PEER`] are removed.
+/// IPv6 scopes are kept, because link-local addresses need them.
 fn in_dial_order(addrs: Vec<SocketAddr>, unlikely: impl Fn(IpAddr) -> bool) -> Vec<SocketAddr> {
     let mut order: Vec<SocketAddr> = Vec::with_capacity(addrs.len());
     for addr in addrs {
@@ -105,13 +107,9 @@ fn is_dialable(addr: &SocketAddr) -> bool {
 }
 
 fn distance(ip: IpAddr) -> u8 {
-    let private = match ip {
-        IpAddr::V4(ip) => ip.is_private() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_unicast_link_local(),
-    };
     match ip.is_loopback() {
         true => 0,
-        false if private => 1,
+        false if is_private(ip) => 1,
         false => 2,
     }
 }
@@ -125,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn near_addresses_are_tried_first_and_impossible_ones_never() {
+    fn nearby_addresses_come_first_and_undialable_ones_are_removed() {
         let given = [
             "8.8.8.8:1",
             "0.0.0.0:1",
@@ -150,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_is_kept_for_dialling_and_told_to_nobody() {
+    fn a_scope_is_kept_for_dialling_but_not_advertised() {
         let scoped = addrs(&["[fe80::1%7]:9"]);
         assert_eq!(in_dial_order(scoped.clone(), |_| false), scoped);
         assert_eq!(reachable(&scoped, &[]), addrs(&["[fe80::1]:9"]).into_iter().collect());
@@ -159,12 +157,15 @@ mod tests {
     #[test]
     fn loopback_is_always_among_our_addresses() {
         let many = (0..40).map(|n| HostAddr { ip: [10, 0, 0, n].into(), bridge: n > 5 });
-        let told = reachable(&addrs(&["0.0.0.0:7", "[::]:8"]), &many.collect::<Vec<_>>());
-        assert!(told.contains(&addrs(&["10.0.0.0:7"])[0]), "the first of the host");
-        assert!(told.contains(&addrs(&["127.0.0.1:7"])[0]));
-        assert_eq!(told.contains(&addrs(&["[::1]:8"])[0]), has_loopback_v6());
-        assert!(told.len() <= limits::ADDRS_PER_PEER);
-        assert!(told.iter().all(|addr| !addr.ip().is_unspecified()));
+        let advertised = reachable(&addrs(&["0.0.0.0:7", "[::]:8"]), &many.collect::<Vec<_>>());
+        assert!(
+            advertised.contains(&addrs(&["10.0.0.0:7"])[0]),
+            "the first interface address is kept"
+        );
+        assert!(advertised.contains(&addrs(&["127.0.0.1:7"])[0]));
+        assert_eq!(advertised.contains(&addrs(&["[::1]:8"])[0]), has_loopback_v6());
+        assert!(advertised.len() <= limits::ADDRS_PER_PEER);
+        assert!(advertised.iter().all(|addr| !addr.ip().is_unspecified()));
         assert_eq!(
             reachable(&addrs(&["127.0.0.1:7"]), &[]),
             addrs(&["127.0.0.1:7"]).into_iter().collect()

@@ -1,221 +1,279 @@
-//! The constants of the transport, each with its reason, and the quinn configuration made of them.
+//! The transport's constants, and the quinn configuration built from them.
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
-use mosaik_proto::{crypto::SecretKey, limits};
+use mosaik_proto::{crypto::SecretKey, limits, reach::race};
 use quinn::{
     ClientConfig, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
     congestion::CubicConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
+use rustls::crypto::CryptoProvider;
 
 use super::{
-    ids::RandomIds,
-    packets::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, Way, Ways, host_mtu},
+    CongestionControl,
+    connection_ids::RandomIds,
+    crypto,
+    mtu::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, POLLED_MTU_MAX, PathKind, PathKindCache, host_mtu},
     tls,
 };
 
-/// Silence after which a packet is sent to keep a link alive. Three of them fit into
-/// [`IDLE_MAX`], so two lost packets in a row do not end a link.
+/// The idle time after which a keep-alive packet is sent. Three intervals fit into [`IDLE_MAX`], so
+/// a link survives two consecutive lost packets.
 pub const KEEP_ALIVE: Duration = Duration::from_millis(1_500);
 
-/// Silence after which a link is down. A killed process sends nothing, and its death has to be
-/// noticed within seconds; discovery's own detector relies on links that still stand.
+/// The idle timeout: a link that receives nothing for this long is closed. It is short so that a
+/// killed process is detected within seconds. Discovery's failure detector relies on open links.
 pub const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// The round-trip time assumed before the first measurement. The first retransmission comes after
-/// three times this: 0.2 s instead of 1 s with quinn's 333 ms, which under 5 % loss is the
-/// difference between joining in one second and in three.
+/// The round-trip time assumed before the first measurement. The first retransmission follows after
+/// three times this value: 0.2 s, instead of 1 s with quinn's default of 333 ms. At 5 % packet
+/// loss, that lets a node join in one second instead of three.
 pub const INITIAL_RTT: Duration = Duration::from_millis(70);
 
-/// Whether links search for a larger MTU than the 1,200 bytes with which QUIC starts, on ordinary networks.
+/// Whether links run MTU discovery when the local interface's MTU is below Ethernet's.
 ///
-/// Off: a search costs 12 kB per link, and most links carry a few small frames. Behind an interface of Ethernet a link tries
-/// the one size that Ethernet takes; it searches only where the interface takes more.
+/// It is off because a search costs 12 kB per link, and most links carry only a few small frames.
+/// On Ethernet, a link probes only Ethernet's size. It runs a full search only on interfaces with a
+/// larger MTU.
 pub const MTU_DISCOVERY: bool = false;
 
-/// The MTU of a [`QuicTransport`](super::QuicTransport) between addresses of one host, where it needs no search. Should an
-/// interface take less, quinn notices the loss and goes on with 1,200 bytes.
+/// The MTU of a [`QuicTransport`](super::QuicTransport) between addresses of the same host, used
+/// without MTU discovery. If the interface supports less, quinn detects the loss and falls back to
+/// 1,200 bytes.
 pub const LOOPBACK_MTU: u16 = MTU_MAX;
 
-/// The MTU that QUIC demands of every path.
+/// The minimum MTU that QUIC requires of every path.
 const MTU_MIN: u16 = 1_200;
 
-/// Time after which a link that fell back to small packets tries larger ones again: a full socket buffer can look like a path
-/// that has shrunk.
-const SEARCH_AGAIN: Duration = Duration::from_secs(5);
+/// The delay before a link that fell back to small packets restarts MTU discovery. A full socket
+/// buffer can be mistaken for a reduced path MTU.
+const MTU_SEARCH_COOLDOWN: Duration = Duration::from_secs(5);
 
-/// Packets of the first congestion window between addresses of one host.
+/// The initial congestion window, in packets, between addresses of the same host.
 const INITIAL_PACKETS: u64 = 4;
 
-/// Bytes that the other end may send ahead on one channel: 100 Mbit/s at 100 ms.
+/// The receive window of one channel of a [`QuicTransport`](super::QuicTransport): 100 Mbit/s at
+/// 100 ms. The default transport reads every channel at once, so only [`LINK_WINDOW`] limits it.
 pub const CHANNEL_WINDOW: u32 = 1_280 * 1024;
 
-/// Bytes that the other end may send ahead on all channels of a link together. Channels are read
-/// without pause (flow control between applications is a matter of the cores), so it is never full
-/// for long; it bounds what a link can make us hold.
+/// The receive window of a link, over all its channels. Only data behind a lost packet stays in
+/// it. The default transport grows it on paths that need more, within the memory budget.
 pub const LINK_WINDOW: u32 = 16 * 1024 * 1024;
 
-/// Bytes that the other end may send ahead on all channels before the node admitted the link: a
-/// hello, and what may follow right behind it. All strangers together can make us hold this times
-/// the handshakes.
+/// The receive window of a link before the node admits it. It holds the hello message and the data
+/// sent right after it. Unadmitted peers can use at most this much memory per handshake permit.
 pub const STRANGER_WINDOW: u32 = 192 * 1024;
 
-/// Channels that the other end may open before the node admitted the link.
+/// The number of channels that a peer may open before the node admits the link.
 pub const STRANGER_CHANNELS: u32 = 16;
 
-/// Channels that the other end may open once it is admitted; more when it uses half of them, up to
-/// [`CHANNELS_PER_LINK`](limits::CHANNELS_PER_LINK).
+/// The number of channels that a peer may open once it is admitted. The limit doubles when more
+/// than half are in use, up to [`CHANNELS_PER_LINK`](limits::CHANNELS_PER_LINK).
 pub const LINK_CHANNELS: u32 = 32;
 
-/// Bytes of ours that are sent and not acknowledged, per link. A larger window makes small writes
-/// slow.
+/// The unacknowledged bytes that a link of a [`QuicTransport`](super::QuicTransport) may hold. The
+/// default transport sizes this window to the path, and uses at most this much on short paths.
 pub const SEND_WINDOW: u64 = 1024 * 1024;
 
-/// Bytes that we ask of the system for a socket's buffers. It may give less.
+/// The size requested for a socket's send and receive buffers. The OS may grant less.
 pub const SOCKET_BUFFER: usize = 2 * 1024 * 1024;
 
-/// Bytes kept of a connection attempt that waits for our decision; a first flight is one packet.
+/// The bytes buffered for a connection attempt until it is accepted or refused.
 pub const INCOMING_BUFFER: u64 = 16 * 1024;
 
-/// Time for a dial, over all addresses of the peer.
-pub const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a whole dial, across all addresses of the peer.
+pub const DIAL_TIMEOUT: Duration = race::TIMEOUT;
 
-/// Wait before the next address is tried beside those in progress.
-pub const DIAL_STAGGER: Duration = Duration::from_millis(100);
+/// The delay before a dial also tries the peer's next address.
+pub const DIAL_STAGGER: Duration = race::STAGGER;
 
-/// Interval at which an urgent dial starts another handshake. QUIC doubles the pause between
-/// retransmissions; with this, no pause is longer than 0.9 s.
-pub(super) const DIAL_RESTART: Duration = Duration::from_secs(2);
-
-/// Addresses of an urgent dial at which handshakes are restarted.
-pub(super) const DIAL_RESTART_ADDRS: usize = 4;
-
-/// A configuration for each way that packets may take.
+/// The part of a node's configuration that concerns the default transport.
 #[derive(Clone, Debug)]
-pub(super) struct ByWay<C> {
+pub(crate) struct Settings {
+    pub(crate) congestion: CongestionControl,
+    pub(crate) provider: Option<Arc<CryptoProvider>>,
+    pub(crate) memory_budget: u64,
+}
+
+impl Settings {
+    /// Returns the transport's part of the memory budget. The cores have the rest.
+    pub(super) const fn buffer_budget(&self) -> u64 {
+        self.memory_budget / 4
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let congestion = CongestionControl::default();
+        Self { congestion, provider: None, memory_budget: limits::MEMORY_BUDGET }
+    }
+}
+
+/// The QUIC parameters in which the two transports differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Profile<'a> {
+    provider: Option<&'a CryptoProvider>,
+    mtu_max: u16,
+    channel_window: u32,
+    congestion: CongestionControl,
+}
+
+impl<'a> Profile<'a> {
+    /// The profile of [`QuicTransport`](super::QuicTransport), whose readers can pause.
+    pub(super) const TASKS: Self = Self {
+        provider: None,
+        mtu_max: LOOPBACK_MTU,
+        channel_window: CHANNEL_WINDOW,
+        congestion: CongestionControl::Adaptive,
+    };
+
+    /// Returns the profile of the transport that the event loop drives.
+    pub(crate) const fn polled(
+        congestion: CongestionControl,
+        provider: Option<&'a CryptoProvider>,
+    ) -> Self {
+        Self { provider, mtu_max: POLLED_MTU_MAX, channel_window: 1 << 29, congestion }
+    }
+}
+
+/// One QUIC configuration for each kind of network path.
+#[derive(Clone, Debug)]
+pub(crate) struct PerPath<C> {
     host: C,
     jumbo: C,
     ethernet: C,
     pub(super) other: C,
     pub(super) tunnel: C,
-    ways: Arc<Ways>,
+    path_kinds: Arc<PathKindCache>,
 }
 
-impl<C> ByWay<C> {
-    fn new(mtu_max: u16, make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
-        let of = |way| make(transport(way, mtu_max));
-        let (host, jumbo, other) = (of(Way::Host), of(Way::Jumbo), of(Way::Other));
+impl<C> PerPath<C> {
+    fn new(profile: Profile<'_>, make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
+        let of = |path_kind| make(transport(path_kind, profile));
+        let (host, jumbo, other) = (of(PathKind::Host), of(PathKind::Jumbo), of(PathKind::Other));
         Self {
             host,
             jumbo,
-            ethernet: of(Way::Ethernet),
+            ethernet: of(PathKind::Ethernet),
             other,
-            tunnel: make(tunnel()),
-            ways: Arc::default(),
+            tunnel: make(tunnel(profile)),
+            path_kinds: Arc::default(),
         }
     }
 
-    /// The configuration for a path of which nothing is known but that it may take large packets.
+    /// Returns the configuration for an unknown path, which probes for jumbo frames.
     pub(super) const fn unknown(&self) -> &C {
         &self.jumbo
     }
 
-    /// The configuration for a remote address.
+    /// Returns the configuration for the path to a remote address.
     pub(super) fn of(&self, remote: IpAddr) -> &C {
-        self.on(self.ways.to(remote))
+        self.on(self.path_kinds.to(remote))
     }
 
-    /// The configuration for a way.
-    pub(super) const fn on(&self, way: Way) -> &C {
-        match way {
-            Way::Host => &self.host,
-            Way::Jumbo => &self.jumbo,
-            Way::Ethernet => &self.ethernet,
-            Way::Other => &self.other,
+    /// Returns the configuration for a kind of path.
+    pub(super) const fn on(&self, path_kind: PathKind) -> &C {
+        match path_kind {
+            PathKind::Host => &self.host,
+            PathKind::Jumbo => &self.jumbo,
+            PathKind::Ethernet => &self.ethernet,
+            PathKind::Other => &self.other,
         }
     }
 }
 
-/// Limits of the socket level. Tokens and resets are keyed afresh by every process.
+/// Builds the endpoint configuration. Its stateless reset key is random and not persisted.
 pub(super) fn endpoint(mtu_max: u16) -> EndpointConfig {
     let mut config = EndpointConfig::default();
     config.cid_generator(|| Box::new(RandomIds));
-    config.max_udp_payload_size(mtu_max).expect("larger than QUIC's least");
+    config.max_udp_payload_size(mtu_max).expect("the MTU is at least QUIC's minimum");
     config
 }
 
-/// The configuration for connections that we dial.
-pub(super) fn client(key: &SecretKey, mtu_max: u16) -> io::Result<ByWay<ClientConfig>> {
-    let tls = tls::client(key).map_err(io::Error::other)?;
+/// Builds the configurations for outgoing connections.
+pub(crate) fn client(key: &SecretKey, profile: Profile<'_>) -> io::Result<PerPath<ClientConfig>> {
+    let tls = crypto::provider(profile.provider).and_then(|provider| tls::client(key, provider));
+    let tls = tls.map_err(io::Error::other)?;
     let crypto = Arc::new(QuicClientConfig::try_from(tls).map_err(io::Error::other)?);
-    Ok(ByWay::new(mtu_max, |transport| {
+    Ok(PerPath::new(profile, |transport| {
         let mut config = ClientConfig::new(crypto.clone());
         config.transport_config(transport);
         config
     }))
 }
 
-/// The configuration for connections that others dial.
-pub(super) fn server(key: &SecretKey, mtu_max: u16) -> io::Result<ByWay<Arc<ServerConfig>>> {
-    let tls = tls::server(key).map_err(io::Error::other)?;
+/// Builds the configurations for incoming connections.
+pub(super) fn server(
+    key: &SecretKey,
+    profile: Profile<'_>,
+) -> io::Result<PerPath<Arc<ServerConfig>>> {
+    let tls = crypto::provider(profile.provider).and_then(|provider| tls::server(key, provider));
+    let tls = tls.map_err(io::Error::other)?;
     let crypto = QuicServerConfig::try_from(tls).map_err(io::Error::other)?;
     let mut config = ServerConfig::with_crypto(Arc::new(crypto));
     config
         .max_incoming(2 * limits::HANDSHAKES)
         .incoming_buffer_size(INCOMING_BUFFER)
         .incoming_buffer_size_total(INCOMING_BUFFER * limits::HANDSHAKES as u64);
-    Ok(ByWay::new(mtu_max, |transport| {
+    Ok(PerPath::new(profile, |transport| {
         let mut config = config.clone();
         config.transport_config(transport);
         Arc::new(config)
     }))
 }
 
-/// Gives a connection the window of an admitted link.
-pub(super) fn widen(connection: &quinn::Connection) {
+/// Raises a connection's receive window to that of an admitted link.
+pub(super) fn raise_receive_window(connection: &quinn::Connection) {
     connection.set_receive_window(VarInt::from_u32(LINK_WINDOW));
 }
 
-fn transport(way: Way, mtu_max: u16) -> Arc<TransportConfig> {
+fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> {
+    let Profile { mtu_max, channel_window, congestion, .. } = profile;
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_CHANNELS))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
-        .stream_receive_window(VarInt::from_u32(CHANNEL_WINDOW))
+        .stream_receive_window(VarInt::from_u32(channel_window))
+        .congestion_controller_factory(congestion.factory())
         .receive_window(VarInt::from_u32(STRANGER_WINDOW))
         .send_window(SEND_WINDOW)
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_idle_timeout(Some(VarInt::from_u32(IDLE_MAX.as_millis() as u32).into()))
         .initial_rtt(INITIAL_RTT);
     let mut search = MtuDiscoveryConfig::default();
-    search.black_hole_cooldown(SEARCH_AGAIN);
-    match way {
-        Way::Host => {
+    search.black_hole_cooldown(MTU_SEARCH_COOLDOWN);
+    match path_kind {
+        PathKind::Host => {
             let mtu = host_mtu().clamp(MTU_MIN, mtu_max);
-            // quinn's first window is made for small packets, and would not let one of these pass.
+            // quinn's initial window assumes small packets and would not fit one of this size.
             let mut cubic = CubicConfig::default();
             cubic.initial_window(INITIAL_PACKETS * u64::from(mtu));
             config.initial_mtu(mtu).congestion_controller_factory(Arc::new(cubic));
             search.upper_bound(mtu)
         }
-        Way::Jumbo => search.upper_bound(JUMBO_MTU.min(mtu_max)),
-        Way::Ethernet | Way::Other => {
+        PathKind::Jumbo => search.upper_bound(JUMBO_MTU.min(mtu_max)),
+        PathKind::Ethernet | PathKind::Other => {
             search.upper_bound(ETHERNET_MTU).minimum_change(ETHERNET_MTU - MTU_MIN)
         }
     };
-    config.mtu_discovery_config((way != Way::Other || MTU_DISCOVERY).then_some(search));
+    config.mtu_discovery_config((path_kind != PathKind::Other || MTU_DISCOVERY).then_some(search));
     Arc::new(config)
 }
 
-/// The configuration inside a tunnel, which takes large packets, and ends with the links that carry it (REACH-12).
-fn tunnel() -> Arc<TransportConfig> {
-    let mut config = transport(Way::Other, MTU_MIN);
+/// Builds the configuration for connections inside a relay tunnel. Packets are large, and timeouts
+/// are long because a tunnel closes with the links that carry it (REACH-12).
+fn tunnel(profile: Profile<'_>) -> Arc<TransportConfig> {
+    // The outer links repair loss, and their retransmissions would look like queueing delay.
+    let congestion = CongestionControl::Cubic;
+    let mut config =
+        transport(PathKind::Other, Profile { mtu_max: MTU_MIN, congestion, ..profile });
     Arc::get_mut(&mut config)
-        .expect("just made")
+        .expect("the new configuration is not shared yet")
         .initial_mtu(limits::TUNNEL_PACKET as u16)
-        // A late packet waits in a channel and is not lost: repeating it early would only lengthen that queue.
+        // A late packet is queued in a channel, not lost. Retransmitting it early would only
+        // lengthen the queue.
         .initial_rtt(4 * INITIAL_RTT)
         .keep_alive_interval(Some(2 * IDLE_MAX))
         .max_idle_timeout(Some(VarInt::from_u32(4 * IDLE_MAX.as_millis() as u32).into()));

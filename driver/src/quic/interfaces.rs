@@ -1,29 +1,29 @@
-//! The addresses of this host, the most useful first.
+//! Lists the IP addresses of this host's network interfaces in order of preference.
 
 use std::{io, net::IpAddr};
 
 use if_addrs::Interface;
 
-/// An address of this host.
+/// The IP address of a local network interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HostAddr {
     pub(super) ip: IpAddr,
-    /// True for the address of a bridge that was made for containers or virtual machines.
+    /// True if the interface is a bridge for containers or virtual machines.
     pub(super) bridge: bool,
 }
 
-/// Prefixes of the names of such bridges.
+/// Name prefixes of bridge interfaces for containers and virtual machines.
 const BRIDGES: [&str; 14] = [
     "br-", "cali", "cbr", "cni", "docker", "flannel", "incusbr", "kube-", "lxcbr", "lxdbr",
     "podman", "vboxnet", "virbr", "vmnet",
 ];
 
-/// Addresses of interfaces that are up: first those of default routes, last those of bridges for
-/// containers. Loopback addresses are left out, and so are those that only work with a scope, which
-/// is the number of an interface of this host.
+/// Returns the addresses of the interfaces that are up, with default-route interfaces first and
+/// container bridges last. Loopback and IPv6 link-local addresses are omitted.
 ///
 /// # Errors
-/// If the system refuses, for instance because the process is out of descriptors.
+/// Fails if the interfaces cannot be listed, for example when the process is out of file
+/// descriptors.
 pub(super) fn addrs() -> io::Result<Vec<HostAddr>> {
     let interfaces = if_addrs::get_if_addrs()?.into_iter().filter(Interface::is_oper_up);
     let useful = interfaces.map(|interface| (interface.ip(), interface.name));
@@ -46,14 +46,15 @@ fn is_useful(ip: IpAddr) -> bool {
     !ip.is_unspecified() && !ip.is_loopback() && !scoped
 }
 
-/// Interfaces that lead to the rest of the world. Only Linux has a file for them.
+/// Returns the names of the interfaces that have a default route. The list is empty except on
+/// Linux.
 fn default_routes() -> Vec<String> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let (v4, v6) = (read("/proc/net/route"), read("/proc/net/ipv6_route"));
     named_in(&v4, &v6)
 }
 
-/// Interfaces of default routes in the tables of the system.
+/// Parses Linux's IPv4 and IPv6 routing tables and returns the interfaces of the default routes.
 fn named_in(v4: &str, v6: &str) -> Vec<String> {
     let fields = |line: &str| line.split_whitespace().map(String::from).collect::<Vec<_>>();
     let v4 = v4.lines().map(fields).filter_map(|fields| match &fields[..] {

@@ -1,10 +1,9 @@
-//! A loopback of our own, for hosts whose loopback interface is down.
+//! An in-memory replacement for the loopback interface, for hosts where it is down.
 //!
-//! A fresh network namespace (`unshare -n`) has an interface `lo` that is switched off: not even
-//! 127.0.0.1 can be reached. Nodes of one process still reach each other: where the host has no
-//! loopback when a socket is bound, packets to 127.0.0.1 go from socket to socket in memory. Like
-//! UDP this path is bounded and drops packets that do not fit; nothing above the socket knows the
-//! difference.
+//! In a new network namespace (`unshare -n`), `lo` is down and even 127.0.0.1 is unreachable. If
+//! that is the case when a socket is bound, its packets to 127.0.0.1 are passed in memory, so nodes
+//! in one process can still connect. Like UDP, this path drops packets when its queue is full. It
+//! is invisible to the layers above the socket.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,10 +16,10 @@ use std::{
 use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit};
 
-use super::routes::has_route;
-use crate::sync::cell::lock;
+use super::route_check::has_route;
+use crate::sync::watch::lock;
 
-/// Packets that wait for one socket; more are dropped, as a full socket buffer would do.
+/// The maximum number of packets queued for one socket. Further packets are dropped.
 const PACKETS: usize = 1_024;
 
 static SOCKETS: LazyLock<Mutex<BTreeMap<u16, Weak<Mailbox>>>> = LazyLock::new(Mutex::default);
@@ -31,7 +30,7 @@ struct Packet {
     data: Vec<u8>,
 }
 
-/// Packets that arrived for one socket.
+/// The in-memory receive queue of one socket.
 #[derive(Debug)]
 pub(super) struct Mailbox {
     port: u16,
@@ -39,7 +38,7 @@ pub(super) struct Mailbox {
     waker: AtomicWaker,
 }
 
-/// A mailbox for a socket bound to `local`, if the host cannot carry its packets to itself.
+/// Creates a receive queue for a socket bound to `local`, if the host's IPv4 loopback is down.
 pub(super) fn mailbox(local: SocketAddr) -> Option<Arc<Mailbox>> {
     let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let ours = local.ip().is_unspecified() || local.ip() == ip;
@@ -58,7 +57,7 @@ pub(super) fn mailbox(local: SocketAddr) -> Option<Arc<Mailbox>> {
     Some(mailbox)
 }
 
-/// True if packets to this address go through memory.
+/// Returns true if packets to this address are delivered in memory.
 pub(super) fn reaches(remote: SocketAddr) -> bool {
     of(remote).is_some()
 }
@@ -69,7 +68,8 @@ fn of(remote: SocketAddr) -> Option<Arc<Mailbox>> {
 }
 
 impl Mailbox {
-    /// Carries a packet of a socket; false if it is not for a socket of this process.
+    /// Delivers a packet in memory. Returns false if its destination is not a socket of this
+    /// process.
     pub(super) fn send(&self, transmit: &Transmit<'_>) -> bool {
         let Some(to) = of(transmit.destination) else { return false };
         let from = SocketAddr::from((Ipv4Addr::LOCALHOST, self.port));
@@ -84,7 +84,7 @@ impl Mailbox {
         true
     }
 
-    /// Takes packets that arrived; ready only if there are any.
+    /// Receives queued packets, or returns `Pending` if there are none.
     pub(super) fn poll_recv(
         &self,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! UDP sockets: binding them, and keeping them alive through errors that pass.
+//! Binds UDP sockets, and wraps them so that transient errors do not close connections.
 
 use std::{
     collections::BTreeSet,
@@ -22,11 +22,11 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::{
     config::SOCKET_BUFFER,
     loopback::{self, Mailbox},
-    packets::MTU_MAX,
+    mtu::MTU_MAX,
 };
-use crate::sync::cell::Watched;
+use crate::sync::watch::Watched;
 
-/// Binds these addresses; without any, the default ones.
+/// Binds these addresses, or the default addresses if the set is empty.
 pub(super) fn bind_all(addrs: &BTreeSet<SocketAddr>) -> io::Result<Vec<UdpSocket>> {
     match addrs.is_empty() {
         true => bind_default(),
@@ -46,87 +46,91 @@ fn bind_default() -> io::Result<Vec<UdpSocket>> {
     }
 }
 
-/// A socket of one address family only: a node that wants both binds two.
+/// Binds a socket for a single address family. A dual-stack node binds two.
 pub(super) fn bind(addr: SocketAddr) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
     if addr.is_ipv6() {
         socket.set_only_v6(true)?;
     }
     // A smaller buffer only means more loss under load.
-    take_most(|size| socket.set_recv_buffer_size(size));
-    take_most(|size| socket.set_send_buffer_size(size));
+    set_largest_buffer(|size| socket.set_recv_buffer_size(size));
+    set_largest_buffer(|size| socket.set_send_buffer_size(size));
     socket.bind(&addr.into())?;
     Ok(socket.into())
 }
 
-/// Asks for a buffer, and for half of it as long as the system refuses. Some systems give as much
-/// as they have, some give nothing if asked for too much.
-fn take_most(ask: impl Fn(usize) -> io::Result<()>) {
+/// Sets a socket buffer's size, halving the request until the OS accepts it. Some systems cap a
+/// large request, and others reject it.
+fn set_largest_buffer(ask: impl Fn(usize) -> io::Result<()>) {
     let halves = std::iter::successors(Some(SOCKET_BUFFER), |size| Some(size / 2));
     let _ = halves.take_while(|size| *size >= SMALL_BUFFER).find(|size| ask(*size).is_ok());
 }
 
-/// The smallest buffer to ask for: every system has more by default.
+/// The smallest buffer size to request. Every OS has a larger default.
 const SMALL_BUFFER: usize = 32 * 1024;
 
-/// The state of a socket.
+/// Whether a socket is working, failing or closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Health {
-    /// The socket works, as far as we know.
+    /// The socket has not failed.
     #[default]
-    Well,
-    /// The socket returns nothing but errors: systems break the sockets of programs that they
-    /// suspend.
+    Healthy,
+    /// The socket returns only errors. Some systems break the sockets of suspended applications.
     Dead,
     /// The socket is closed.
     Closed,
 }
 
-/// Errors in a row after which a socket is taken for dead.
+/// The number of consecutive receive errors after which a socket is considered dead.
 const RECV_ERRORS_MAX: u32 = 1_000;
 
 /// A socket that treats its errors as lost packets.
 ///
-/// quinn ends an endpoint at its first receive error and a connection at its first send error. Most
-/// runtimes hide the errors of sending, but this must not depend on them. Networks disappear and
-/// come back, and QUIC retransmits.
-pub(super) struct Tolerant {
+/// quinn closes an endpoint on its first receive error, and a connection on its first send error.
+/// Most runtimes hide send errors, but we do not rely on that. Network outages are often temporary,
+/// and QUIC retransmits.
+pub(super) struct ResilientSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     recv_errors: AtomicU32,
-    /// Our own loopback, where the host has none.
+    /// The in-memory loopback queue, used if the host's loopback interface is down.
     loopback: Option<Arc<Mailbox>>,
-    /// Dropped after the socket, so that `Closed` is true.
-    health: Obituary,
+    /// Declared after `inner`, so that `Closed` is reported only after the socket has been dropped.
+    health: CloseNotifier,
 }
 
-/// Reports that the socket is closed when it is dropped.
-struct Obituary(Arc<Watched<Health>>);
+/// A guard that reports the socket as closed when it is dropped.
+struct CloseNotifier(Arc<Watched<Health>>);
 
-impl Drop for Obituary {
+impl Drop for CloseNotifier {
     fn drop(&mut self) {
         self.0.change(|health| *health = Health::Closed);
     }
 }
 
-impl Tolerant {
+impl ResilientSocket {
     pub(super) fn new(inner: Arc<dyn AsyncUdpSocket>) -> Self {
         let loopback = inner.local_addr().ok().and_then(loopback::mailbox);
-        Self { inner, recv_errors: AtomicU32::new(0), loopback, health: Obituary(Arc::default()) }
+        Self {
+            inner,
+            recv_errors: AtomicU32::new(0),
+            loopback,
+            health: CloseNotifier(Arc::default()),
+        }
     }
 
     pub(super) fn health(&self) -> Arc<Watched<Health>> {
         Arc::clone(&self.health.0)
     }
 
-    /// True if the socket returned nothing but errors for too long.
+    /// Returns true if the socket has exceeded the limit on consecutive receive errors.
     pub(super) fn is_dead(&self) -> bool {
         self.recv_errors.load(Ordering::Relaxed) > RECV_ERRORS_MAX
     }
 }
 
-impl AsyncUdpSocket for Tolerant {
+impl AsyncUdpSocket for ResilientSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(Room { inner: self.inner.clone().create_io_poller(), _socket: self })
+        Box::pin(WritablePoller { inner: self.inner.clone().create_io_poller(), _socket: self })
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
@@ -153,12 +157,12 @@ impl AsyncUdpSocket for Tolerant {
         match self.inner.poll_recv(cx, bufs, meta) {
             Poll::Ready(Err(error)) => {
                 if self.recv_errors.fetch_add(1, Ordering::Relaxed) < RECV_ERRORS_MAX {
-                    // The error may still be there: let other tasks run before the next attempt.
+                    // The error may persist, so let other tasks run before retrying.
                     cx.waker().wake_by_ref();
                 } else {
-                    // quinn ends an endpoint whose socket fails, so the error stays here until the
-                    // socket is replaced.
-                    tracing::debug!(%error, "a socket died");
+                    // quinn would close the endpoint on an error, so stay pending until the socket
+                    // is replaced.
+                    tracing::debug!(%error, "a UDP socket keeps failing and will be replaced");
                     self.health.0.change(|health| *health = Health::Dead);
                 }
                 Poll::Pending
@@ -180,7 +184,8 @@ impl AsyncUdpSocket for Tolerant {
         self.inner.max_transmit_segments()
     }
 
-    /// The system joins packets up to 64 KiB. A buffer for as many of the largest size would be six times that.
+    /// Caps the segment count, because the OS coalesces at most 64 KiB. Buffers for the full count
+    /// at the largest MTU would be six times that size.
     fn max_receive_segments(&self) -> usize {
         let enough = (64 * 1024usize).div_ceil(usize::from(MTU_MAX));
         self.inner.max_receive_segments().min(enough)
@@ -191,20 +196,20 @@ impl AsyncUdpSocket for Tolerant {
     }
 }
 
-/// Waits for room to send. Holds the socket, which is closed once nothing waits any more.
+/// Polls a socket for writability, and keeps the socket open while it exists.
 #[derive(Debug)]
-struct Room {
+struct WritablePoller {
     inner: Pin<Box<dyn UdpPoller>>,
-    _socket: Arc<Tolerant>,
+    _socket: Arc<ResilientSocket>,
 }
 
-impl UdpPoller for Room {
+impl UdpPoller for WritablePoller {
     fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.inner.as_mut().poll_writable(cx)
     }
 }
 
-impl fmt::Debug for Tolerant {
+impl fmt::Debug for ResilientSocket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
     }

@@ -1,11 +1,11 @@
-//! TLS 1.3 between two ed25519 keys (RFC 7250), without certificates and without resumption.
+//! Mutual TLS 1.3 with raw ed25519 public keys (RFC 7250) instead of certificates.
 //!
-//! Both ends present a SubjectPublicKeyInfo, which for ed25519 is a fixed prefix and the 32 bytes
-//! of the key, and sign the handshake with it. The dialler puts the key that it expects into the
-//! TLS server name, where the verifier finds it; so one configuration dials everybody. The name is
-//! never sent. The listener accepts any proved key: admission is decided later, by the core.
+//! Each side presents a SubjectPublicKeyInfo, which is a fixed prefix and the 32-byte key, and
+//! signs the handshake with that key. The dialler passes the expected key to its verifier as the
+//! TLS server name, so one configuration serves all dials. The name is never sent. The listener
+//! accepts any authenticated key, and the protocol core decides on admission later.
 //!
-//! Every link proves both keys anew.
+//! Session resumption is disabled, so every link authenticates both keys.
 
 use std::{any::Any, sync::Arc};
 
@@ -18,9 +18,7 @@ use rustls::{
         AlwaysResolvesClientRawPublicKeys, Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key,
-    },
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
     pki_types::{
         CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
     },
@@ -32,23 +30,27 @@ use rustls::{
     version::TLS13,
 };
 
-/// The protocol that both ends name in the handshake.
+/// The ALPN protocol identifier that both sides use in the TLS handshake.
 pub const ALPN: &[u8] = b"mosaik/1";
 
-/// SEQUENCE { SEQUENCE { OID 1.3.101.112 }, BIT STRING of 32 bytes }.
+/// The label of the TLS exporter whose output binds proofs to a connection (RFC 9266, section 2).
+pub(super) const EXPORTER: &[u8] = b"EXPORTER-Channel-Binding";
+/// The DER prefix of an ed25519 public key: SEQUENCE { SEQUENCE { OID 1.3.101.112 }, BIT STRING }.
 const SPKI_PREFIX: [u8; 12] =
     [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// PKCS#8, version 1, of an ed25519 seed.
+/// The DER prefix of an ed25519 private key in PKCS#8 version 1.
 const PKCS8_PREFIX: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
-/// The configuration for connections that we dial.
-pub(super) fn client(key: &SecretKey) -> Result<ClientConfig, Error> {
-    let provider = provider();
+/// Builds the TLS configuration for outgoing connections.
+pub(super) fn client(
+    key: &SecretKey,
+    provider: Arc<CryptoProvider>,
+) -> Result<ClientConfig, Error> {
     let verifier = Arc::new(Verifier::new(&provider));
-    let certified = certified(key)?;
+    let certified = certified(key, &provider)?;
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -61,11 +63,13 @@ pub(super) fn client(key: &SecretKey) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// The configuration for connections that others dial.
-pub(super) fn server(key: &SecretKey) -> Result<ServerConfig, Error> {
-    let provider = provider();
+/// Builds the TLS configuration for incoming connections.
+pub(super) fn server(
+    key: &SecretKey,
+    provider: Arc<CryptoProvider>,
+) -> Result<ServerConfig, Error> {
     let verifier = Arc::new(Verifier::new(&provider));
-    let certified = certified(key)?;
+    let certified = certified(key, &provider)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
@@ -77,18 +81,19 @@ pub(super) fn server(key: &SecretKey) -> Result<ServerConfig, Error> {
     Ok(config)
 }
 
-/// The TLS server name of a dial to whoever answers. It has one label less than that of a key.
-pub(super) const ANYBODY: &str = "anybody.peer";
+/// The TLS server name for a dial that accepts any peer. It has one label fewer than the name of a
+/// key, so the two cannot collide.
+pub(super) const ANY_PEER: &str = "anybody.peer";
 
-/// The TLS server name that stands for a key. The last label is there because a name must not end
-/// in a label of digits only, and half a key in hexadecimal may be one.
+/// Encodes a peer's key as a TLS server name. The `.peer` suffix is needed because a name must not
+/// end in an all-numeric label, which half of a hex key could be.
 pub(super) fn server_name(peer: &PeerId) -> String {
     let (left, right) = peer.as_bytes().split_at(16);
     format!("{}.{}.peer", Hex(left), Hex(right))
 }
 
-/// The key that the other end of a connection proved, from the identity that quinn has of it.
-pub(super) fn proved_peer(identity: Option<Box<dyn Any>>) -> Option<PeerId> {
+/// Extracts the authenticated peer id from quinn's peer identity.
+pub(super) fn authenticated_peer(identity: Option<Box<dyn Any>>) -> Option<PeerId> {
     let identity = identity?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     match identity.as_slice() {
         [spki] => peer_of(spki).ok(),
@@ -96,27 +101,15 @@ pub(super) fn proved_peer(identity: Option<Box<dyn Any>>) -> Option<PeerId> {
     }
 }
 
-/// The cryptography of *ring*, passed explicitly because the process-wide default belongs to the
-/// application. AES-128 comes first because it is the fastest where hardware supports it.
-fn provider() -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
-    provider.cipher_suites = vec![
-        ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
-        ring::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
-    ];
-    provider.kx_groups = vec![ring::kx_group::X25519];
-    Arc::new(provider)
-}
-
-fn certified(key: &SecretKey) -> Result<Arc<CertifiedKey>, Error> {
+fn certified(key: &SecretKey, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, Error> {
     let pkcs8 = [PKCS8_PREFIX.as_slice(), &key.to_bytes()].concat();
-    let signer = ring::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8))?;
+    let signer = provider.key_provider.load_private_key(PrivatePkcs8KeyDer::from(pkcs8).into())?;
     let spki = [SPKI_PREFIX.as_slice(), key.public().as_bytes()].concat();
     Ok(Arc::new(CertifiedKey::new(vec![CertificateDer::from(spki)], signer)))
 }
 
-/// The key in a SubjectPublicKeyInfo. Other algorithms and encodings are refused, and so are weak
-/// keys, for which anybody can sign.
+/// Parses the key in a SubjectPublicKeyInfo. Rejects other algorithms and encodings, and weak keys,
+/// whose signatures can be forged.
 fn peer_of(spki: &CertificateDer<'_>) -> Result<PeerId, Error> {
     let bad = || Error::InvalidCertificate(CertificateError::BadEncoding);
     let key = spki.strip_prefix(&SPKI_PREFIX).ok_or_else(bad)?;
@@ -127,7 +120,7 @@ fn peer_of(spki: &CertificateDer<'_>) -> Result<PeerId, Error> {
     }
 }
 
-/// Checks keys and the signatures made with them, for both ends.
+/// Verifies raw public keys and handshake signatures, for both clients and servers.
 #[derive(Debug)]
 struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
@@ -138,7 +131,7 @@ impl Verifier {
         Self { algorithms: provider.signature_verification_algorithms }
     }
 
-    /// The presented key, which must come alone.
+    /// Returns the key that the peer presented. Fails if it comes with intermediate certificates.
     fn presented(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -175,7 +168,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let peer = self.presented(end_entity, intermediates)?;
         let expected = expected.to_str();
-        if expected == server_name(&peer) || expected == ANYBODY {
+        if expected == server_name(&peer) || expected == ANY_PEER {
             Ok(ServerCertVerified::assertion())
         } else {
             Err(Error::InvalidCertificate(CertificateError::NotValidForName))
@@ -255,7 +248,8 @@ impl ClientCertVerifier for Verifier {
 mod tests {
     use super::*;
 
-    /// A name of digits only is not a DNS name; about one key in three million has such a half.
+    /// A DNS name cannot end in an all-numeric label, and the second half of about one key in three
+    /// million is all digits in hex.
     #[test]
     fn every_key_has_a_server_name() {
         for byte in [0x00, 0x11, 0x99, 0xab, 0xff] {
@@ -282,6 +276,12 @@ mod tests {
         let no_point = (0..=255u8)
             .map(|byte| [byte; 32])
             .find(|bytes| VerifyingKey::from_bytes(bytes).is_err());
-        assert!(peer_of(&spki(&SPKI_PREFIX, &no_point.expect("half of all bytes"))).is_err());
+        assert!(
+            peer_of(&spki(
+                &SPKI_PREFIX,
+                &no_point.expect("some byte pattern is not a curve point")
+            ))
+            .is_err()
+        );
     }
 }

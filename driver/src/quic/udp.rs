@@ -1,4 +1,5 @@
-//! The UDP socket of the adapters, which add only the way in which their runtime waits for it.
+//! The UDP socket that all runtime adapters share. An adapter only supplies readiness
+//! notifications.
 
 use std::{
     fmt,
@@ -18,59 +19,61 @@ use quinn::{
 };
 pub use socket2::SockRef;
 
-/// True where a receive stops at the first missing packet, and a socket can mark all its packets for ECN.
+/// True on systems where a short batch means that the socket is empty, and where a socket option
+/// can mark all packets for ECN.
 const LINUX: bool = cfg!(any(target_os = "linux", target_os = "android"));
 
 /// A socket that is registered with a runtime.
 pub trait Readiness: fmt::Debug + Send + Sync + 'static {
-    /// The socket itself.
+    /// Returns the underlying socket.
     fn socket(&self) -> SockRef<'_>;
 
-    /// Calls `read` when packets may wait, until it does not say that it would block.
+    /// Calls `read` whenever the socket is readable, until it returns something other than
+    /// `WouldBlock`.
     fn poll_read(
         &self,
         cx: &mut Context<'_>,
         read: impl FnMut() -> io::Result<Received>,
     ) -> Poll<io::Result<usize>>;
 
-    /// Calls `write`, for runtimes that have to hear of a full socket.
+    /// Calls `write`. Runtimes that track write readiness override this to observe `WouldBlock`.
     ///
     /// # Errors
-    /// Those of `write`.
+    /// Returns the error of `write`.
     fn try_write(&self, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         write()
     }
 
-    /// Waits for room to send.
+    /// Waits until the socket is writable.
     fn writable(&self) -> impl Future<Output = io::Result<()>> + Send + Sync;
 }
 
-/// The result of one receive.
+/// The result of one receive call.
 #[derive(Clone, Copy, Debug)]
 pub struct Received {
-    /// Buffers that were filled.
+    /// The number of buffers that were filled.
     pub count: usize,
-    /// True if no packet was left, so that the system need not be asked again to learn it.
+    /// True if the socket is known to be empty, which saves a system call.
     pub emptied: bool,
 }
 
-/// A socket for quinn with as few and as cheap system calls as packets allow.
+/// A UDP socket for quinn that minimizes the number and cost of system calls.
 #[derive(Debug)]
 pub struct Udp<R> {
     io: R,
     state: UdpSocketState,
     local: SocketAddr,
-    /// True if packets without control messages are marked as capable of ECN.
+    /// True if the socket marks packets as ECN-capable without a control message.
     marks: bool,
-    /// Set if a send would have blocked, and no room was seen since.
+    /// True from a send that would have blocked until the socket is writable again.
     full: AtomicBool,
 }
 
 impl<R: Readiness> Udp<R> {
-    /// Prepares a socket for QUIC, and has it registered.
+    /// Configures a socket for QUIC, and registers it with the runtime through `register`.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Fails if the OS cannot configure or register the socket.
     pub fn wrap(
         socket: std::net::UdpSocket,
         register: impl FnOnce(std::net::UdpSocket) -> io::Result<R>,
@@ -84,7 +87,7 @@ impl<R: Readiness> Udp<R> {
 
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let socket = self.io.socket();
-        // Errors are left to quinn, which knows which of them pass.
+        // On an error, fall back to quinn's send, which knows which errors are transient.
         if self.is_plain(transmit)
             && socket.send_to(transmit.contents, &transmit.destination.into()).is_ok()
         {
@@ -93,7 +96,7 @@ impl<R: Readiness> Udp<R> {
         self.state.send((&*socket).into(), transmit)
     }
 
-    /// True if the system sends the same packet without control messages, which it does sooner.
+    /// Returns true if the packet needs no control messages, so a faster plain send is equivalent.
     fn is_plain(&self, transmit: &Transmit<'_>) -> bool {
         let source = match (self.local.ip(), transmit.destination.ip()) {
             (IpAddr::V4(Ipv4Addr::UNSPECIFIED), to @ IpAddr::V4(Ipv4Addr::LOCALHOST)) => to,
@@ -108,7 +111,7 @@ impl<R: Readiness> Udp<R> {
 
 impl<R: Readiness> AsyncUdpSocket for Udp<R> {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(Room { socket: self, wait: None })
+        Box::pin(WritablePoller { socket: self, wait: None })
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
@@ -148,13 +151,13 @@ impl<R: Readiness> AsyncUdpSocket for Udp<R> {
     }
 }
 
-/// Waits for room to send, but only after a send found none.
-struct Room<R> {
+/// Polls a socket for writability, but waits only after a send has returned `WouldBlock`.
+struct WritablePoller<R> {
     socket: Arc<Udp<R>>,
     wait: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
 }
 
-impl<R: Readiness> UdpPoller for Room<R> {
+impl<R: Readiness> UdpPoller for WritablePoller<R> {
     fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if this.wait.is_none() && !this.socket.full.load(Ordering::Relaxed) {
@@ -166,15 +169,17 @@ impl<R: Readiness> UdpPoller for Room<R> {
         });
         let room = ready!(wait.as_mut().poll(cx));
         this.wait = None;
-        // If another send found the socket full meanwhile, the next send finds that out.
+        // If the socket has filled up again in the meantime, the next send detects that.
         this.socket.full.store(false, Ordering::Relaxed);
         Poll::Ready(room)
     }
 }
 
-impl<R> fmt::Debug for Room<R> {
+impl<R> fmt::Debug for WritablePoller<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Room").field("waits", &self.wait.is_some()).finish_non_exhaustive()
+        f.debug_struct("WritablePoller")
+            .field("waits", &self.wait.is_some())
+            .finish_non_exhaustive()
     }
 }
 
@@ -184,7 +189,7 @@ mod tests {
 
     use super::*;
 
-    /// A socket that blocks.
+    /// Uses a blocking socket, so the test needs no runtime.
     impl Readiness for UdpSocket {
         fn socket(&self) -> SockRef<'_> {
             self.into()
@@ -205,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_have_their_mark_and_source_with_or_without_control_messages() {
+    fn ecn_and_source_address_are_set_with_or_without_control_messages() {
         let bind = |addr| Udp::wrap(UdpSocket::bind(addr).unwrap(), Ok).unwrap();
         let (from, to) = (bind("0.0.0.0:0"), bind("127.0.0.1:0"));
         let destination = to.local_addr().unwrap();

@@ -7,7 +7,7 @@ use std::io;
 
 use mosaik_proto::{groups::CommitPoint, limits, raft::SeatId};
 
-use super::{disk::Disk, hint};
+use super::{disk::Disk, hint_file};
 
 const NAME: &str = "commit";
 /// The offset of the second slot, in another disk sector.
@@ -24,7 +24,7 @@ pub(super) struct CommitFile {
 }
 
 impl CommitFile {
-    /// The latest intact point.
+    /// Reads the latest commit point that has a valid checksum.
     pub(super) fn read(disk: &dyn Disk, seat: SeatId) -> Option<CommitPoint> {
         latest(disk, seat).map(|(_, point)| point)
     }
@@ -45,7 +45,7 @@ impl CommitFile {
         let slot = *self
             .slot
             .get_or_insert_with(|| latest(disk, seat).map_or(0, |(slot, _)| SECOND_SLOT - slot));
-        hint::write(&*file, slot, seat, &(point.lineage, point.position))?;
+        hint_file::write(&*file, slot, seat, &(point.lineage, point.position))?;
         self.unsynced += 1;
         if self.unsynced < limits::UNSYNCED_COMMIT_POINTS { Ok(()) } else { self.sync(disk) }
     }
@@ -67,7 +67,7 @@ impl CommitFile {
 fn latest(disk: &dyn Disk, seat: SeatId) -> Option<(u64, CommitPoint)> {
     let file = disk.open(NAME).ok()?;
     let read = |slot| {
-        let (lineage, position) = hint::read(&*file, slot, seat)?;
+        let (lineage, position) = hint_file::read(&*file, slot, seat)?;
         Some((slot, CommitPoint { lineage, position }))
     };
     [0, SECOND_SLOT].into_iter().filter_map(read).max_by_key(|(_, point)| point.position.index)

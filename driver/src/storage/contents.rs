@@ -1,4 +1,4 @@
-//! State and entries: all that a store holds, but for the bytes of its snapshot.
+//! An in-memory model of a store: its state and log entries, without the snapshot's bytes.
 
 use mosaik_proto::raft::{Log, LogIndex, Stored};
 
@@ -9,7 +9,8 @@ use super::{
 
 /// Accumulates the records of a log, in order.
 pub(super) trait Fold {
-    /// The value at the beginning of a segment: the entries are in earlier ones.
+    /// Creates the accumulator from a segment's checkpoint, without the entries of earlier
+    /// segments.
     fn at(state: State) -> Self;
 
     fn state(&self) -> &State;
@@ -17,12 +18,11 @@ pub(super) trait Fold {
     fn apply(&mut self, record: Record) -> Result<(), Misfit>;
 }
 
-/// State and entries after the records so far.
+/// The state and log entries that result from the records applied so far.
 #[derive(Clone, Debug)]
 pub(super) struct Contents {
     pub(super) state: State,
-    /// The entries. They may begin before the base of the state; or behind it, if segments are
-    /// missing.
+    /// The log entries. They may start before the snapshot, or after it if segments are missing.
     log: Log,
 }
 
@@ -50,7 +50,7 @@ impl Fold for Contents {
             }
             Record::Truncate(from) => {
                 if from <= self.log.base().index {
-                    // All entries here go, and some that are in earlier segments.
+                    // The truncation removes all entries held here, and some in earlier segments.
                     self.log = Log::behind(last, 0);
                 } else {
                     self.log.truncate(from);
@@ -64,7 +64,8 @@ impl Fold for Contents {
 }
 
 impl Contents {
-    /// The start of a Raft core; `None` if entries behind the base are missing.
+    /// Returns the initial state for the Raft core, or `None` if entries after the snapshot are
+    /// missing.
     pub(super) fn stored(&self) -> Option<Stored> {
         let State { hard, base, .. } = &self.state;
         if self.log.base().index > base.last.index {

@@ -1,4 +1,4 @@
-//! A directory of this machine as a disk, and differences between operating systems.
+//! Implements [`Disk`] with a directory of the local file system.
 
 use std::{
     fmt,
@@ -9,26 +9,25 @@ use std::{
 
 use super::{
     disk::{Disk, DiskFile},
-    holder,
+    lock_holder,
 };
 
-/// The owner of a directory, where that is known.
+/// Hooks with which the group that owns a store directory checks and labels it.
 pub(crate) trait Owner: Send + Sync + fmt::Debug {
-    /// Prepares the directory before it is created or locked: what belongs there may have another
-    /// name.
+    /// Runs before the directory is created or locked, to migrate a store that has an older name.
     fn settle(&self) -> io::Result<()>;
 
-    /// Takes the directory, which is locked, unless it is another owner's.
+    /// Labels the locked directory, or fails if it belongs to another owner.
     fn claim(&self, path: &Path) -> io::Result<()>;
 
-    /// Remembers in this directory that a store was begun in it.
+    /// Records in the directory that a log has been created in it.
     fn note_begun(&self, path: &Path);
 
-    /// True if a store was begun in this directory.
+    /// Returns true if a log has ever been created in the directory.
     fn was_begun(&self, path: &Path) -> bool;
 }
 
-/// A directory of this machine.
+/// A store directory on the local file system.
 #[derive(Debug)]
 pub(crate) struct Directory {
     path: PathBuf,
@@ -52,7 +51,7 @@ impl Directory {
     }
 }
 
-/// The file that whoever uses the directory has locked.
+/// The name of the file that is locked while the directory is in use.
 pub(crate) const LOCK: &str = "lock";
 
 impl Disk for Directory {
@@ -72,16 +71,17 @@ impl Disk for Directory {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(io::ErrorKind::WouldBlock.into()),
             Err(TryLockError::Error(error)) if is_missing(&error) => {
-                let why = "this file system cannot lock files: keep the data on another";
+                let why = "this file system does not support file locks; use a data directory on one that does";
                 return Err(at(io::Error::new(error.kind(), format!("{why} ({error})"))));
             }
             Err(TryLockError::Error(error)) => return Err(at(error)),
         }
         self.owner.as_ref().map_or(Ok(()), |owner| owner.claim(&self.path))?;
-        // The file tells others who uses the directory; a full disk has no room for that.
-        let _ = file.set_len(0).and_then(|()| (&file).write_all(holder::me().as_bytes()));
-        // The names of the directory, and of those above that were made with it, must survive as
-        // well. Not every system can sync them, and not every one is ours to open.
+        // Write this process's name for other processes' error messages. Best effort: the disk may
+        // be full.
+        let _ = file.set_len(0).and_then(|()| (&file).write_all(lock_holder::me().as_bytes()));
+        // Make the entries of newly created directories durable. Best effort: not every system can
+        // sync a directory, and an ancestor may be unreadable.
         for above in self.path.ancestors().skip(1) {
             let _ = sync_directory(above);
         }
@@ -109,7 +109,7 @@ impl Disk for Directory {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
-            // A name that is not Unicode is none of ours.
+            // Store files have ASCII names, so skip names that are not Unicode.
             names.extend(entry?.file_name().into_string().ok());
         }
         names.sort_unstable();
@@ -144,22 +144,21 @@ impl Disk for Directory {
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     match File::open(path)?.sync_all() {
-        // Shared folders of virtual machines, and some file systems in user space, cannot sync
-        // names: they keep them by themselves, or not at all.
+        // Some virtual machines' shared folders and FUSE file systems cannot sync a directory.
         Err(error) if is_missing(&error) => Ok(()),
         synced => synced,
     }
 }
 
-/// The error for a request that a file system does not know.
+/// The error number for an `ioctl` or `fcntl` that the file system does not support.
 const ENOTTY: i32 = 25;
 
-/// True if the file system has no such operation; other errors say that it failed.
+/// Returns true if the error means that the file system does not support the operation.
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
 }
 
-/// Does nothing: these systems cannot open directories, and their file systems keep names.
+/// Does nothing: these systems cannot open a directory, and their file systems journal its entries.
 #[cfg(not(unix))]
 pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
@@ -189,15 +188,16 @@ impl DiskFile for File {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // This syncs the length as well, where it changed.
+        // `fdatasync` also syncs the file's length if that changed.
         self.sync_data().map_err(|error| {
-            // macOS is asked to have the drive write (`F_FULLFSYNC`); volumes of a network, and some in user
-            // space, know no such thing, each in its own words.
+            // On macOS this uses `F_FULLFSYNC`, which network and FUSE volumes reject with various
+            // errors.
             let unknown = cfg!(target_vendor = "apple") && error.raw_os_error() == Some(ENOTTY);
             if !unknown && !is_missing(&error) {
                 return error;
             }
-            let why = "this file system cannot make files durable: keep the data on another";
+            let why =
+                "this file system does not support fsync; use a data directory on one that does";
             io::Error::new(error.kind(), format!("{why} ({error})"))
         })
     }

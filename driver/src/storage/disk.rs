@@ -1,104 +1,105 @@
-//! Disks under a [`Wal`](super::Wal): one directory with flat names.
+//! The file system interface of a [`Wal`](super::Wal): one directory without subdirectories.
 //!
-//! Tests use a simulated disk, which loses what was not synced.
+//! Tests use a simulated disk, which loses data that was not synced.
 
 use std::{fmt, io};
 
 use mosaik_proto::Digest;
 
-/// A directory.
+/// The directory that holds a store's files.
 pub trait Disk: Send + Sync + fmt::Debug {
-    /// Creates the directory if it is not there, and keeps others out until this value is dropped.
+    /// Creates the directory if necessary, and locks it until this value is dropped.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if somebody else uses it.
+    /// [`io::ErrorKind::WouldBlock`] if the directory is already locked.
     fn lock(&mut self) -> io::Result<()>;
 
-    /// The user of the directory, in words, after [`lock`](Self::lock) was refused.
+    /// Describes the process that holds the lock, after [`lock`](Self::lock) has failed.
     fn holder(&self) -> Option<String> {
         None
     }
 
-    /// Bytes that nobody can guess, of which a new store makes its name. A simulator gives its own.
+    /// Returns random bytes for the replica id of a new store. A simulator returns seeded ones.
     fn entropy(&self) -> [u8; 32] {
         *Digest::random().as_bytes()
     }
 
-    /// Remembers that a store was begun here, where names survive the files that a store makes.
+    /// Records that a log has been created here, in a way that survives the loss of the log's
+    /// files.
     fn note_begun(&self) {}
 
-    /// True if a store was begun here: then its files must be there.
+    /// Returns true if a log has ever been created here, so that missing files mean data loss.
     fn was_begun(&self) -> bool {
         false
     }
 
-    /// The names of all files.
+    /// Lists the names of all files in the directory.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Opens a file for reading and writing.
+    /// Opens an existing file for reading and writing.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Creates an empty file, in the place of an older one.
+    /// Creates an empty file, truncating an existing one.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Renames a file; another one of the new name is replaced.
+    /// Renames a file, replacing any file with the new name.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes names durable.
+    /// Syncs the directory, which makes created, renamed and removed entries durable.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn sync_names(&self) -> io::Result<()>;
 }
 
-/// An open file.
+/// An open file on a [`Disk`].
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// The length of the file in bytes.
+    /// Returns the length of the file in bytes.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn length(&self) -> io::Result<u64>;
 
-    /// Reads some bytes from `at`; 0 at the end.
+    /// Reads at the offset `at`, and returns the number of bytes read: 0 at the end of the file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize>;
 
-    /// Writes some bytes at `at`.
+    /// Writes at the offset `at`, and returns the number of bytes written.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<usize>;
 
-    /// Cuts the file, or extends it by zeros.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn set_length(&self, length: u64) -> io::Result<()>;
 
-    /// Makes content and length durable.
+    /// Makes the file's contents and length durable.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any I/O error.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -130,9 +131,9 @@ pub(super) fn write_full(file: &dyn DiskFile, bytes: &[u8], at: u64) -> io::Resu
     Ok(())
 }
 
-/// Removes a file that nothing refers to; if that fails the next start tries again.
+/// Removes an obsolete file. A failure is only logged, because the next start retries.
 pub(super) fn remove(disk: &dyn Disk, name: &str) {
     if let Err(error) = disk.remove(name) {
-        tracing::warn!(name, %error, "a file of the store that is not needed stays");
+        tracing::warn!(name, %error, "cannot delete an obsolete store file; it is retried at the next start");
     }
 }

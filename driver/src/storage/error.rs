@@ -1,39 +1,43 @@
-//! Errors of stores, and kinds of damage.
+//! Storage errors and kinds of corruption.
 
 use std::{io, sync::Arc};
 
 use mosaik_proto::raft::Position;
 
-/// Why a store refused a call.
+/// The error of a storage operation.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Something that was durable has changed or is gone. The store counts as empty: set it aside.
-    #[error("{file} is damaged at byte {at}: {damage}")]
+    /// Durable data is corrupt or missing. The store must be [set
+    /// aside](super::LogStore::set_aside).
+    #[error("{file} is corrupt at byte {at}: {damage}")]
+    #[doc(alias = "corrupt")]
     Damaged {
-        /// The damaged file.
+        /// The name of the corrupt file.
         file: String,
-        /// The place where the damage showed; it may begin before.
+        /// The byte offset at which the corruption was detected; it may start earlier.
         at: u64,
-        /// The kind of damage.
+        /// The kind of corruption.
         damage: Damage,
     },
-    /// A later version of this program wrote the store. It is whole: use that version.
-    #[error("{file} has format {version}, which is newer than this program")]
+    /// A later version of mosaik wrote the store. The data is intact; open it with that version.
+    #[error(
+        "{file} has storage format {version}, which this version of mosaik cannot read; upgrade mosaik"
+    )]
     NewerFormat {
-        /// The file that has the format.
+        /// The name of the file that has the newer format.
         file: String,
         /// The format's version.
         version: u32,
     },
-    /// Another process, or another store of this one, uses the directory.
+    /// The directory is locked by another process, or by another store in this process.
     #[error("the directory is in use by another store")]
     Locked,
-    /// The directory has data that is not this store's, or it cannot be told which data is. Nothing
-    /// was changed: the text says what to do.
+    /// The directory holds data of another group, or data whose owner is unclear. Nothing was
+    /// changed; the message says what to do.
     #[error("{0}")]
     Misplaced(String),
-    /// As [`Locked`](Self::Locked), where the user of the directory is known.
+    /// Like [`Locked`](Self::Locked), when the holder of the lock is known.
     #[error("the directory is in use by {holder}")]
     Held {
         /// The process and host that use the directory, as far as they are known.
@@ -48,63 +52,63 @@ pub enum StoreError {
         error: Arc<io::Error>,
     },
     /// The operating system reported an error.
-    #[error("failed while {doing}: {error}")]
+    #[error("I/O error while {doing}: {error}")]
     Io {
         /// The operation that failed.
         doing: &'static str,
         /// The error of the operating system.
         error: Arc<io::Error>,
     },
-    /// The store failed before, or was not opened: [`load`](super::LogStore::load) opens it.
-    #[error("the store failed before, or was not opened")]
+    /// The store is not open, or an earlier operation failed. Call [`load`](super::LogStore::load).
+    #[error("the store is not open or an earlier operation failed; call `load` to open it")]
     Poisoned,
-    /// The write does not fit what was written before: a defect of the caller.
-    #[error("the write does not fit the log: {0}")]
+    /// The write is inconsistent with the existing log, which is a bug in the caller.
+    #[error("the write is inconsistent with the log: {0}")]
     Misfit(&'static str),
-    /// An entry or a run is larger than a record can be.
-    #[error("a record of {bytes} bytes is too large")]
+    /// The log entries are too large for one record.
+    #[error("a log record of {bytes} bytes exceeds the limit of 4 GiB")]
     TooLarge {
         /// The size of the record.
         bytes: usize,
     },
-    /// No snapshot up to this position is staged, or none was begun.
-    #[error("no snapshot up to {0:?} is staged")]
+    /// No snapshot up to this position is staged, or no snapshot is being written.
+    #[error("no snapshot up to log index {} in term {} has been written", .0.index.0, .0.term.0)]
     NoSnapshot(Position),
-    /// The store panicked.
-    #[error("the store panicked")]
+    /// The [`LogStore`](super::LogStore) implementation panicked.
+    #[error("the `LogStore` implementation panicked")]
     Panicked,
 }
 
-/// A kind of damage.
+/// A kind of corruption in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Damage {
-    /// The beginning of the file is not what was written.
-    #[error("its header is broken")]
+    /// The file's header is invalid.
+    #[error("its header is invalid")]
     Header,
     /// The padding of a file is not zero.
-    #[error("its padding is not empty")]
+    #[error("its padding is not zero")]
     Padding,
-    /// Neither mark is whole.
-    #[error("its marks are broken")]
+    /// A segment's sync marks, which record how much of it was synced, are invalid.
+    #[error("its record of the last synced offset is invalid")]
     Marks,
-    /// A record in front of the mark, or in a file that was finished, is broken.
-    #[error("a record is broken")]
+    /// A record that was synced, or is in a sealed segment, is invalid.
+    #[error("a log record is invalid")]
     Record,
-    /// The file ends before, or behind, the place where it should.
+    /// The file is shorter or longer than expected.
     #[error("its length is wrong")]
     Length,
-    /// Every record is whole, but does not fit those before.
-    #[error("its records do not follow from those before")]
+    /// The records have valid checksums, but are inconsistent with earlier records.
+    #[error("its records are inconsistent with earlier ones")]
     Sequence,
-    /// The entries behind the snapshot are not all there.
-    #[error("entries are missing")]
+    /// Some log entries after the snapshot are missing.
+    #[error("log entries are missing")]
     Entries,
-    /// All files of the log are gone.
-    #[error("the log is gone")]
+    /// All files of the log are missing.
+    #[error("all log files are missing")]
     Gone,
-    /// The snapshot is gone, or is another one.
-    #[error("the snapshot is not the one that was written")]
+    /// The snapshot file is missing, or its contents differ from what the log refers to.
+    #[error("the snapshot is missing or fails its checksum")]
     Snapshot,
 }
 

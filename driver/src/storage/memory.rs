@@ -1,4 +1,4 @@
-//! A store that lives as long as its value.
+//! The in-memory implementation of [`LogStore`].
 
 use std::mem::take;
 
@@ -15,19 +15,20 @@ use super::{
     state::State,
 };
 
-/// A store in memory. A member with this store comes back as another seat.
+/// A store that keeps its data in memory. After a restart, its member rejoins as a new, empty
+/// replica.
 #[derive(Debug, Default)]
 pub struct InMemoryLogStore {
     contents: Option<Contents>,
-    snapshot: Option<Kept>,
+    snapshot: Option<MemorySnapshot>,
     begun: Option<(Snapshot, BytesMut)>,
-    staged: Option<Kept>,
+    staged: Option<MemorySnapshot>,
     failed: bool,
 }
 
 /// A snapshot with its bytes.
 #[derive(Clone, Debug)]
-struct Kept {
+struct MemorySnapshot {
     snapshot: Snapshot,
     bytes: Bytes,
 }
@@ -106,7 +107,7 @@ impl LogStore for InMemoryLogStore {
     fn finish_snapshot(&mut self) -> Result<(), StoreError> {
         let none = || StoreError::NoSnapshot(Position::default());
         let (snapshot, mut bytes) = self.begun.take().ok_or_else(none)?;
-        self.staged = Some(Kept { snapshot, bytes: take(&mut bytes).freeze() });
+        self.staged = Some(MemorySnapshot { snapshot, bytes: take(&mut bytes).freeze() });
         Ok(())
     }
 
@@ -128,7 +129,7 @@ impl LogStore for InMemoryLogStore {
     }
 }
 
-impl SnapshotReader for Kept {
+impl SnapshotReader for MemorySnapshot {
     fn snapshot(&self) -> &Snapshot {
         &self.snapshot
     }
@@ -146,7 +147,7 @@ impl SnapshotReader for Kept {
     }
 }
 
-/// Names a new store.
+/// Derives the replica id of a new store from random bytes.
 pub(super) fn seat_of(entropy: [u8; 32]) -> SeatId {
     let mut id = [0; 16];
     id.copy_from_slice(&entropy[..16]);

@@ -1,5 +1,4 @@
-//! Tasks of a store, reports of their outcome, and the queue in which tasks wait for the store's
-//! worker.
+//! The tasks and reports of a store, and the bounded queue in which tasks wait for its worker.
 
 use std::{
     collections::VecDeque,
@@ -19,9 +18,9 @@ use mosaik_proto::{
 };
 
 use super::{Copied, Loaded, SnapshotReader, StoreError};
-use crate::sync::cell::{Watched, lock};
+use crate::sync::watch::{Watched, lock};
 
-/// A request to a store. Requests are carried out in their order.
+/// A request to a store. Requests are executed in order.
 #[derive(Debug)]
 pub enum Task {
     /// Make this write durable.
@@ -38,57 +37,56 @@ pub enum Task {
     Compact(Position),
     /// See [`LogStore::open_snapshot`](super::LogStore::open_snapshot).
     OpenSnapshot,
-    /// Forget everything and begin anew.
+    /// Discard all data and create a new, empty store.
     Wipe,
 }
 
-/// A report of the store: the outcome of a [`Task`], or news.
+/// A message from the store: the outcome of a [`Task`], or a failure.
 pub enum Report {
-    /// The store was opened, at the beginning or after [`Task::Wipe`], and its boot number is
-    /// raised already. Or it cannot be opened: a damaged one waits for a wipe, any other is tried
-    /// again until it is open.
+    /// The result of opening the store, at startup or after [`Task::Wipe`]. On success, the boot
+    /// number has been incremented. A corrupt store waits for a wipe; other failures are retried.
     Loaded(Result<Box<Loaded>, StoreError>),
-    /// The write with this ticket is durable, and all before it.
+    /// The write with this ticket, and all earlier ones, are durable.
     Persisted(Ticket),
-    /// The write is not durable, and nothing more will be until a wipe: the store is damaged.
+    /// The write failed because the store is corrupt. All writes fail until it is wiped.
     PersistFailed {
         /// The ticket of the write.
         ticket: Ticket,
         /// The reason, which is the same for all writes that follow.
         error: StoreError,
     },
-    /// The store does not work at present. It is opened again until it does; all writes that wait
-    /// are reported then.
+    /// The store has failed temporarily. It is reopened until it works, and pending writes are
+    /// reported then.
     Failed(StoreError),
-    /// The chunk of a [`Task::SnapshotChunk`] was written: there is room for another.
+    /// The chunk of a [`Task::SnapshotChunk`] was written, so there is room for another.
     ChunkWritten,
-    /// The snapshot of a [`Task::FinishSnapshot`] is staged, or was dropped because one of its
-    /// chunks failed, which is reported at once. The log goes on in any case.
+    /// The result of [`Task::FinishSnapshot`]. If a chunk fails, the error is reported at once and
+    /// the snapshot is discarded. The log is not affected.
     Staged(Result<(), StoreError>),
-    /// The log begins behind the snapshot of a [`Task::Compact`], or that failed.
+    /// The result of [`Task::Compact`]: the position after which the log now starts.
     Compacted(Result<Position, StoreError>),
     /// The snapshot that [`Task::OpenSnapshot`] asked for.
     Opened(Result<Option<Box<dyn SnapshotReader>>, StoreError>),
 }
 
-/// The queue is full, or the store is gone: the task comes back.
+/// The store's queue is full or the store is closed. The error returns the task.
 #[derive(Debug, thiserror::Error)]
-#[error("the store takes no more tasks at present")]
+#[error("the store's queue is full or closed; the task was not queued")]
 pub struct Busy(pub Box<Task>);
 
-/// What a store knew when it was opened, in addition to [`Loaded`].
+/// The optional hints that were read when the store was opened, in addition to [`Loaded`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Hints {
     pub(crate) commit: Option<CommitPoint>,
     pub(crate) copied: Option<Copied>,
 }
 
-/// The tasks of a store, and its worker `W` while that has nothing to do.
+/// The task queue of a store. It also holds the worker `W` while that is idle.
 pub(super) struct Queue<W> {
     waiting: Mutex<Waiting<W>>,
     /// Set before each successful [`Report::Loaded`].
     pub(super) hints: Mutex<Hints>,
-    /// The store is closed, or was given up.
+    /// True once the store is closed, or closing it has timed out.
     over: Watched<bool>,
 }
 
@@ -97,22 +95,22 @@ struct Waiting<W> {
     bytes: usize,
     /// The commit point to store next; a later one replaces it.
     commit: Option<CommitPoint>,
-    /// True if the store that is wiped next is to be set aside.
+    /// True if the next wipe must keep the old files.
     keeps: bool,
-    /// True if the handle is gone.
+    /// True once the store's handle has been dropped.
     closed: bool,
-    rest: Option<Rest<W>>,
-    /// The next call of [`Queue::on_alarm`].
+    rest: Option<IdleWorker<W>>,
+    /// The deadline of the pending call to [`Queue::on_alarm`].
     alarm: Option<Instant>,
-    /// The caller's function for the end of the store.
+    /// The callback to run when the store is closed.
     ended: Option<Ended>,
 }
 
-/// The function that [`Queue::close`] calls when the store is closed.
+/// A callback that runs when the store is closed; see [`Queue::close`].
 pub(super) type Ended = Box<dyn FnOnce() + Send>;
 
-/// A worker that waits for tasks, or for a moment.
-struct Rest<W> {
+/// An idle worker, and the time at which it must run even without a task.
+struct IdleWorker<W> {
     worker: Box<W>,
     until: Option<Instant>,
 }
@@ -132,7 +130,8 @@ impl<W> Queue<W> {
         Self { waiting: Mutex::new(waiting), hints: Mutex::default(), over: Watched::default() }
     }
 
-    /// Adds a task, within the limits. Returns the worker if that was at rest: the caller sends it to work.
+    /// Queues a task, unless the queue is full. Returns the worker if it was idle; the caller must
+    /// run it.
     pub(super) fn submit(&self, task: Task) -> Result<Option<Box<W>>, Busy> {
         let bytes = task.bytes();
         let mut waiting = lock(&self.waiting);
@@ -156,7 +155,7 @@ impl<W> Queue<W> {
         lock(&self.waiting).commit.take()
     }
 
-    /// Takes as many tasks as one sync may cover. False when the handle is gone and no task is left.
+    /// Takes as many tasks as one sync may cover. Returns false if the queue is closed and empty.
     pub(super) fn take(&self, into: &mut Vec<Task>) -> bool {
         let mut waiting = lock(&self.waiting);
         let mut bytes = 0;
@@ -171,8 +170,8 @@ impl<W> Queue<W> {
         !waiting.closed || !into.is_empty()
     }
 
-    /// Keeps a worker that has nothing to do until this moment, and returns when to set an alarm. Returns the worker
-    /// if tasks came meanwhile.
+    /// Parks an idle worker until the next task or `until`, and returns the deadline of a timer to
+    /// set, if one is needed. Returns the worker as an error if tasks have arrived meanwhile.
     pub(super) fn rest(
         &self,
         worker: Box<W>,
@@ -182,33 +181,34 @@ impl<W> Queue<W> {
         if !waiting.tasks.is_empty() || waiting.commit.is_some() || waiting.closed {
             return Err(worker);
         }
-        waiting.rest = Some(Rest { worker, until });
+        waiting.rest = Some(IdleWorker { worker, until });
         Ok(waiting.next_alarm())
     }
 
-    /// Answers an alarm: with the worker if it is due, or with the moment of the next alarm.
+    /// Handles a timer. Returns the worker if it is due, or else the deadline of the next timer to
+    /// set.
     pub(super) fn on_alarm(&self, at: Instant, now: Instant) -> (Option<Box<W>>, Option<Instant>) {
         let waiting = &mut *lock(&self.waiting);
         waiting.alarm.take_if(|alarm| *alarm <= at);
-        let due = |rest: &Rest<W>| rest.until.is_some_and(|until| until <= now);
+        let due = |rest: &IdleWorker<W>| rest.until.is_some_and(|until| until <= now);
         if waiting.rest.as_ref().is_some_and(due) {
             return (waiting.wake(), None);
         }
         (None, waiting.next_alarm())
     }
 
-    /// Has the next store that is wiped set aside.
+    /// Makes the next wipe keep the old files.
     pub(super) fn keep_what_is_wiped(&self) {
         lock(&self.waiting).keeps = true;
     }
 
-    /// True if the store that is wiped now is to be set aside.
+    /// Returns whether this wipe must keep the old files, and clears that request.
     pub(super) fn keeps_what_is_wiped(&self) -> bool {
         take(&mut lock(&self.waiting).keeps)
     }
 
-    /// Closes the queue; `ended` is called when the store is closed. Returns the worker if that was at rest: the caller
-    /// sends it to work once more.
+    /// Closes the queue; `ended` is called when the store is closed. Returns the worker if it was
+    /// idle; the caller must run it one last time.
     pub(super) fn close(&self, ended: Ended) -> Option<Box<W>> {
         let waiting = &mut *lock(&self.waiting);
         waiting.closed = true;
@@ -216,12 +216,13 @@ impl<W> Queue<W> {
         waiting.wake()
     }
 
-    /// True if the handle is gone.
+    /// Returns true once the store's handle has been dropped.
     pub(super) fn is_closed(&self) -> bool {
         lock(&self.waiting).closed
     }
 
-    /// Notes that the store is closed, or is not waited for any more. True if `ended` was still to be called.
+    /// Marks the store as closed and runs the close callback. Returns false if no callback was
+    /// pending.
     pub(super) fn end(&self) -> bool {
         self.over.change(|over| *over = true);
         let ended = lock(&self.waiting).ended.take();
@@ -233,7 +234,7 @@ impl<W> Queue<W> {
         self.over.until(|over| over.then_some(())).await;
     }
 
-    /// Blocks until the store is closed, at most this long; true if it is.
+    /// Blocks for up to `time` until the store is closed. Returns true if it is.
     pub(super) fn wait(&self, time: Duration) -> bool {
         let by = StdInstant::now() + time;
         loop {
@@ -253,7 +254,7 @@ impl<W> Waiting<W> {
         self.rest.take().map(|rest| rest.worker)
     }
 
-    /// The alarm that is needed besides the present one.
+    /// Returns the deadline of a new timer, if the idle worker is due before the pending one.
     fn next_alarm(&mut self) -> Option<Instant> {
         let until = self.rest.as_ref()?.until?;
         let needed = self.alarm.is_none_or(|alarm| until < alarm);

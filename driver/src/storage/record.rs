@@ -1,4 +1,4 @@
-//! Records of changes, and how they become bytes.
+//! The records of the write-ahead log, and their encoding.
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -7,42 +7,42 @@ use mosaik_proto::{
 };
 
 use super::{
-    chain::{CHECK, Chain},
     error::StoreError,
+    hash_chain::{CHECK, Chain},
     snapshot_file::SnapshotFile,
     state::{Misfit, State},
 };
 
-/// A change of a store.
+/// One change to a store, as written to the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record {
-    /// The state that follows from the records before; begins a segment.
+    /// The state derived from all earlier records. It is the first record of each segment.
     Checkpoint(Box<State>),
-    /// The log begins behind this snapshot, and nothing that was before is left.
+    /// Replaces the whole log with this snapshot.
     Reset(Box<Snapshot>, Option<SnapshotFile>),
-    /// The log begins behind this snapshot; entries behind it stay if they agree.
+    /// Compacts the log up to this snapshot. Later entries are kept if they match it.
     Base(Box<Snapshot>, Option<SnapshotFile>),
-    /// Entries from here on are gone.
+    /// Removes the entries from this index on.
     Truncate(LogIndex),
-    /// Entries that follow the last one.
+    /// Appends consecutive entries to the log.
     Run(Run),
-    /// Term and vote.
+    /// Sets the Raft hard state: the term and the vote.
     Hard(HardState),
-    /// The number of a start of this store.
+    /// Sets this store's boot number, which counts its starts.
     Boot(u64),
-    /// The number of a start of another member's store.
+    /// Records the highest boot number seen from another replica.
     Seen(Seat, u64),
 }
 
-/// Length of the payload (u32), kind (u8), checksum.
+/// The size of a record's frame: payload length (u32), kind (u8) and checksum.
 pub(super) const FRAME: usize = HEAD + CHECK;
-/// The part of the frame that the checksum covers.
+/// The size of the length and kind, which the checksum covers.
 pub(super) const HEAD: usize = 5;
-/// A bit in the kind of the last record of a write, which counts as a whole or not at all.
+/// The bit in the kind that marks the last record of an atomic write.
 const END: u8 = 0x80;
-/// Term, first index, count, kind, session, number; the entries' bytes follow.
+/// The size of a run's header: term, first index, count, kind, session and sequence number.
 const RUN_HEAD: usize = 37;
-/// The size from which on entries are written from where they are, without a copy.
+/// The size from which entries are written directly instead of being copied into the buffer.
 const LARGE: usize = 64 * 1024;
 
 impl Record {
@@ -55,13 +55,15 @@ impl Record {
         reset.into_iter().chain(truncate).chain(runs).chain(hard)
     }
 
-    /// Changes the state as this record says.
+    /// Applies this record to the state.
     pub(super) fn apply_to(&self, state: &mut State) -> Result<(), Misfit> {
         match self {
-            Self::Checkpoint(_) => return Err("a checkpoint begins a segment"),
+            Self::Checkpoint(_) => {
+                return Err("a checkpoint must be the first record of a segment");
+            }
             Self::Hard(hard) => state.hard = *hard,
             Self::Boot(boot) if *boot > state.boot => state.boot = *boot,
-            Self::Boot(_) => return Err("boot numbers rise"),
+            Self::Boot(_) => return Err("the boot number must increase"),
             Self::Seen(seat, boot) => state.remember(*seat, *boot),
             Self::Reset(base, file) => {
                 state.rebase(base, file.as_ref());
@@ -87,8 +89,8 @@ impl Record {
         }
     }
 
-    /// Appends the record with its frame, and moves the chain on. If there are many bytes of
-    /// entries they are not copied, but given back: they must be written behind the rest.
+    /// Appends the framed record to `into` and advances the hash chain. Large entry data is not
+    /// copied but returned, and the caller must write it directly after `into`.
     pub(super) fn frame(
         &self,
         end: bool,
@@ -112,7 +114,7 @@ impl Record {
         Ok(rest)
     }
 
-    /// The payload, but for the bytes of entries.
+    /// Encodes the payload, except for the data of log entries.
     fn encode(&self, into: &mut Vec<u8>) {
         match self {
             Self::Checkpoint(state) => wire::encode_into(state, into),
@@ -134,7 +136,8 @@ impl Record {
         }
     }
 
-    /// The record of a frame whose checksum is right, and whether it ends a write.
+    /// Decodes a record whose checksum is valid. The flag is true if it is the last record of a
+    /// write.
     pub(super) fn decode(kind: u8, payload: Bytes) -> Option<(Self, bool)> {
         let record = match kind & !END {
             1 => Self::Checkpoint(wire::decode(&payload).ok()?),
@@ -200,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_comes_back_as_it_was() {
+    fn a_run_record_round_trips() {
         let run = Run {
             term: Term(3),
             first: LogIndex(7),

@@ -1,4 +1,4 @@
-//! Recovery: reads a store back, and finds all that was durable, or damage.
+//! Crash recovery: replays the write-ahead log, truncates a torn tail and detects corruption.
 
 use std::collections::VecDeque;
 
@@ -6,15 +6,15 @@ use mosaik_proto::raft::LogIndex;
 
 use super::{
     Loaded, StoreError,
-    active::{Active, Open, found},
-    aside,
-    chain::Chain,
+    active_segment::{Active, Open, initialize},
     contents::{Contents, Fold},
     disk::{Disk, DiskFile, read_full, remove, write_full},
     error::Damage,
+    hash_chain::Chain,
     memory::seat_of,
+    quarantine,
     record::Record,
-    segment::{self, Header, Mark, Segment, is_ours},
+    segment::{self, Header, Segment, SyncMark, is_ours},
     snapshot_file::Reader,
     state::State,
 };
@@ -22,22 +22,21 @@ use super::{
 /// The number of bytes that are copied at once.
 const COPY: usize = 64 * 1024;
 
-/// Opens the store of a directory, or begins one. `staged` is the file of a snapshot that will
-/// still be used.
+/// Opens the store in a directory, or creates one. `staged` names a snapshot file that must be
+/// kept.
 pub(super) fn recover(disk: &dyn Disk, staged: Option<&str>) -> Result<(Open, Loaded), StoreError> {
-    // STORE-19: files that are found by name, and written to, must be there by name after a power
-    // cut.
+    // STORE-19: sync the directory, so that files which are written from now on survive a power
+    // failure.
     disk.sync_names().map_err(StoreError::io("syncing the directory"))?;
     let names = disk.list().map_err(StoreError::io("listing the directory"))?;
     let numbers = segment_numbers(&names);
     let (contents, mut sealed, active, cut) = if numbers.is_empty() {
-        // STORE-20: a log that was begun and is gone is damage; it is not begun again as if there
-        // had been none.
+        // STORE-20: a log that once existed and is missing is reported as corrupt, not recreated.
         if disk.was_begun() {
             return Err(StoreError::damaged(&segment::name(1), 0, Damage::Gone));
         }
         let state = State::new(seat_of(disk.entropy()));
-        let active = found(disk, 1, &state)?;
+        let active = initialize(disk, 1, &state)?;
         (Contents::at(state), VecDeque::new(), active, 0)
     } else {
         read(disk, &numbers)?
@@ -59,7 +58,7 @@ pub(super) fn recover(disk: &dyn Disk, staged: Option<&str>) -> Result<(Open, Lo
     let left = names.iter().filter(|name| is_ours(name) && !is_used(name));
     if state.is_replacement() && state.boot == 0 {
         // The crash came before these files were renamed.
-        aside::set_aside(disk, left, first);
+        quarantine::set_aside(disk, left, first);
     } else {
         left.for_each(|name| remove(disk, name));
     }
@@ -91,7 +90,7 @@ pub(super) fn segment_numbers(names: &[String]) -> Vec<u64> {
 
 type Read = (Contents, VecDeque<(u64, LogIndex)>, Active, u64);
 
-/// Reads the segments that count, and repairs the end of the last.
+/// Replays the live segments, and repairs the tail of the last one.
 fn read(disk: &dyn Disk, numbers: &[u64]) -> Result<Read, StoreError> {
     let mut segments = open_segments(disk, numbers)?;
     let mut sealed = VecDeque::new();
@@ -113,9 +112,9 @@ fn read(disk: &dyn Disk, numbers: &[u64]) -> Result<Read, StoreError> {
     unreachable!("there is a segment")
 }
 
-/// Opens the segments that follow each other up to the newest, which comes first. Segments before a
-/// gap or before the founding of the store are left over from a compaction or a wipe: if any were
-/// needed, the entries would not be complete.
+/// Opens the consecutive segments that end with the newest, and returns them newest first. Segments
+/// before a gap or before the store's first segment are left over from a compaction or a wipe; if
+/// one were needed, recovery would report missing entries.
 pub(super) fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segment>, StoreError> {
     let mut segments: Vec<Segment> = Vec::new();
     for number in numbers.iter().rev() {
@@ -136,19 +135,19 @@ pub(super) fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segm
     Ok(segments)
 }
 
-/// The state that the segments read so far amount to.
+/// The progress of replaying a log's segments.
 pub(super) struct Replay<F> {
     pub(super) contents: F,
     chain: Chain,
-    /// The highest entry of the present segment, and whether all before it were dropped in it.
+    /// The highest log index in the current segment, and whether that segment resets the log.
     highest: LogIndex,
     reset: bool,
-    /// The place up to which the present segment holds whole writes, and the chain there.
+    /// The offset after the last complete write in the current segment, and the hash chain there.
     whole: (u64, Chain),
 }
 
 impl<F: Fold> Replay<F> {
-    /// Begins a segment: its checkpoint says what the segments before it amount to.
+    /// Starts a segment, and checks that its checkpoint matches the state of the earlier segments.
     pub(super) fn begin(before: Option<Self>, segment: &mut Segment) -> Result<Self, StoreError> {
         let Some((Record::Checkpoint(state), true)) = segment.next()? else {
             return Err(segment.damaged(Damage::Record));
@@ -166,8 +165,8 @@ impl<F: Fold> Replay<F> {
         Ok(Self { contents, chain: segment.chain, highest: LogIndex(0), reset: false, whole })
     }
 
-    /// STORE-06: reads a segment. Up to the mark everything is whole; in all segments but the last,
-    /// up to the end.
+    /// STORE-06: replays a segment. Records must be valid up to the sync mark, and up to the end of
+    /// the file in all segments but the last.
     pub(super) fn read(&mut self, segment: &mut Segment, last: bool) -> Result<(), StoreError> {
         let both = segment.marks.iter().all(Option::is_some);
         let mark = segment.mark().filter(|_| last || both);
@@ -196,22 +195,22 @@ impl<F: Fold> Replay<F> {
         if last || sealed { Ok(()) } else { Err(segment.damaged(Damage::Length)) }
     }
 
-    fn is_at(&self, mark: &Mark) -> bool {
+    fn is_at(&self, mark: &SyncMark) -> bool {
         self.whole.0 == mark.at && self.whole.1.0 == mark.chain
     }
 }
 
 impl Replay<Contents> {
-    /// Cuts the torn tail of the last segment, and makes everything before it durable.
+    /// Truncates the torn tail of the last segment, and makes everything before it durable.
     ///
-    /// STORE-08: whole records behind the mark may never have reached the disk, although they can
-    /// be read: a sync that failed leaves them in memory. They are written again.
+    /// STORE-08: valid records after the sync mark may exist only in the page cache after a failed
+    /// sync, so they are written again.
     fn end(self, segment: Segment) -> Result<(Contents, Active, u64), StoreError> {
         let (at, chain) = self.whole;
         let cut = torn(&*segment.file, at, segment.length)?;
         let Segment { header, file, marks, length, .. } = segment;
         let newest = usize::from(marks[1] > marks[0]);
-        let before = marks[newest].expect("it was read");
+        let before = marks[newest].expect("the segment was read during recovery");
         let slot = 1 - newest;
         let repairing = || StoreError::io("repairing the log");
         if at > before.at || length > at {
@@ -221,11 +220,11 @@ impl Replay<Contents> {
             }
             file.sync().map_err(repairing())?;
         }
-        // The length and the mark are written anew even if nothing was repaired: they, too, may be
-        // in memory only, and a sync leaves alone what failed before. Cutting a file to its own
-        // length would change nothing.
+        // Always rewrite the length and the sync mark: they too may exist only in the page cache,
+        // and a sync does not retry pages that failed earlier. Setting the same length would be a
+        // no-op, so extend the file first.
         file.set_length(at + 1).and_then(|()| file.set_length(at)).map_err(repairing())?;
-        let mark = Mark { count: before.count + 1, at, chain: chain.0 };
+        let mark = SyncMark { count: before.count + 1, at, chain: chain.0 };
         header.write_mark(&*file, slot, mark)?;
         file.sync().map_err(repairing())?;
         let active = Active {
@@ -245,7 +244,7 @@ impl Replay<Contents> {
     }
 }
 
-/// The number of bytes from `at` up to the last that is not zero.
+/// Returns the size of the torn tail: the bytes from `at` to the last non-zero byte.
 fn torn(file: &dyn DiskFile, at: u64, length: u64) -> Result<u64, StoreError> {
     let mut torn = 0;
     copy(file, at, length, |place, bytes| {
@@ -257,7 +256,7 @@ fn torn(file: &dyn DiskFile, at: u64, length: u64) -> Result<u64, StoreError> {
     Ok(torn)
 }
 
-/// Writes these bytes once more, so that the next sync includes them.
+/// Writes this range of the file again, so that the next sync includes it.
 fn rewrite(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), StoreError> {
     copy(file, from, to, |at, bytes| {
         write_full(file, bytes, at).map_err(StoreError::io("repairing the log"))

@@ -20,7 +20,7 @@ use super::{
     state::{Misfit, State},
 };
 
-/// A store as it was at one moment.
+/// A read-only, consistent view of a store, for backups.
 pub(crate) struct Scan {
     pub(crate) base: Snapshot,
     pub(crate) term: Term,
@@ -30,14 +30,14 @@ pub(crate) struct Scan {
     outline: Outline,
     /// The segments that the second pass has not finished, oldest last.
     segments: Vec<Segment>,
-    /// Run records read in the second pass.
+    /// The number of run records read in the second pass.
     runs: u64,
 }
 
 impl Scan {
-    /// `None` if the directory has no log.
+    /// Opens the files and runs the first pass. Returns `None` if the directory has no log.
     pub(crate) fn open(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
-        // A file that changes just while it is opened looks damaged or missing.
+        // Retry, because a file that changes while it is being opened looks corrupt or missing.
         let mut attempts = (1..limits::BACKUP_ATTEMPTS).map(|_| Self::try_open(disk));
         attempts.find(|scan| matches!(scan, Ok(Some(_)))).unwrap_or_else(|| Self::try_open(disk))
     }
@@ -48,7 +48,7 @@ impl Scan {
         let snapshots = names.iter().filter(|name| name.ends_with(".snap"));
         let snapshots: Vec<_> =
             snapshots.filter_map(|name| Some((name, disk.open(name).ok()?))).collect();
-        // Read before the log, which then contains the entry.
+        // Read the commit point before the log, so that the log contains that entry.
         let point = segments.first().and_then(|it| CommitFile::read(disk, it.header.seat));
         let mut replay: Option<Replay<Outline>> = None;
         for (newer, segment) in segments.iter_mut().enumerate().rev() {
@@ -75,7 +75,7 @@ impl Scan {
         Ok(Some(Self { base, term: hard.term, committed, snapshot, outline, segments, runs: 0 }))
     }
 
-    /// The next entries after the snapshot.
+    /// Returns the next run of entries after the snapshot.
     pub(crate) fn next_run(&mut self) -> Result<Option<Run>, StoreError> {
         while self.runs < self.outline.runs {
             let gone = || StoreError::damaged("the log", 0, Damage::Entries);
@@ -106,10 +106,11 @@ fn clip(run: Run, from: LogIndex, to: LogIndex) -> Option<Run> {
 /// The result of the first pass: everything except the entries.
 struct Outline {
     state: State,
-    /// Entries up to here are in segments that were removed.
+    /// The last log index whose entry was in a segment that has been removed.
     missing: LogIndex,
     runs: u64,
-    /// Truncations: the number of run records before each, and the last entry that it kept. Both rise.
+    /// The log truncations, each as the number of earlier run records and the last entry that it
+    /// kept. Both values increase.
     cuts: Vec<(u64, LogIndex)>,
 }
 

@@ -1,28 +1,28 @@
-//! Segments: a header, two marks, records.
+//! The format of a log segment: a header, two sync marks and records.
 //!
 //! ```text
 //! 0      4096     8192     12288
-//! │header│ mark 0 │ mark 1 │ checkpoint │ record │ record │ … │ zeros to grow into
+//! │header│ mark 0 │ mark 1 │ checkpoint │ record │ record │ … │ preallocated zeros
 //! ```
 //!
-//! A mark says up to where a sync reached, and the chain there. It is written after the sync, without
-//! one of its own: the next sync carries it along. The two take turns, so that a mark that is torn
-//! leaves the one before it.
+//! A sync mark holds the offset that the last sync reached, and the hash chain there. It is written
+//! after that sync and becomes durable with the next one. The two slots alternate, so a torn write
+//! leaves the previous mark intact.
 
 use bytes::Bytes;
 use mosaik_proto::raft::SeatId;
 
 use super::{
-    chain::{CHECK, Chain},
     disk::{DiskFile, read_full, write_full},
     error::{Damage, StoreError},
+    hash_chain::{CHECK, Chain},
     record::{FRAME, HEAD, Record},
 };
 
 const MAGIC: [u8; 8] = *b"mosaik-L";
 const VERSION: u32 = 1;
 const PAGE: usize = 4096;
-/// The place where records begin.
+/// The file offset of the first record.
 pub(super) const RECORDS_AT: u64 = 3 * PAGE as u64;
 const HEADER: usize = 72;
 const MARK: usize = 48;
@@ -33,7 +33,7 @@ pub(super) fn name(number: u64) -> String {
     format!("{number:016x}.wal")
 }
 
-/// The number in a name that [`name`] makes.
+/// Parses the number in a file name with this ending, such as one from [`name`].
 pub(super) fn number_of(name: &str, ending: &str) -> Option<u64> {
     let digits = name.strip_suffix(ending)?;
     let plain =
@@ -41,28 +41,29 @@ pub(super) fn number_of(name: &str, ending: &str) -> Option<u64> {
     plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
-/// The first page of a segment: which one it is, and of which store.
+/// The first page of a segment, which identifies the segment and its store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// True for the first segment of a store: nothing before it counts.
+    /// True for the first segment of a store. Segments with lower numbers are ignored.
     pub(super) founding: bool,
     pub(super) number: u64,
     pub(super) seat: SeatId,
-    /// The chain before the segment's first record.
+    /// The hash chain before the segment's first record.
     pub(super) chain: Chain,
 }
 
-/// How far syncs reached.
+/// The offset up to which a segment has been synced, with the hash chain there and a sequence
+/// number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct SyncMark {
     pub(super) count: u64,
     pub(super) at: u64,
     pub(super) chain: [u8; 32],
 }
 
 impl Header {
-    /// The pages in front of the records. Both marks say that nothing is synced behind `at`.
-    pub(super) fn pages(&self, mark: Mark) -> Vec<u8> {
+    /// Encodes the header and both sync marks of a new segment, which point to `mark.at`.
+    pub(super) fn pages(&self, mark: SyncMark) -> Vec<u8> {
         let mut pages = Vec::with_capacity(RECORDS_AT as usize);
         pages.extend_from_slice(&MAGIC);
         pages.extend_from_slice(&VERSION.to_le_bytes());
@@ -74,14 +75,14 @@ impl Header {
         pages.extend_from_slice(&check);
         pages.resize(PAGE, 0);
         for slot in 0..2 {
-            pages.extend_from_slice(&self.mark(Mark { count: slot, ..mark }));
+            pages.extend_from_slice(&self.mark(SyncMark { count: slot, ..mark }));
             pages.resize((slot as usize + 2) * PAGE, 0);
         }
         pages
     }
 
-    /// STORE-05: a mark is bound to its segment.
-    fn mark(&self, mark: Mark) -> [u8; MARK + CHECK] {
+    /// Encodes a sync mark. STORE-05: its checksum binds it to this segment.
+    fn mark(&self, mark: SyncMark) -> [u8; MARK + CHECK] {
         let mut bytes = [0; MARK + CHECK];
         bytes[..8].copy_from_slice(&mark.count.to_le_bytes());
         bytes[8..16].copy_from_slice(&mark.at.to_le_bytes());
@@ -91,30 +92,34 @@ impl Header {
         bytes
     }
 
-    fn read_mark(&self, page: &[u8]) -> Option<Mark> {
+    fn read_mark(&self, page: &[u8]) -> Option<SyncMark> {
         let (count, rest) = page.split_first_chunk::<8>()?;
         let (at, rest) = rest.split_first_chunk::<8>()?;
         let (chain, _) = rest.split_first_chunk::<32>()?;
-        let mark =
-            Mark { count: u64::from_le_bytes(*count), at: u64::from_le_bytes(*at), chain: *chain };
+        let mark = SyncMark {
+            count: u64::from_le_bytes(*count),
+            at: u64::from_le_bytes(*at),
+            chain: *chain,
+        };
         (self.mark(mark) == page[..MARK + CHECK]).then_some(mark)
     }
 
-    /// Writes a mark; durable with the next sync.
+    /// Writes a sync mark, which becomes durable with the next sync.
     pub(super) fn write_mark(
         &self,
         file: &dyn DiskFile,
         slot: usize,
-        mark: Mark,
+        mark: SyncMark,
     ) -> Result<(), StoreError> {
         let at = ((slot + 1) * PAGE) as u64;
-        write_full(file, &self.mark(mark), at).map_err(StoreError::io("marking a segment"))
+        write_full(file, &self.mark(mark), at)
+            .map_err(StoreError::io("updating the segment header"))
     }
 }
 
 fn header_check(bytes: &[u8]) -> [u8; CHECK] {
-    // The check is the same in every version, so that a newer format is told from a broken one
-    // (STORE-03).
+    // STORE-03: this checksum is the same in all format versions, so that a newer format is not
+    // mistaken for corruption.
     Chain::keyed("mosaik store: header", bytes).check()
 }
 
@@ -124,27 +129,27 @@ pub(super) struct Segment {
     pub(super) name: String,
     pub(super) file: Box<dyn DiskFile>,
     pub(super) header: Header,
-    pub(super) marks: [Option<Mark>; 2],
+    pub(super) marks: [Option<SyncMark>; 2],
     pub(super) length: u64,
-    /// The place up to which records were read, and the chain there.
+    /// The offset of the next record, and the hash chain there.
     pub(super) at: u64,
     pub(super) chain: Chain,
     buffer: Vec<u8>,
-    /// The place in the file where the buffer begins.
+    /// The file offset of the buffer's first byte.
     buffer_at: u64,
 }
 
 const READING: &str = "reading a segment";
 
 impl Segment {
-    /// Reads the pages in front of the records.
+    /// Reads and verifies the header and the sync marks.
     pub(super) fn open(name: String, file: Box<dyn DiskFile>) -> Result<Self, StoreError> {
         let mut pages = vec![0; RECORDS_AT as usize];
         let read = read_full(&*file, &mut pages, 0).map_err(StoreError::io(READING))?;
         if read < pages.len() {
             return Err(StoreError::damaged(&name, read as u64, Damage::Length));
         }
-        // After the marks, so that it covers them even if the file is growing.
+        // Read the length after the marks, so that it covers them even if the file is growing.
         let length = file.length().map_err(StoreError::io(READING))?;
         let header = read_header(&name, &pages)?;
         let blank = |from: usize, to: usize| pages[from..to].iter().all(|byte| *byte == 0);
@@ -167,8 +172,8 @@ impl Segment {
         (self.buffer, self.buffer_at) = (Vec::new(), RECORDS_AT);
     }
 
-    /// The mark that was written last.
-    pub(super) fn mark(&self) -> Option<Mark> {
+    /// Returns the latest valid sync mark.
+    pub(super) fn mark(&self) -> Option<SyncMark> {
         self.marks.iter().flatten().max().copied()
     }
 
@@ -176,22 +181,22 @@ impl Segment {
         StoreError::damaged(&self.name, self.at, damage)
     }
 
-    /// The next record, and whether it ends a write; `None` where no whole record follows, be it
-    /// the end or not.
+    /// Returns the next record, and whether it ends a write. Returns `None` at the end of the
+    /// segment or at an invalid record.
     pub(super) fn next(&mut self) -> Result<Option<(Record, bool)>, StoreError> {
         let Some(frame) = self.read(self.at, FRAME)? else { return Ok(None) };
         let (head, check) = frame.split_at(HEAD);
         let mut length = [0; 4];
         length.copy_from_slice(&head[..4]);
         let length = u32::from_le_bytes(length) as usize;
-        // Nothing is allocated that the file does not have (STORE-09).
+        // STORE-09: a corrupt length cannot allocate more than the file's size.
         let Some(payload) = self.read(self.at + FRAME as u64, length)? else { return Ok(None) };
         let chain = self.chain.next([head, &payload]);
         if chain.check() != *check {
             return Ok(None);
         }
         let Some(record) = Record::decode(head[4], payload) else {
-            // The record is what was written, and we do not know it: a defect, not a crash.
+            // The checksum is valid, so an unknown record is a bug and not a torn write.
             return Err(self.damaged(Damage::Record));
         };
         self.at += (FRAME + length) as u64;
@@ -199,7 +204,7 @@ impl Segment {
         Ok(Some(record))
     }
 
-    /// Reads this many bytes of the file, if it has them.
+    /// Reads `count` bytes at the offset `at`. Returns `None` if the file is too short.
     fn read(&mut self, at: u64, count: usize) -> Result<Option<Bytes>, StoreError> {
         if self.length.saturating_sub(at) < count as u64 {
             return Ok(None);
@@ -250,7 +255,7 @@ fn read_header(name: &str, pages: &[u8]) -> Result<Header, StoreError> {
     Ok(Header { founding, number: word(8), seat, chain })
 }
 
-/// True for the names of files that stores make.
+/// Returns true for the names of segments, snapshots and their temporary files.
 pub(super) fn is_ours(name: &str) -> bool {
     let name = name.strip_suffix(".tmp").unwrap_or(name);
     [".wal", ".snap"].iter().any(|ending| number_of(name, ending).is_some())

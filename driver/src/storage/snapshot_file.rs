@@ -1,7 +1,8 @@
-//! Snapshots on disk: chunks that are checked one by one, and a root that covers all.
+//! The format of a snapshot file: chunks with individual checksums, and a root hash over all of
+//! them.
 //!
 //! ```text
-//! magic, version, number, seat, length of meta │ check │ meta │ check │ chunk │ check │ chunk │ check …
+//! magic, version, number, replica id, metadata length │ check │ metadata │ check │ chunk │ check │ …
 //! ```
 
 use std::sync::Arc;
@@ -16,16 +17,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     SnapshotReader,
-    chain::{CHECK, Chain},
     disk::{Disk, DiskFile, read_full, write_full},
     error::{Damage, StoreError},
+    hash_chain::{CHECK, Chain},
 };
 
 const MAGIC: [u8; 8] = *b"mosaik-S";
 const VERSION: u32 = 1;
 const HEADER: usize = 40;
 
-/// The file of a snapshot, and the proof that it holds that one.
+/// The log's reference to a snapshot file: its number, size and root hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotFile {
     pub(super) number: u64,
@@ -50,7 +51,7 @@ fn key(seat: SeatId, number: u64) -> Chain {
     Chain::keyed("mosaik store 1: snapshot", &place)
 }
 
-/// A snapshot that is being written, under a name that no reader looks for.
+/// Writes a snapshot to a temporary file.
 #[derive(Debug)]
 pub(super) struct Writer {
     snapshot: Snapshot,
@@ -126,14 +127,14 @@ impl Writer {
         Ok(())
     }
 
-    /// STORE-12: ends the file. The content is durable before the name, and the name before anybody
-    /// refers to it.
+    /// STORE-12: syncs the file, renames it and syncs the directory, all before the log refers to
+    /// it.
     pub(super) fn finish(mut self, disk: &dyn Disk) -> Result<Staged, StoreError> {
         if !self.buffer.is_empty() {
             self.put_chunk(self.buffer.len())?;
         }
         self.file.sync().map_err(StoreError::io("syncing a snapshot"))?;
-        let naming = || StoreError::io("naming a snapshot");
+        let naming = || StoreError::io("renaming a snapshot file");
         disk.rename(&Self::temporary(self.number), &name(self.number)).map_err(naming())?;
         disk.sync_names().map_err(naming())?;
         let Self { snapshot, number, bytes, root, .. } = self;
@@ -144,21 +145,21 @@ impl Writer {
         self.number
     }
 
-    /// Removes the files of a writer that failed. The next start removes what stays.
+    /// Removes the files of a failed writer. Any that remain are removed at the next start.
     pub(super) fn discard(disk: &dyn Disk, number: u64) {
         let _ = disk.remove(&Self::temporary(number));
         let _ = disk.remove(&name(number));
     }
 }
 
-/// A snapshot that is durable and that nothing refers to yet.
+/// A durable snapshot that the log does not refer to yet.
 #[derive(Clone, Debug)]
 pub(super) struct Staged {
     pub(super) snapshot: Snapshot,
     pub(super) file: SnapshotFile,
 }
 
-/// An open snapshot.
+/// Reads and verifies the chunks of a snapshot file.
 #[derive(Debug)]
 pub(super) struct Reader {
     snapshot: Snapshot,
@@ -166,7 +167,7 @@ pub(super) struct Reader {
     name: String,
     key: Chain,
     bytes: u64,
-    /// The place where the first chunk begins.
+    /// The file offset of the first chunk.
     chunks_at: u64,
 }
 
@@ -205,7 +206,8 @@ impl Reader {
         if read < header.len() || *check != key.next([b"header", head]).check() {
             return Err(damaged(0));
         }
-        // The WAL names the format's file by content, so that a newer one never gets here.
+        // The format version needs no check: the log refers to the file by hash, and a log with a
+        // newer format is rejected earlier.
         let meta = wire::encode(expected);
         let mut found = vec![0; meta.len() + CHECK];
         let meta_at = header.len() as u64;
@@ -225,7 +227,7 @@ impl Reader {
         Ok((Self { snapshot, file, name, key, bytes: at.bytes, chunks_at }, root))
     }
 
-    /// STORE-13: checks that every byte is the one that was written.
+    /// STORE-13: verifies every chunk and the root hash.
     pub(super) fn verify(&self, mut root: Chain, at: &SnapshotFile) -> Result<(), StoreError> {
         let mut number = 0;
         while let Some((_, check)) = self.read(number)? {

@@ -1,4 +1,4 @@
-//! The state that follows from the records so far, but for the entries themselves.
+//! The metadata that is derived from a store's records: everything except the entries' data.
 
 use mosaik_proto::{
     groups::LOST_STORE,
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::snapshot_file::SnapshotFile;
 
-/// All small values that a store holds. Each segment begins with them.
+/// The metadata of a store. Each segment begins with a checkpoint of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
     pub(super) seat: SeatId,
@@ -17,14 +17,14 @@ pub(super) struct State {
     pub(super) boots: Vec<(Seat, u64)>,
     pub(super) hard: HardState,
     pub(super) base: Snapshot,
-    /// The file of the base; a base at index 0 has none.
+    /// The file of the snapshot at the base of the log; `None` if the base is index 0.
     pub(super) file: Option<SnapshotFile>,
-    /// The terms of the log behind the base, and the entry where each begins.
+    /// Each term in the log after the snapshot, with the index of its first entry.
     terms: Vec<(LogIndex, Term)>,
     last: LogIndex,
 }
 
-/// The reason why a record does not fit.
+/// The reason why a record is inconsistent with the log.
 pub(super) type Misfit = &'static str;
 
 impl State {
@@ -41,13 +41,14 @@ impl State {
         }
     }
 
-    /// The state of a store that was just begun; `lost` says that it takes the place of a lost one.
+    /// Creates the state of a new store. `lost` is true if it replaces a corrupt or rolled-back
+    /// one.
     pub(super) fn begun(seat: SeatId, lost: bool) -> Self {
         let boots = if lost { vec![(LOST_STORE, 1)] } else { Vec::new() };
         Self { boots, ..Self::new(seat) }
     }
 
-    /// True if the store took the place of a lost one.
+    /// Returns true if the store replaced a corrupt or rolled-back one.
     pub(super) fn is_replacement(&self) -> bool {
         self.boots.iter().any(|(seat, _)| *seat == LOST_STORE)
     }
@@ -63,7 +64,7 @@ impl State {
         self.file = file.cloned();
     }
 
-    /// Drops everything behind the base.
+    /// Removes all entries after the snapshot.
     pub(super) fn empty(&mut self) {
         self.terms.clear();
         self.last = self.base.last.index;
@@ -76,12 +77,12 @@ impl State {
     ) -> Result<(), Misfit> {
         let index = base.last.index;
         if index < self.base.last.index {
-            return Err("the base does not move back");
+            return Err("the snapshot is older than the current one");
         }
         let agrees = self.term_at(index) == Some(base.last.term);
         self.rebase(base, file);
         if !agrees {
-            // The entries behind the snapshot may be of another history, so they go.
+            // The log conflicts with the snapshot, so the later entries are invalid too.
             self.empty();
             return Ok(());
         }
@@ -98,7 +99,7 @@ impl State {
 
     pub(super) fn truncate(&mut self, from: LogIndex) -> Result<(), Misfit> {
         if from <= self.base.last.index {
-            return Err("what a snapshot covers stays");
+            return Err("entries covered by the snapshot cannot be truncated");
         }
         if from <= self.last {
             self.last = from.prev();
@@ -111,19 +112,20 @@ impl State {
     pub(super) fn append(&mut self, term: Term, first: LogIndex, count: u32) -> Result<(), Misfit> {
         let last = self.last();
         if first != last.index.next() || count == 0 {
-            return Err("entries are contiguous");
+            return Err("appended entries must directly follow the last one");
         }
         if term < last.term {
-            return Err("terms do not fall");
+            return Err("the term is lower than that of the last entry");
         }
-        self.last = LogIndex(first.0.checked_add(u64::from(count) - 1).ok_or("indices end")?);
+        self.last =
+            LogIndex(first.0.checked_add(u64::from(count) - 1).ok_or("the log index overflows")?);
         if self.terms.last().is_none_or(|(_, newest)| *newest != term) {
             self.terms.push((first, term));
         }
         Ok(())
     }
 
-    /// The term of an entry that is in the log or the last of the base.
+    /// Returns the term of an entry in the log, or of the snapshot's last entry.
     fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.base.last.index {
             return Some(self.base.last.term);

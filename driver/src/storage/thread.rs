@@ -1,11 +1,12 @@
-//! A store in the background: group commit, reports in order, and no caller waits for a disk.
+//! Runs a store on a blocking thread, with group commit and ordered reports, so callers never wait
+//! for the disk.
 //!
-//! A worker has a thread only while it has something to do:
+//! A worker occupies a thread only while it has work:
 //!
 //! ```text
-//!   submit ─► queue ─► a worker at rest? ─► Background::run ─► Worker::serve ─► nothing left ─► at rest
-//!                             ▲                                                      │
-//!                             └──────────── alarm ◄── settle, or open it again ◄─────┘
+//!   submit ─► queue ─► worker idle? ─► Background::run ─► Worker::serve ─► queue empty ─► idle
+//!                           ▲                                                   │
+//!                           └───────── timer ◄── lazy sync or reopen ◄──────────┘
 //! ```
 
 use std::{io, sync::Arc};
@@ -17,20 +18,22 @@ use super::{
     queue::{Busy, Ended, Hints, Queue, Report, Task},
     worker::{Next, Worker},
 };
-use crate::{background::Background, sync::cell::lock};
+use crate::{runtime::blocking::Background, sync::watch::lock};
 
-/// The handle of a store. When it is dropped, what waits is still written; a disk that does not
-/// answer is waited for [`limits::STORE_CLOSE`] long and then left alone.
+/// The handle of a store that runs on a blocking thread.
+///
+/// Dropping it blocks until queued tasks are written. If the disk hangs, it gives up after
+/// [`limits::STORE_CLOSE`].
 #[derive(Debug)]
 pub struct StoreThread {
-    desk: Desk,
+    dispatcher: Dispatcher,
 }
 
 impl StoreThread {
     /// Opens the store on another thread. `report` is called there, and must not block.
     ///
     /// # Errors
-    /// None today: a store waits until the system gives it a thread.
+    /// Currently none: if no thread can be spawned, the store waits for one.
     pub fn start(
         store: Box<dyn LogStore>,
         report: impl FnMut(Report) + Send + 'static,
@@ -38,7 +41,7 @@ impl StoreThread {
         Ok(Self::on(Background::threads(), store, report))
     }
 
-    /// As [`start`](Self::start), in the background of a node.
+    /// Like [`start`](Self::start), using a node's runtime for threads and timers.
     pub(crate) fn on(
         background: Background,
         store: Box<dyn LogStore>,
@@ -46,113 +49,119 @@ impl StoreThread {
     ) -> Self {
         let queue = Arc::new(Queue::new());
         let worker = Worker::new(store, Box::new(report), Arc::clone(&queue), background.clone());
-        let desk = Desk { queue, background };
-        desk.call(Box::new(worker));
-        Self { desk }
+        let dispatcher = Dispatcher { queue, background };
+        dispatcher.call(Box::new(worker));
+        Self { dispatcher }
     }
 
-    /// Hands over a task. Never blocks.
+    /// Queues a task. Never blocks.
     ///
     /// # Errors
-    /// [`Busy`] with the task.
+    /// [`Busy`], with the task, if the queue is full or the store is closed.
     pub fn submit(&self, task: Task) -> Result<(), Busy> {
-        let worker = self.desk.queue.submit(task)?;
-        worker.into_iter().for_each(|worker| self.desk.call(worker));
+        let worker = self.dispatcher.queue.submit(task)?;
+        worker.into_iter().for_each(|worker| self.dispatcher.call(worker));
         Ok(())
     }
 
     /// Queues a call of [`LogStore::save_commit`]. Never blocks.
     pub(crate) fn save_commit(&self, point: CommitPoint) {
-        self.desk.queue.submit_commit(point).into_iter().for_each(|worker| self.desk.call(worker));
+        self.dispatcher
+            .queue
+            .submit_commit(point)
+            .into_iter()
+            .for_each(|worker| self.dispatcher.call(worker));
     }
 
-    /// The hints that belong to the last [`Report::Loaded`].
+    /// Returns the saved commit point and copy detection result of the last [`Report::Loaded`].
     pub(crate) fn hints(&self) -> Hints {
-        *lock(&self.desk.queue.hints)
+        *lock(&self.dispatcher.queue.hints)
     }
 
-    /// Has the next [`Task::Wipe`] keep the store's files, because it was damaged or rolled back:
-    /// see [`LogStore::set_aside`].
+    /// Makes the next [`Task::Wipe`] keep the files of a corrupt or rolled-back store: see
+    /// [`LogStore::set_aside`].
     pub fn keep_what_is_wiped(&self) {
-        self.desk.queue.keep_what_is_wiped();
+        self.dispatcher.queue.keep_what_is_wiped();
     }
 
-    /// Drops the handle without waiting. `ended` is called when the store is closed, or left alone.
+    /// Drops the handle without blocking. `ended` is called when the store is closed or that times
+    /// out.
     pub(crate) fn end(self, ended: impl FnOnce() + Send + 'static) {
-        let Desk { queue, background } = self.desk.clone();
-        self.desk.close(Box::new(ended));
+        let Dispatcher { queue, background } = self.dispatcher.clone();
+        self.dispatcher.close(Box::new(ended));
         let by = background.now() + limits::STORE_CLOSE;
         background.call_at(by, Arc::clone(&queue).ended(), move || {
             if queue.end() {
-                tracing::error!("{LEFT_ALONE}");
+                tracing::error!("{CLOSE_TIMED_OUT}");
             }
         });
     }
 }
 
-const LEFT_ALONE: &str = "a disk does not answer; the store on it is left alone";
+const CLOSE_TIMED_OUT: &str = "timed out closing a store because its disk is not responding";
 
 impl Drop for StoreThread {
     fn drop(&mut self) {
-        let queue = &self.desk.queue;
+        let queue = &self.dispatcher.queue;
         if queue.is_closed() {
             return;
         }
-        self.desk.close(Box::new(|| {}));
+        self.dispatcher.close(Box::new(|| {}));
         if !queue.wait(limits::STORE_CLOSE) {
-            tracing::error!("{LEFT_ALONE}");
+            tracing::error!("{CLOSE_TIMED_OUT}");
         }
     }
 }
 
-/// The queue of a store, and where its worker is called.
+/// Runs a store's worker on a blocking thread when tasks arrive or a timer fires.
 #[derive(Clone, Debug)]
-struct Desk {
+struct Dispatcher {
     queue: Arc<Queue<Worker>>,
     background: Background,
 }
 
-impl Desk {
-    /// Sends a worker to work.
+impl Dispatcher {
+    /// Runs the worker on a blocking thread.
     fn call(&self, worker: Box<Worker>) {
-        let shift = Shift { worker: Some(worker), end: End(Some(self.clone())) };
-        self.background.run(move || shift.work());
+        let run = WorkerRun { worker: Some(worker), end: CloseGuard(Some(self.clone())) };
+        self.background.run(move || run.work());
     }
 
     fn close(&self, ended: Ended) {
         self.queue.close(ended).into_iter().for_each(|worker| self.call(worker));
     }
 
-    /// Calls the worker at a moment, unless the store is closed before it.
+    /// Sets a timer that wakes the worker at `at`, unless the store is closed first.
     fn set_alarm(&self, at: Instant) {
-        let desk = self.clone();
+        let dispatcher = self.clone();
         self.background.call_at(at, Arc::clone(&self.queue).ended(), move || {
-            let (worker, next) = desk.queue.on_alarm(at, desk.background.now());
-            worker.into_iter().for_each(|worker| desk.call(worker));
-            next.into_iter().for_each(|at| desk.set_alarm(at));
+            let (worker, next) = dispatcher.queue.on_alarm(at, dispatcher.background.now());
+            worker.into_iter().for_each(|worker| dispatcher.call(worker));
+            next.into_iter().for_each(|at| dispatcher.set_alarm(at));
         });
     }
 }
 
-/// A worker at work.
-struct Shift {
-    /// The worker; dropped before `end`, so the store closes its files before it is said to be closed.
+/// One run of a worker on a blocking thread, until it is idle or the store is closed.
+struct WorkerRun {
+    /// The worker. It is declared before `end`, so that the store's files are closed before that is
+    /// reported.
     worker: Option<Box<Worker>>,
-    end: End,
+    end: CloseGuard,
 }
 
-impl Shift {
+impl WorkerRun {
     fn work(mut self) {
         while let Some(mut worker) = self.worker.take() {
             let Next::Rest(until) = worker.serve() else {
                 self.worker = Some(worker);
                 return;
             };
-            let Some(desk) = &self.end.0 else { return };
-            match desk.queue.rest(worker, until) {
+            let Some(dispatcher) = &self.end.0 else { return };
+            match dispatcher.queue.rest(worker, until) {
                 Err(worker) => self.worker = Some(worker),
                 Ok(alarm) => {
-                    alarm.into_iter().for_each(|at| desk.set_alarm(at));
+                    alarm.into_iter().for_each(|at| dispatcher.set_alarm(at));
                     self.end.0 = None;
                 }
             }
@@ -160,13 +169,13 @@ impl Shift {
     }
 }
 
-/// Says that the store is closed when a shift ends without sending its worker to rest, also by a panic.
-struct End(Option<Desk>);
+/// Reports the store as closed if a run ends without parking its worker, including by a panic.
+struct CloseGuard(Option<Dispatcher>);
 
-impl Drop for End {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
-        if let Some(desk) = &self.0 {
-            desk.queue.end();
+        if let Some(dispatcher) = &self.0 {
+            dispatcher.queue.end();
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The write-ahead log: when records get to disk, and when they leave it.
+//! The write-ahead log: the durable implementation of [`LogStore`].
 //!
-//! Format and rules: `docs/spec/store.md`. Reading back is in `recovery.rs`.
+//! `docs/spec/store.md` has the format and rules. Crash recovery is in `recovery.rs`.
 
 use std::{
     mem::take,
@@ -16,13 +16,13 @@ use mosaik_proto::{
 
 use super::{
     Loaded, LogStore, SnapshotReader, StoreError,
-    active::{Open, found},
-    aside,
+    active_segment::{Open, initialize},
     commit_file::CommitFile,
-    copy::{self, Copied},
+    copy_detection::{self, Copied},
     directory::{Directory, Owner},
     disk::{Disk, remove},
     memory::seat_of,
+    quarantine,
     record::Record,
     recovery,
     segment::{self, is_ours},
@@ -30,20 +30,20 @@ use super::{
     state::State,
 };
 
-/// A store in a directory of its own. It survives crashes, and notices when its files were changed.
+/// A write-ahead log in its own directory. It survives crashes and detects corruption.
 ///
-/// Nothing is read or created before [`load`](LogStore::load). A directory has one user at a time.
-/// Use [`backup`](crate::backup) instead of copying it.
+/// Nothing is read or created before [`load`](LogStore::load). Only one store can use a directory
+/// at a time. Use [`backup`](crate::backup) instead of copying it.
 #[derive(Debug)]
 pub struct Wal {
     disk: Box<dyn Disk>,
-    /// The directory of the log, if it is one of this machine.
+    /// The directory of the log; `None` for a custom [`Disk`].
     path: Option<PathBuf>,
     segment_bytes: u64,
     open: Option<Open>,
-    /// A snapshot that is durable and not yet used; outlives errors of the log.
+    /// A durable snapshot that the log does not use yet. It is kept when the log is reopened.
     staged: Option<Staged>,
-    /// True if a record refers to the staged snapshot, and may not be durable.
+    /// True if a record that may not be durable yet refers to the staged snapshot.
     spent: bool,
     commit: CommitFile,
     /// True for the store of a group, which records its identity to detect copies.
@@ -52,7 +52,8 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// A store in this directory, which is created by [`load`](LogStore::load).
+    /// Creates a store for this directory. [`load`](LogStore::load) creates the directory if
+    /// necessary.
     #[must_use]
     pub fn new(path: impl AsRef<Path>) -> Self {
         let path = path.as_ref();
@@ -61,7 +62,8 @@ impl Wal {
         wal
     }
 
-    /// Sets the owner of the store's directory. Files that are not this machine's need none.
+    /// Sets the owner of the store's directory. Has no effect on a custom [`Disk`] or an open
+    /// store.
     pub(crate) fn owned_by(mut self, owner: Box<dyn Owner>) -> Self {
         if let Some(path) = self.path.as_ref().filter(|_| self.open.is_none()) {
             self.disk = Box::new(Directory::of(path, owner));
@@ -70,7 +72,7 @@ impl Wal {
         self
     }
 
-    /// A store on other files than this machine's.
+    /// Creates a store on a custom [`Disk`], such as a simulated one.
     #[must_use]
     pub fn on(disk: Box<dyn Disk>) -> Self {
         let segment_bytes = limits::SEGMENT_BYTES;
@@ -87,15 +89,14 @@ impl Wal {
         }
     }
 
-    /// Sets another size of segments than [`limits::SEGMENT_BYTES`].
+    /// Sets the size at which a new segment is started. Default: [`limits::SEGMENT_BYTES`].
     #[must_use]
     pub fn with_segment_bytes(mut self, bytes: u64) -> Self {
         self.segment_bytes = bytes;
         self
     }
 
-    /// STORE-07: runs an operation. After a failure nothing is tried again before the store is
-    /// opened anew.
+    /// STORE-07: runs an operation. A failure poisons the store until it is reopened.
     fn run<T>(
         &mut self,
         act: impl FnOnce(&mut Open, &dyn Disk) -> Result<T, StoreError>,
@@ -123,18 +124,19 @@ impl Wal {
         })
     }
 
-    /// Forgets everything, and begins a new store; `lost` says that the old one was lost.
-    fn begin_anew(&mut self, lost: bool) -> Result<(), StoreError> {
+    /// Replaces the store with an empty one. If `lost` is true, the old files are kept for
+    /// inspection.
+    fn reinitialize(&mut self, lost: bool) -> Result<(), StoreError> {
         (self.open, self.staged, self.spent) = (None, None, false);
         self.lock()?;
         let names = self.disk.list().map_err(StoreError::io("listing the directory"))?;
         let numbers = names.iter().filter_map(|name| segment::number_of(name, ".wal"));
         let number = numbers.max().map_or(1, |highest| highest.saturating_add(1));
-        found(&*self.disk, number, &State::begun(seat_of(self.disk.entropy()), lost))?;
+        initialize(&*self.disk, number, &State::begun(seat_of(self.disk.entropy()), lost))?;
         let kept = segment::name(number);
         let old = names.iter().filter(|name| is_ours(name) && **name != kept);
         if lost {
-            aside::set_aside(&*self.disk, old, number);
+            quarantine::set_aside(&*self.disk, old, number);
         } else {
             old.for_each(|name| remove(&*self.disk, name));
         }
@@ -143,17 +145,17 @@ impl Wal {
 
     fn close(&mut self) {
         if let Some(mut open) = self.open.take() {
-            // Everything acknowledged is durable without this sync.
+            // Errors can be ignored, because everything acknowledged is already durable.
             let _ = open.sync(&*self.disk);
             let _ = open.active.finish();
         }
         self.sync_commit();
     }
 
-    /// The commit point is only a hint, so a failure does not stop the store.
+    /// Syncs the saved commit point. It is only a hint, so a failure does not stop the store.
     fn sync_commit(&mut self) {
         if let Err(error) = self.commit.sync(&*self.disk) {
-            tracing::debug!(%error, "cannot sync the commit point");
+            tracing::debug!(%error, "cannot sync the commit index to disk");
         }
     }
 }
@@ -169,7 +171,8 @@ impl LogStore for Wal {
         open.sweep(&*self.disk);
         self.disk.note_begun();
         if let Some(dir) = self.path.as_ref().filter(|_| self.owned) {
-            self.copied = copy::detect(dir, loaded.seat, loaded.last_command(), SystemTime::now());
+            self.copied =
+                copy_detection::detect(dir, loaded.seat, loaded.last_command(), SystemTime::now());
         }
         self.open = Some(open);
         Ok(loaded)
@@ -259,7 +262,7 @@ impl LogStore for Wal {
     fn save_commit(&mut self, point: CommitPoint) {
         let Some(open) = &self.open else { return };
         if let Err(error) = self.commit.write(&*self.disk, open.state.seat, point) {
-            tracing::debug!(%error, "cannot store the commit point");
+            tracing::debug!(%error, "cannot store the commit index");
         }
     }
 
@@ -280,11 +283,11 @@ impl LogStore for Wal {
     }
 
     fn wipe(&mut self) -> Result<(), StoreError> {
-        self.begin_anew(false)
+        self.reinitialize(false)
     }
 
     fn set_aside(&mut self) -> Result<(), StoreError> {
-        self.begin_anew(true)
+        self.reinitialize(true)
     }
 
     fn holder(&self) -> Option<String> {

@@ -1,15 +1,16 @@
-//! The worker of a store: group commit, and another start for a store that failed.
+//! The worker that executes a store's tasks with group commit, and reopens the store after a
+//! failure.
 //!
 //! ```text
-//!            write, sync                                 a wipe
-//!   open ───────────────► failed ──back-off──► open     damaged ──────► open, empty
-//!                           ▲ └─ still no room ─┘          ▲
-//!                           └───────────── load ───────────┘
+//!         write or sync fails                            wipe
+//!   open ─────────────────────► failed      corrupt ──────────► open, empty
+//!     ▲                           │            ▲
+//!     └──── reopen with backoff ──┴────────────┘
 //! ```
 //!
-//! A write that failed, or whose sync did, says nothing about what is on disk. The store is opened again,
-//! as the next start of the process would, and everything since the last sync that succeeded is written
-//! again before anybody hears that it is durable.
+//! After a failed write or sync, the state of the disk is unknown. The worker reopens the store, as
+//! a restart would, and rewrites everything since the last successful sync before reporting it as
+//! durable.
 
 use std::{
     mem::take,
@@ -28,26 +29,26 @@ use super::{
     Damage, LogStore, StoreError,
     queue::{Hints, Queue, Report, Task},
 };
-use crate::{background::Background, sync::cell::lock};
+use crate::{runtime::blocking::Background, sync::watch::lock};
 
-/// A change that is not durable yet: a store that is opened again has to take it again.
-enum Owed {
+/// An operation that is not durable yet, and must be repeated if the store is reopened.
+enum Unsynced {
     Write(Ticket, Write),
     Seen(Seat, u64),
     Compact(Position),
     OpenSnapshot,
 }
 
-/// The reason why the store does not work at present.
-struct Trouble {
+/// The store's current failure and its retry schedule.
+struct Failure {
     error: StoreError,
-    /// The moment at which the store is opened again; a damaged store never is.
+    /// When to reopen the store; `None` if it is corrupt.
     again: Option<Instant>,
-    /// The time for which the store was left alone before that.
+    /// The current backoff interval.
     pause: Duration,
 }
 
-/// A snapshot on its way into the store.
+/// The state of the snapshot that is being written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Staging {
     None,
@@ -56,44 +57,45 @@ enum Staging {
     Dropped,
 }
 
-/// The reason why a worker returns.
+/// The reason why [`Worker::serve`] returned.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
-    /// There is nothing to do until tasks come, or until this moment.
+    /// The worker is idle until the next task, or until this time.
     Rest(Option<Instant>),
-    /// The handle is gone, and no task is left.
+    /// The handle was dropped, and all tasks are done.
     Over,
 }
 
-/// The duty of a worker before its store rests.
+/// The deferred work that the store's worker must finish before it can be idle without a timer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
-    /// The store is to be opened.
+enum PendingWork {
+    /// Open the store.
     Opening,
-    /// The last mark of the store is to be synced, at this moment if that is known.
+    /// Flush the log's record of its last fsync (the sync mark), at this time if one has been
+    /// chosen.
     Settling(Option<Instant>),
     Nothing,
 }
 
-/// The worker of a store: see the module's documentation.
+/// Executes the tasks of one store, and retries after failures.
 pub(super) struct Worker {
     store: Box<dyn LogStore>,
     report: Box<dyn FnMut(Report) + Send>,
     queue: Arc<Queue<Self>>,
     background: Background,
-    before: Before,
-    owed: Vec<Owed>,
+    before: PendingWork,
+    unsynced: Vec<Unsynced>,
     staging: Staging,
-    /// The seat of the store that was reported to be open; `None` before that.
+    /// The replica id, once the store has been reported as open.
     seat: Option<SeatId>,
-    /// Set if the store is to be wiped before it is opened; true if its files are to be kept beside
-    /// the new one.
+    /// Set if the store must be wiped before it is opened; the flag is true if its files must be
+    /// kept.
     wipe: Option<bool>,
-    trouble: Option<Trouble>,
-    /// The last message about trouble, so that it is logged once.
-    told: Option<String>,
-    /// The moment until which another user of the directory is waited for in silence.
-    patience: Instant,
+    failure: Option<Failure>,
+    /// The last error message that was reported, to avoid repeating it.
+    reported: Option<String>,
+    /// The time until which a locked directory is retried without reporting an error.
+    quiet_until: Instant,
 }
 
 impl Worker {
@@ -107,45 +109,45 @@ impl Worker {
             store,
             report,
             queue,
-            before: Before::Opening,
-            owed: Vec::new(),
+            before: PendingWork::Opening,
+            unsynced: Vec::new(),
             staging: Staging::None,
             seat: None,
             wipe: None,
-            trouble: None,
-            told: None,
-            patience: background.now() + limits::STORE_LOCK,
+            failure: None,
+            reported: None,
+            quiet_until: background.now() + limits::STORE_LOCK,
             background,
         }
     }
 
-    /// Does everything that there is to do at present.
+    /// Executes tasks until the worker is idle or the store is closed.
     pub(super) fn serve(&mut self) -> Next {
-        if self.before == Before::Opening {
-            self.before = Before::Settling(None);
+        if self.before == PendingWork::Opening {
+            self.before = PendingWork::Settling(None);
             self.open();
         }
         let mut tasks = Vec::new();
         loop {
             let goes_on = self.queue.take(&mut tasks);
             if !tasks.is_empty() {
-                self.before = Before::Settling(None);
+                self.before = PendingWork::Settling(None);
             }
             let rests = tasks.is_empty();
-            tasks.drain(..).for_each(|task| self.carry_out(task));
+            tasks.drain(..).for_each(|task| self.perform(task));
             self.commit();
             self.save_commit();
             if !goes_on {
-                // The store gets one more try for writes that could not be made so far.
-                if self.trouble.is_some() && self.seat.is_some() && !self.owed.is_empty() {
+                // Make one last attempt at writes that have failed so far.
+                if self.failure.is_some() && self.seat.is_some() && !self.unsynced.is_empty() {
                     self.open();
                 }
                 return Next::Over;
             }
-            if let Some(trouble) = &self.trouble {
-                let again = trouble.again;
+            if let Some(failure) = &self.failure {
+                let again = failure.again;
                 if again.is_some_and(|at| at <= self.background.now()) {
-                    self.before = Before::Settling(None);
+                    self.before = PendingWork::Settling(None);
                     self.open();
                 } else if rests {
                     return Next::Rest(again);
@@ -156,21 +158,22 @@ impl Worker {
         }
     }
 
-    /// Rests, or syncs the last mark when the store has been idle for a while.
+    /// Returns how long the worker can be idle. If it has been idle long enough, syncs the last
+    /// sync mark and returns `None`.
     fn rest(&mut self) -> Option<Next> {
-        let Before::Settling(at) = self.before else { return Some(Next::Rest(None)) };
+        let PendingWork::Settling(at) = self.before else { return Some(Next::Rest(None)) };
         let now = self.background.now();
         let at = at.unwrap_or(now + limits::STORE_SETTLE);
-        self.before = Before::Settling(Some(at));
+        self.before = PendingWork::Settling(Some(at));
         if now < at {
             return Some(Next::Rest(Some(at)));
         }
-        self.before = Before::Nothing;
+        self.before = PendingWork::Nothing;
         self.settle();
         None
     }
 
-    /// Calls the store. A store that panics has failed.
+    /// Calls the store, and converts a panic to an error.
     fn call<T>(
         &mut self,
         act: impl FnOnce(&mut dyn LogStore) -> Result<T, StoreError>,
@@ -183,7 +186,7 @@ impl Worker {
 
     fn open(&mut self) {
         match self.try_open() {
-            Ok(()) => (self.trouble, self.told) = (None, None),
+            Ok(()) => (self.failure, self.reported) = (None, None),
             Err(error) => self.fail(error),
         }
     }
@@ -208,51 +211,57 @@ impl Worker {
                 })?;
                 *lock(&self.queue.hints) = hints;
                 self.seat = Some(loaded.seat);
-                let early = (!self.owed.is_empty()).then(|| loaded.stored.clone());
+                let early = (!self.unsynced.is_empty()).then(|| loaded.stored.clone());
                 (self.report)(Report::Loaded(Ok(loaded)));
                 early.map_or(Ok(()), |stored| self.write_again(&stored))
             }
             Some(seat) if seat == loaded.seat => self.write_again(&loaded.stored),
-            // The seat differs: somebody deleted the directory.
+            // The replica id has changed, so the directory was deleted or replaced.
             Some(_) => Err(StoreError::damaged("the directory", 0, Damage::Entries)),
         }
     }
 
-    /// STORE-07: brings a store that was opened again to where it was before it failed.
+    /// STORE-07: repeats the unsynced operations on a reopened store.
     fn write_again(&mut self, stored: &Stored) -> Result<(), StoreError> {
-        let owed = take(&mut self.owed);
-        let result = self.try_write_again(&owed, stored);
-        self.owed = owed;
+        let unsynced = take(&mut self.unsynced);
+        let result = self.try_write_again(&unsynced, stored);
+        self.unsynced = unsynced;
         result?;
         self.all_durable();
         Ok(())
     }
 
-    fn try_write_again(&mut self, owed: &[Owed], stored: &Stored) -> Result<(), StoreError> {
+    fn try_write_again(
+        &mut self,
+        unsynced: &[Unsynced],
+        stored: &Stored,
+    ) -> Result<(), StoreError> {
         let base = stored.base.last.index;
         let mut last = stored.runs.last().map_or(base, |run| run.end().index);
-        // The store may hold the first of these writes. Writes before a reset that it has are over.
-        let has = |owed: &Owed| {
-            matches!(owed, Owed::Write(_, write)
+        // The store may already hold some of these writes. Skip those before a reset that it holds.
+        let has = |unsynced: &Unsynced| {
+            matches!(unsynced, Unsynced::Write(_, write)
             if base > LogIndex(0) && write.reset.as_ref() == Some(&stored.base))
         };
-        let from = owed.iter().rposition(has);
-        for (at, owed) in owed.iter().enumerate() {
-            match owed {
-                Owed::Write(..) if from.is_some_and(|from| at < from) => {}
-                Owed::Write(_, write) => {
-                    let write = behind(write, from == Some(at), base, &mut last);
+        let from = unsynced.iter().rposition(has);
+        for (at, unsynced) in unsynced.iter().enumerate() {
+            match unsynced {
+                Unsynced::Write(..) if from.is_some_and(|from| at < from) => {}
+                Unsynced::Write(_, write) => {
+                    let write = for_replay(write, from == Some(at), base, &mut last);
                     self.call(|store| store.write(&write))?;
                 }
-                Owed::Seen(seat, boot) => self.call(|store| store.remember_boot(*seat, *boot))?,
-                Owed::Compact(position) if position.index <= base => {
+                Unsynced::Seen(seat, boot) => {
+                    self.call(|store| store.remember_boot(*seat, *boot))?
+                }
+                Unsynced::Compact(position) if position.index <= base => {
                     (self.report)(Report::Compacted(Ok(*position)));
                 }
-                Owed::Compact(position) => match self.call(|store| store.compact(*position)) {
+                Unsynced::Compact(position) => match self.call(|store| store.compact(*position)) {
                     Err(error) if !matches!(error, StoreError::NoSnapshot(_)) => return Err(error),
                     compacted => (self.report)(Report::Compacted(compacted.map(|()| *position))),
                 },
-                Owed::OpenSnapshot => {
+                Unsynced::OpenSnapshot => {
                     let opened = self.call(LogStore::open_snapshot)?;
                     (self.report)(Report::Opened(Ok(opened)));
                 }
@@ -261,20 +270,20 @@ impl Worker {
         self.call(LogStore::sync)
     }
 
-    // --- trouble ---------------------------------------------------------------------------
+    // --- failures --------------------------------------------------------------------------
 
-    /// Notes that the store does not work: it is opened again after a while, unless it is damaged.
+    /// Reports a failure and schedules reopening with backoff, unless the store is corrupt.
     fn fail(&mut self, error: StoreError) {
         let damaged = matches!(error, StoreError::Damaged { .. });
         let waits = matches!(error, StoreError::Locked) && self.seat.is_none();
-        let patient = waits && self.background.now() < self.patience;
-        let pause = match self.trouble.take() {
-            _ if patient => limits::STORE_LOCK_RETRY,
+        let quiet = waits && self.background.now() < self.quiet_until;
+        let pause = match self.failure.take() {
+            _ if quiet => limits::STORE_LOCK_RETRY,
             _ if waits => 10 * limits::STORE_LOCK_RETRY,
             Some(before) => (before.pause * 2).min(limits::STORE_RETRY_MAX),
             None => limits::STORE_RETRY_MIN,
         };
-        let error = match self.store.holder().filter(|_| waits && !patient) {
+        let error = match self.store.holder().filter(|_| waits && !quiet) {
             Some(holder) => StoreError::Held { holder },
             None => error,
         };
@@ -282,9 +291,9 @@ impl Worker {
             self.staging = Staging::Dropped;
             (self.report)(Report::Staged(Err(error.clone())));
         }
-        let words = error.to_string();
-        if !patient && self.told.as_ref() != Some(&words) {
-            self.told = Some(words);
+        let message = error.to_string();
+        if !quiet && self.reported.as_ref() != Some(&message) {
+            self.reported = Some(message);
             (self.report)(if self.seat.is_none() || damaged {
                 Report::Loaded(Err(error.clone()))
             } else {
@@ -292,39 +301,39 @@ impl Worker {
             });
         }
         let again = (!damaged).then(|| self.background.now() + pause);
-        self.trouble = Some(Trouble { error, again, pause });
+        self.failure = Some(Failure { error, again, pause });
     }
 
     // --- tasks -----------------------------------------------------------------------------
 
-    fn carry_out(&mut self, task: Task) {
+    fn perform(&mut self, task: Task) {
         match task {
             Task::Write(ticket, write) => {
-                let written = match self.trouble {
+                let written = match self.failure {
                     None => self.call(|store| store.write(&write)),
                     Some(_) => Ok(()),
                 };
-                self.owed.push(Owed::Write(ticket, write));
-                self.note(written);
+                self.unsynced.push(Unsynced::Write(ticket, write));
+                self.record_result(written);
             }
             Task::RememberBoot(seat, boot) => {
-                let written = match self.trouble {
+                let written = match self.failure {
                     None => self.call(|store| store.remember_boot(seat, boot)),
                     Some(_) => Ok(()),
                 };
-                self.owed.push(Owed::Seen(seat, boot));
-                self.note(written);
+                self.unsynced.push(Unsynced::Seen(seat, boot));
+                self.record_result(written);
             }
             Task::BeginSnapshot(snapshot) => {
-                let begun = match &self.trouble {
+                let begun = match &self.failure {
                     None => self.call(|store| store.begin_snapshot(&snapshot)),
-                    Some(trouble) => Err(trouble.error.clone()),
+                    Some(failure) => Err(failure.error.clone()),
                 };
                 self.staging = if begun.is_ok() { Staging::Begun } else { Staging::Dropped };
                 if let Err(error) = begun {
                     let poisoned = matches!(error, StoreError::Poisoned);
                     (self.report)(Report::Staged(Err(error.clone())));
-                    if poisoned && self.trouble.is_none() {
+                    if poisoned && self.failure.is_none() {
                         self.fail(error);
                     }
                 }
@@ -349,8 +358,8 @@ impl Worker {
             Task::OpenSnapshot => self.open_snapshot(),
             Task::Wipe => {
                 self.commit();
-                self.owed.clear();
-                (self.seat, self.trouble, self.told) = (None, None, None);
+                self.unsynced.clear();
+                (self.seat, self.failure, self.reported) = (None, None, None);
                 self.staging = Staging::None;
                 self.wipe = Some(self.queue.keeps_what_is_wiped());
                 self.open();
@@ -358,20 +367,20 @@ impl Worker {
         }
     }
 
-    fn note(&mut self, result: Result<(), StoreError>) {
+    fn record_result(&mut self, result: Result<(), StoreError>) {
         if let Err(error) = result {
             self.fail(error);
         }
     }
 
     fn save_commit(&mut self) {
-        if let Some(point) = self.queue.take_commit().filter(|_| self.trouble.is_none()) {
+        if let Some(point) = self.queue.take_commit().filter(|_| self.failure.is_none()) {
             let saved = self.call(|store| {
                 store.save_commit(point);
                 Ok(())
             });
-            self.before = Before::Settling(None);
-            self.note(saved);
+            self.before = PendingWork::Settling(None);
+            self.record_result(saved);
         }
     }
 
@@ -383,13 +392,13 @@ impl Worker {
     }
 
     fn open_snapshot(&mut self) {
-        let opened = match self.trouble {
+        let opened = match self.failure {
             None => self.call(LogStore::open_snapshot),
-            Some(_) => return self.owed.push(Owed::OpenSnapshot),
+            Some(_) => return self.unsynced.push(Unsynced::OpenSnapshot),
         };
         match opened {
             Err(error) if !matches!(error, StoreError::Damaged { .. }) => {
-                self.owed.push(Owed::OpenSnapshot);
+                self.unsynced.push(Unsynced::OpenSnapshot);
                 self.fail(error);
             }
             opened => (self.report)(Report::Opened(opened)),
@@ -398,33 +407,33 @@ impl Worker {
 
     fn compact(&mut self, last: Position) {
         self.commit();
-        if self.trouble.is_some() {
-            return self.owed.push(Owed::Compact(last));
+        if self.failure.is_some() {
+            return self.unsynced.push(Unsynced::Compact(last));
         }
         match self.call(|store| store.compact(last)) {
             Err(error) if !matches!(error, StoreError::NoSnapshot(_)) => {
-                self.owed.push(Owed::Compact(last));
+                self.unsynced.push(Unsynced::Compact(last));
                 self.fail(error);
             }
             compacted => (self.report)(Report::Compacted(compacted.map(|()| last))),
         }
     }
 
-    /// Makes everything written durable by one sync.
+    /// Makes all pending writes durable with one sync (group commit).
     fn commit(&mut self) {
-        if !self.owed.iter().any(|owed| matches!(owed, Owed::Write(..))) {
+        if !self.unsynced.iter().any(|unsynced| matches!(unsynced, Unsynced::Write(..))) {
             return;
         }
-        match &self.trouble {
+        match &self.failure {
             None => match self.call(LogStore::sync) {
                 Ok(()) => self.all_durable(),
                 Err(error) => self.fail(error),
             },
-            Some(Trouble { again: Some(_), .. }) => {}
-            Some(Trouble { error, .. }) => {
+            Some(Failure { again: Some(_), .. }) => {}
+            Some(Failure { error, .. }) => {
                 let error = error.clone();
-                for owed in take(&mut self.owed) {
-                    if let Owed::Write(ticket, _) = owed {
+                for unsynced in take(&mut self.unsynced) {
+                    if let Unsynced::Write(ticket, _) = unsynced {
                         (self.report)(Report::PersistFailed { ticket, error: error.clone() });
                     }
                 }
@@ -432,20 +441,20 @@ impl Worker {
         }
     }
 
-    /// Reports that everything taken so far survives a crash.
+    /// Reports all pending writes as durable.
     fn all_durable(&mut self) {
-        for owed in self.owed.drain(..) {
-            if let Owed::Write(ticket, _) = owed {
+        for unsynced in self.unsynced.drain(..) {
+            if let Unsynced::Write(ticket, _) = unsynced {
                 (self.report)(Report::Persisted(ticket));
             }
         }
     }
 }
 
-/// The write as it is for a log that may hold it already, and writes behind it: what it puts into
-/// the log takes the place of what is there. `last` is the end of the log, before and then behind
-/// the write. `has_reset` says that the log begins with the write's reset.
-fn behind(write: &Write, has_reset: bool, base: LogIndex, last: &mut LogIndex) -> Write {
+/// Adapts a write for a log that may already hold it and later writes, by truncating what it
+/// overwrites. `last` is the last log index, and is updated. `has_reset` is true if the log already
+/// starts at the write's snapshot.
+fn for_replay(write: &Write, has_reset: bool, base: LogIndex, last: &mut LogIndex) -> Write {
     let mut write = write.clone();
     if has_reset {
         write.reset = None;

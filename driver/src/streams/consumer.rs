@@ -1,7 +1,7 @@
-//! Consumers of streams.
+//! [`Consumer`], the receiving side of a stream.
 
 pub(crate) mod builder;
-pub(crate) mod cell;
+pub(crate) mod shared_state;
 
 use std::{
     fmt,
@@ -19,35 +19,35 @@ use mosaik_proto::{
     streams::item,
 };
 
-use self::cell::ConsumerCell;
+use self::shared_state::ConsumerState;
 use super::{
     registry::Registry,
     subscriptions::{ChannelInfo, Stats, StreamEvent},
-    when::When,
+    wait_conditions::When,
 };
 use crate::{
     datum::Datum,
     shared::SearchTrigger,
     sync::broadcast::Events,
-    trace::{self, Operation, Span},
+    telemetry::trace::{self, Operation, Span},
 };
 
 pub use mosaik_proto::streams::ConsumerConfig;
 
 pub use self::builder::ConsumerBuilder as Builder;
 
-/// A batch from which items are being taken.
+/// The received batch that the consumer is currently reading items from.
 #[derive(Debug)]
-struct Open {
+struct CurrentBatch {
     subscription: SubscriptionId,
     data: Bytes,
     at: usize,
-    /// Items of this batch that were taken and are not counted yet.
+    /// Items read from this batch that have not been added to the subscription's totals yet.
     items: u64,
     bytes: u64,
 }
 
-impl Open {
+impl CurrentBatch {
     /// Takes and counts the next item.
     #[inline(always)]
     fn next(&mut self, stats: &Stats) -> Option<&[u8]> {
@@ -55,7 +55,7 @@ impl Open {
             return None;
         }
         let (start, length) =
-            item::locate(&self.data, self.at).expect("the core delivers whole items");
+            item::locate(&self.data, self.at).expect("the core delivers only complete items");
         self.at = start + length;
         self.items += 1;
         self.bytes += length as u64;
@@ -69,60 +69,61 @@ impl Open {
     }
 }
 
-/// The origin of an item.
+/// Identifies an item by its producer and its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Sender {
-    /// The peer that produced it.
+    /// The peer that produced the item.
     pub peer: PeerId,
-    /// The item's number within the life of the producer, from 0 on. A number that is missing was
-    /// not sent to this consumer, or missed by it.
+    /// The item's sequence number, counted from 0 since the producer started. A skipped number was
+    /// not sent to this consumer, or was missed by it.
     pub number: u64,
 }
 
-/// The reason why there is no item now.
+/// The error returned by `try_recv` when no item is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TryRecvError {
     /// No item has arrived; more may come.
-    #[error("no item has arrived")]
+    #[error("no item is available")]
     Empty,
-    /// The network has shut down and everything that had arrived was taken.
+    /// The network has shut down, and all received items have been read.
     #[error("the network has shut down")]
     Disconnected,
 }
 
 /// Receives the items of one stream from all its producers.
 ///
-/// Items of one producer come in order; those of different producers interleave. Each producer may
-/// send ahead only as much as the consumer's window allows. So a consumer that is not read costs
-/// bounded memory here and holds its producers back, until they cut it off. Dropping it ends all
-/// its subscriptions.
+/// Items from one producer arrive in order; items from different producers interleave. Each
+/// producer may send ahead only as much as the consumer's flow-control window allows. A consumer
+/// that is not read therefore uses bounded memory and applies backpressure to its producers, until
+/// they disconnect it as too slow. Dropping the consumer ends all its subscriptions.
 pub struct Consumer<D: Datum> {
-    cell: Arc<ConsumerCell>,
+    state: Arc<ConsumerState>,
     registry: Arc<Registry>,
     when: When,
     stats: Stats,
-    open: Option<Open>,
-    /// The subscription of the last batch, and the number that its producer would have given to the first
-    /// item that was ever taken here.
+    open: Option<CurrentBatch>,
+    /// The subscription of the last batch, and the offset from the count of items read to that
+    /// producer's sequence numbers.
     origin: (SubscriptionId, u64),
-    /// A quarter of the window, in items and bytes.
+    /// A quarter of the flow-control window, in items and bytes: the interval for granting credit.
     quarter: (u64, u64),
-    /// The span of the item that was taken last.
+    /// The tracing span of the most recently received item.
     span: Span,
     finished: bool,
     datum: PhantomData<fn() -> D>,
 }
 
 impl<D: Datum> Consumer<D> {
-    pub(crate) fn of(cell: Arc<ConsumerCell>, registry: Arc<Registry>) -> Self {
+    pub(crate) fn of(state: Arc<ConsumerState>, registry: Arc<Registry>) -> Self {
         let when =
-            When::new(Arc::clone(&cell.channels.status), SearchTrigger::of(&registry.shared));
-        let stats = cell.taken.clone();
+            When::new(Arc::clone(&state.subscriptions.status), SearchTrigger::of(&registry.shared));
+        let stats = state.taken.clone();
         let (open, origin) = (None, (SubscriptionId(0), 0));
-        let quarter = (cell.config.window_items.div_ceil(4), cell.config.window_bytes.div_ceil(4));
+        let quarter =
+            (state.config.window_items.div_ceil(4), state.config.window_bytes.div_ceil(4));
         Self {
-            cell,
+            state,
             registry,
             when,
             stats,
@@ -135,103 +136,122 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
-    pub(in crate::streams) const fn cell(&self) -> &Arc<ConsumerCell> {
-        &self.cell
+    pub(in crate::streams) const fn state(&self) -> &Arc<ConsumerState> {
+        &self.state
     }
 
-    /// Searches for peers, because the application waits for an item.
+    /// Starts the search for peers, because the application is waiting for an item.
     pub(in crate::streams) fn start_search(&self) {
         self.registry.shared.start_search();
     }
 
-    /// The stream.
+    /// Returns the id of the stream.
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {
-        &self.cell.channels.stream
+        &self.state.subscriptions.stream
     }
 
     /// The configuration of the consumer.
     #[must_use]
     pub fn config(&self) -> &ConsumerConfig {
-        &self.cell.config
+        &self.state.config
     }
 
-    /// Futures that wait for a state of the consumer.
+    /// Returns futures that wait for the consumer to reach a state, such as being subscribed.
     #[must_use]
     pub const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The events of the subscriptions (connections, gaps, restarts) from now on, or from the start
-    /// ([`with_history`](Events::with_history)). They come beside the items, not among them.
+    /// Subscribes to connection, gap and restart events from now on, or from the start with
+    /// [`with_history`](Events::with_history). Events are delivered separately from items.
     #[must_use]
     pub fn events(&self) -> Events<StreamEvent> {
-        self.cell.channels.events.subscribe()
+        self.state.subscriptions.events.subscribe()
     }
 
     /// Number of items that were missed, over all producers so far.
     #[must_use]
     pub fn missed(&self) -> u64 {
-        self.cell.channels.missed()
+        self.state.subscriptions.missed()
     }
 
-    /// How often producers were found to have started anew, in all.
+    /// Returns how many producer restarts this consumer has detected.
     #[must_use]
     pub fn restarts(&self) -> u64 {
-        self.cell.channels.restarts()
+        self.state.subscriptions.restarts()
     }
 
     /// True if the `online_when` condition is met.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.cell.channels.is_online()
+        self.state.subscriptions.is_online()
     }
 
-    /// The present subscriptions, those that are still connecting included.
+    /// Returns the current subscriptions, including those that are still connecting.
     pub fn producers(&self) -> impl Iterator<Item = ChannelInfo> + use<D> {
-        self.cell.channels.list().into_iter()
+        self.state.subscriptions.list().into_iter()
     }
 
-    /// Counts of the items that the application took; the uptime counts from the construction.
+    /// Returns the counts of items that the application has received. The uptime is measured from
+    /// the consumer's creation.
     #[must_use]
     pub const fn stats(&self) -> &Stats {
         &self.stats
     }
 
-    /// The next item; `None` once the network has shut down and everything was taken. Cancel safe.
+    /// Receives the next item from any producer, waiting until one arrives.
+    ///
+    /// Returns `None` only when the network has shut down and all received items have been read.
+    /// When producers close or disconnect, it keeps waiting for new ones. Items that cannot be
+    /// decoded are skipped and reported in [`events`](Self::events).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If the future is dropped before it resolves, for example in
+    /// `select!`, no item is lost.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) {
+    /// let mut consumer = network.streams().consume::<String>();
+    /// while let Some(line) = consumer.recv().await {
+    ///     println!("{line}");
+    /// }
+    /// # }
+    /// ```
     #[inline]
     pub fn recv(&mut self) -> impl Future<Output = Option<D>> {
         Next(self)
     }
 
-    /// The next item, as [`recv`](Self::recv) returns it. A method of its own, so that no extension
-    /// trait is needed.
+    /// An alias of [`recv`](Self::recv), so that `next()` works without importing `StreamExt`.
     #[inline]
     #[allow(clippy::should_implement_trait, reason = "`Stream` is implemented")]
     pub fn next(&mut self) -> impl Future<Output = Option<D>> {
         Next(self)
     }
 
-    /// The next item, as [`recv`](Self::recv) returns it, with its sender.
+    /// Like [`recv`](Self::recv), but also returns the item's producer and sequence number. Cancel
+    /// safe.
     pub async fn recv_from(&mut self) -> Option<(D, Sender)> {
         let item = self.recv().await?;
-        let peer = self.cell.sender(self.origin.0);
+        let peer = self.state.sender(self.origin.0);
         Some((item, Sender { peer, number: self.number() }))
     }
 
-    /// The trace of the item that was taken last, as the parent for spans of the work on it. Empty if the item was sent
-    /// outside of a sampled span.
+    /// Returns the trace context of the most recently received item, to use as the parent of the
+    /// spans that process it. It is empty if the item was sent outside of a sampled span.
     #[cfg(feature = "otel")]
     #[must_use]
     pub fn trace_context(&self) -> opentelemetry::Context {
         self.span.context()
     }
 
-    /// Records in its trace that an item was taken.
+    /// Records a receive span in the trace of the item that was just read.
     #[inline]
     fn trace(&mut self) {
         if trace::ENABLED {
-            self.span = self.cell.channels.tracer.resume(
+            self.span = self.state.subscriptions.tracer.resume(
                 Operation::Receive,
                 self.origin.0.0,
                 self.number(),
@@ -240,15 +260,16 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
-    /// The number of the item that was taken last.
+    /// Returns the sequence number of the most recently received item.
     fn number(&self) -> u64 {
         self.origin.1.wrapping_add(self.stats.datums()).wrapping_sub(1)
     }
 
-    /// The next item, if one has arrived.
+    /// Returns the next item without waiting.
     ///
     /// # Errors
-    /// [`TryRecvError`] if there is none.
+    /// Returns [`TryRecvError::Empty`] if no item is available, or [`TryRecvError::Disconnected`]
+    /// if the network has shut down and all items have been read.
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
         match self.poll_recv(None) {
             Poll::Ready(Some(item)) => Ok(item),
@@ -267,12 +288,12 @@ impl<D: Datum> Consumer<D> {
                 continue;
             };
             let Some(bytes) = open.next(&self.stats) else {
-                self.settle();
+                self.report_consumed();
                 continue;
             };
             if let Some(item) = D::decode_or_none(bytes) {
                 if open.items >= self.quarter.0 || open.bytes >= self.quarter.1 || open.is_done() {
-                    self.settle();
+                    self.report_consumed();
                 }
                 self.trace();
                 return Poll::Ready(Some(item));
@@ -284,24 +305,24 @@ impl<D: Datum> Consumer<D> {
         }
     }
 
-    /// Opens the next batch; false if there will be none.
+    /// Starts reading the next batch. Resolves to `false` if no more batches will arrive.
     #[inline(never)]
     fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
         if cx.is_some() {
             self.start_search();
         }
-        let Some(batch) = ready!(self.cell.next_batch(cx)) else {
+        let Some(batch) = ready!(self.state.next_batch(cx)) else {
             self.finished = true;
             return Poll::Ready(false);
         };
         let (subscription, data) = (batch.subscription, batch.data);
         self.origin = (subscription, batch.first.wrapping_sub(self.stats.datums()));
-        self.open = Some(Open { subscription, data, at: 0, items: 0, bytes: 0 });
+        self.open = Some(CurrentBatch { subscription, data, at: 0, items: 0, bytes: 0 });
         Poll::Ready(true)
     }
 
-    /// Skips items that do not decode: returns the next one in this batch that does, and reports
-    /// those before it.
+    /// Skips and reports items that cannot be decoded, and returns the next decodable item in this
+    /// batch.
     #[cold]
     fn skip(&mut self) -> Option<D> {
         let mut skipped = 1;
@@ -314,16 +335,17 @@ impl<D: Datum> Consumer<D> {
             }
         };
         let last = self.number() - u64::from(next.is_some());
-        self.cell.undecodable(self.origin.0, skipped, last, std::any::type_name::<D>());
-        self.cell.announce();
-        self.settle();
+        self.state.undecodable(self.origin.0, skipped, last, std::any::type_name::<D>());
+        self.state.notify_loop();
+        self.report_consumed();
         next
     }
 
-    /// Counts the items that were taken: at the end of a batch, and within it after each quarter of
-    /// the window. For slow applications the loop itself looks into the open batch.
+    /// Adds the items read to the subscription's totals, so that the producer gets new credit.
+    /// Called at the end of a batch and after each quarter of the window. For slow applications,
+    /// the event loop also reads the counts periodically.
     #[inline(never)]
-    fn settle(&mut self) {
+    fn report_consumed(&mut self) {
         let Some(open) = &mut self.open else { return };
         let (subscription, items, bytes) = (open.subscription, open.items, open.bytes);
         open.items = 0;
@@ -332,15 +354,16 @@ impl<D: Datum> Consumer<D> {
             self.open = None;
         }
         if items > 0 {
-            self.cell.channels.metrics.taken(items, bytes);
-            if self.cell.count(subscription, items, bytes) {
-                self.cell.announce();
+            self.state.subscriptions.metrics.taken(items, bytes);
+            if self.state.count(subscription, items, bytes) {
+                self.state.notify_loop();
             }
         }
     }
 }
 
-/// The future of the next item. Unlike that of an `async fn` it can be inlined, so the item is decoded where it is used.
+/// The future returned by `recv`. Unlike an `async fn` it can be inlined, so the item is decoded at
+/// the call site.
 struct Next<'a, D: Datum>(&'a mut Consumer<D>);
 
 impl<D: Datum> Future for Next<'_, D> {
@@ -370,8 +393,8 @@ impl<D: Datum> Unpin for Consumer<D> {}
 
 impl<D: Datum> Drop for Consumer<D> {
     fn drop(&mut self) {
-        self.registry.forget_consumer(&self.cell);
-        self.cell.leave();
+        self.registry.forget_consumer(&self.state);
+        self.state.leave();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Jobs that a producer gave up.
+//! Dead letters: jobs that a producer has stopped redelivering.
 
 use std::{fmt, marker::PhantomData};
 
@@ -31,7 +31,8 @@ impl<D> DeadLetter<D> {
     /// The encoded item.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
-        let (start, _) = item::locate(&self.job.data, 0).expect("the core keeps whole items");
+        let (start, _) =
+            item::locate(&self.job.data, 0).expect("the core stores only complete items");
         &self.job.data[start..]
     }
 
@@ -47,13 +48,13 @@ impl<D> DeadLetter<D> {
         self.job.deliveries
     }
 
-    /// How the last delivery ended.
+    /// Returns the reason why the last delivery failed.
     #[must_use]
     pub const fn reason(&self) -> DeadLetterReason {
         self.job.reason
     }
 
-    /// The name that the workers share. Workers with another name get the item independently.
+    /// Returns the name of the consumer group. Other groups receive the item independently.
     #[must_use]
     pub fn workers(&self) -> &str {
         &self.job.workers

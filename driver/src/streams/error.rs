@@ -6,22 +6,23 @@ use mosaik_proto::limits;
 
 use crate::datum::Datum;
 
-/// The reason why an item was not accepted. The item comes back; nothing was sent.
+/// The error returned when a producer does not accept an item. Nothing was sent, and the error
+/// contains the item.
 pub enum Error<D: Datum> {
-    /// The producer has ended: its network shut down, or this handle was closed.
+    /// The producer is closed: its network has shut down, or this handle was closed.
     Closed(Option<D>),
     /// The buffer is full. Try again, or use [`Producer::send`](crate::streams::producer::Producer::send), which waits.
     Full(D),
     /// The producer is offline: its `online_when` condition is not met. Try again later.
     Offline(D),
-    /// The item has no encoding that consumers could read.
+    /// The item could not be encoded, or its encoding cannot be decoded.
     Encoding(D, D::EncodeError),
-    /// The item has this many bytes, above [`limits::ITEM_BYTES`].
+    /// The encoded item has this many bytes, which exceeds [`limits::ITEM_BYTES`].
     TooLarge(D, usize),
 }
 
 impl<D: Datum> Error<D> {
-    /// The item, if there is one.
+    /// Returns the item that was not sent, if there is one.
     pub fn into_inner(self) -> Option<D> {
         match self {
             Self::Closed(item) => item,
@@ -36,14 +37,21 @@ impl<D: Datum> Error<D> {
 impl<D: Datum> fmt::Display for Error<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Closed(_) => f.write_str("the producer has ended"),
+            Self::Closed(_) => f.write_str("the producer is closed"),
             Self::Full(_) => f.write_str("the producer's buffer is full; try again"),
-            Self::Offline(_) => f.write_str("the producer is offline; try again when it is online"),
+            Self::Offline(_) => f.write_str(
+                "the producer is offline because its `online_when` condition is not met; retry \
+             later, or use `send`, which waits",
+            ),
             Self::Encoding(_, error) => {
-                write!(f, "the datum could not be encoded: {error}{}", D::ADVICE)
+                write!(f, "the item could not be encoded: {error}{}", D::ADVICE)
             }
             Self::TooLarge(_, bytes) => {
-                write!(f, "the datum has {bytes} bytes, above the limit of {}", limits::ITEM_BYTES)
+                write!(
+                    f,
+                    "the item's size of {bytes} bytes exceeds the limit of {} bytes",
+                    limits::ITEM_BYTES
+                )
             }
         }
     }

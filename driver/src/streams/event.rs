@@ -1,4 +1,4 @@
-//! Events of producers and consumers, which come beside the items.
+//! Subscription events of producers and consumers, which are delivered separately from items.
 
 use mosaik_proto::{
     PeerId,
@@ -9,71 +9,73 @@ use mosaik_proto::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamEvent {
-    /// Items can flow to or from this peer.
+    /// A subscription with this peer was established.
     Connected {
-        /// The peer at the other end.
+        /// The remote peer.
         peer: PeerId,
-        /// The number of the first item to come, within the producer's incarnation. With
-        /// [`Replay`](mosaik_proto::streams::Replay) it shows how far back the producer went.
+        /// The sequence number of the first item that will be delivered, counted since the producer
+        /// started. With [`Replay`](mosaik_proto::streams::Replay), it shows where the replay
+        /// begins.
         first: u64,
     },
-    /// No more items flow, for now or for good.
+    /// The subscription was disconnected, temporarily or permanently.
     Disconnected {
-        /// The peer at the other end.
+        /// The remote peer.
         peer: PeerId,
-        /// The reason.
+        /// Why the subscription was disconnected.
         reason: EndReason,
     },
-    /// This producer refused us, or did not answer; it is tried again later. The event comes when a
-    /// producer is given up for the moment, not for each further try.
+    /// A producer refused the subscription or did not respond, and is retried later. The event is
+    /// not repeated for each retry.
     Refused {
-        /// The producer.
+        /// The producer that refused the subscription.
         peer: PeerId,
-        /// The reason.
+        /// Why the subscription was refused.
         reason: EndReason,
     },
-    /// Items of this producer, or for this consumer, were missed: they had left the producer's tail
-    /// before they could be sent. Numbered within the producer's incarnation.
+    /// Items were missed, because they were evicted from the producer's replay buffer before they
+    /// could be sent. Sequence numbers count from the producer's start.
     Gap {
-        /// The peer at the other end.
+        /// The remote peer.
         peer: PeerId,
         /// The first item that is missing.
         first: u64,
         /// The last item that is missing.
         last: u64,
     },
-    /// The application of the consumer could not decode items: it has another version of the type than the
-    /// producer's program, or the type has no encoding that can be read back.
+    /// The consumer could not decode items: it uses a different version of the type than the
+    /// producer, or the type cannot decode its own encoding.
     Undecodable {
-        /// The peer at the other end.
+        /// The remote peer.
         peer: PeerId,
         /// Number of items since the last such event.
         items: u64,
-        /// The last of these items, numbered within the producer's incarnation.
+        /// The sequence number of the last undecodable item, counted since the producer started.
         last: u64,
     },
-    /// Our producer has ended, and all workers of a [shared](super::consumer::Builder::shared) stream went before they had
-    /// confirmed its last items.
+    /// The producer closed, and all workers of a [shared](super::consumer::Builder::shared) stream
+    /// left before confirming its last items.
     Undone {
-        /// The number of items that nobody confirmed.
+        /// The number of unconfirmed items.
         items: u64,
     },
     /// Our worker did not confirm a job within its [ack timeout](super::worker::Builder::with_ack_timeout). The job was
     /// returned to the producer.
     AckTimeout {
-        /// The producer.
+        /// The producer of the job.
         peer: PeerId,
-        /// The number of the job within the producer's incarnation.
+        /// The job's sequence number, counted since the producer started.
         number: u64,
     },
-    /// Our producer gave up a job at its [delivery limit](super::producer::Builder::with_max_deliveries).
+    /// This producer dead-lettered a job that reached the [delivery
+    /// limit](super::producer::Builder::with_max_deliveries).
     DeadLetter {
-        /// The number of the job within the producer's incarnation.
+        /// The job's sequence number, counted since the producer started.
         number: u64,
-        /// How its last delivery ended.
+        /// The reason why the job's last delivery failed.
         reason: DeadLetterReason,
     },
-    /// This producer started anew: its numbering began again, and items that the old one had not
-    /// sent are lost.
+    /// This producer restarted. Its sequence numbers start again, and items that it had not sent
+    /// are lost.
     Restarted(PeerId),
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::datum::Datum;
 
-/// A stream of one datum type, with an id of its own or that of the type.
+/// Defines a stream by its item type, and optionally an explicit id.
 pub struct StreamDef<D> {
     /// The id, or `None` for [`Datum::derived_stream_id`].
     pub stream_id: Option<StreamId>,
@@ -22,13 +22,13 @@ pub struct StreamDef<D> {
 }
 
 impl<D> StreamDef<D> {
-    /// The stream that the type names itself.
+    /// Defines a stream whose id is derived from the item type.
     #[must_use]
     pub const fn new() -> Self {
         Self { stream_id: None, datum: PhantomData }
     }
 
-    /// The stream with this id.
+    /// Defines a stream with an explicit id.
     #[must_use]
     pub const fn with_stream_id(id: StreamId) -> Self {
         Self { stream_id: Some(id), datum: PhantomData }
@@ -62,11 +62,11 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// The producer of the stream that `D` names itself, with the defaults; a handle of the
-    /// existing one if there is one already.
+    /// Returns a producer with default settings for the stream of item type `D`, or a handle of the
+    /// existing one.
     ///
     /// # Panics
-    /// If this node produces the same stream id with another datum type.
+    /// If this node already produces the same stream id with a different item type.
     #[must_use]
     pub fn produce<D: Datum>(&self) -> Producer<D> {
         match self.producer::<D>().build() {
@@ -85,8 +85,8 @@ impl Streams {
         ProducerBuilder::new(&self.registry, id)
     }
 
-    /// A consumer of the stream that `D` names itself, with the defaults. It gets the items of
-    /// other nodes; [`with_own`](ConsumerBuilder::with_own) adds those of this node.
+    /// Returns a consumer with default settings for the stream of item type `D`. It receives items
+    /// from other nodes; [`with_own`](ConsumerBuilder::with_own) adds those of this node.
     #[must_use]
     pub fn consume<D: Datum>(&self) -> Consumer<D> {
         self.consumer::<D>().build()

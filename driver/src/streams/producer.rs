@@ -1,9 +1,9 @@
-//! Producers of streams.
+//! [`Producer`], the sending side of a stream.
 
 pub(crate) mod builder;
-pub(crate) mod cell;
-mod sending;
-mod turns;
+mod send_future;
+pub(crate) mod shared_state;
+mod waiter_queue;
 
 use std::{
     fmt,
@@ -18,19 +18,19 @@ use futures_util::Sink;
 use mosaik_proto::ids::StreamId;
 
 use self::{
-    cell::{ProducerCell, Refusal, error},
-    sending::Sending,
-    turns::Line,
+    send_future::SendFuture,
+    shared_state::{ProducerState, Refusal, error},
+    waiter_queue::HandleWaiters,
 };
 use super::{
     registry::Registry,
     subscriptions::{ChannelInfo, StreamEvent},
-    when::When,
+    wait_conditions::When,
 };
 use crate::{
     datum::Datum,
     shared::SearchTrigger,
-    sync::{broadcast::Events, lane::Refused},
+    sync::{broadcast::Events, send_queue::Refused},
 };
 
 pub use mosaik_proto::streams::ProducerConfig;
@@ -40,114 +40,132 @@ pub use super::error::Error;
 
 /// Sends the items of one stream to all its consumers.
 ///
-/// Clones send into the same stream. When the last one is dropped, accepted items are still sent,
-/// the stream is no longer advertised and its consumers are told.
+/// Clones send to the same stream. When the last clone is dropped, accepted items are still
+/// delivered, the stream is no longer advertised, and its consumers are notified.
 pub struct Producer<D: Datum> {
-    cell: Arc<ProducerCell>,
+    state: Arc<ProducerState>,
     registry: Arc<Registry>,
     when: When,
-    /// Listeners of a sink that waits in `poll_ready`: for room, or for online.
+    /// The listeners that `poll_ready` waits on: for room in the send queue, and for being online.
     parked: Option<EventListener>,
     parked_online: Option<EventListener>,
-    /// True if a place in the lane is held for the next `start_send`.
+    /// True if a slot in the send queue is reserved for the next `start_send`.
     reserved: bool,
     closed: bool,
-    line: Line,
+    handle_waiters: HandleWaiters,
     datum: PhantomData<fn(D) -> D>,
 }
 
 impl<D: Datum> Producer<D> {
-    /// A handle of a cell that was [adopted](ProducerCell::adopt).
-    pub(crate) fn of(cell: Arc<ProducerCell>, registry: Arc<Registry>) -> Self {
+    /// Creates a handle that [`try_add_handle`](ProducerState::try_add_handle) has already counted.
+    pub(crate) fn of(state: Arc<ProducerState>, registry: Arc<Registry>) -> Self {
         let when =
-            When::new(Arc::clone(&cell.channels.status), SearchTrigger::of(&registry.shared));
+            When::new(Arc::clone(&state.subscriptions.status), SearchTrigger::of(&registry.shared));
         Self {
-            cell,
+            state,
             registry,
             when,
             parked: None,
             parked_online: None,
             reserved: false,
             closed: false,
-            line: Line::default(),
+            handle_waiters: HandleWaiters::default(),
             datum: PhantomData,
         }
     }
 
-    /// The stream.
+    /// Returns the id of the stream.
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {
-        &self.cell.channels.stream
+        &self.state.subscriptions.stream
     }
 
     /// The configuration of the producer.
     #[must_use]
     pub fn config(&self) -> &ProducerConfig {
-        &self.cell.config
+        &self.state.config
     }
 
-    /// Futures that wait for a state of the producer.
+    /// Returns futures that wait for the producer to reach a state, such as being online.
     #[must_use]
     pub const fn when(&self) -> &When {
         &self.when
     }
 
-    /// The events of the subscriptions (connections, gaps, restarts) from now on, or from the start
-    /// ([`with_history`](Events::with_history)). They come beside the items, not among them.
+    /// Subscribes to connection, gap and restart events from now on, or from the start with
+    /// [`with_history`](Events::with_history). Events are delivered separately from items.
     #[must_use]
     pub fn events(&self) -> Events<StreamEvent> {
-        self.cell.channels.events.subscribe()
+        self.state.subscriptions.events.subscribe()
     }
 
     /// Number of items that were missed, over all consumers so far.
     #[must_use]
     pub fn missed(&self) -> u64 {
-        self.cell.channels.missed()
+        self.state.subscriptions.missed()
     }
 
     /// True if items are accepted: the `online_when` condition is met.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.cell.channels.is_online()
+        self.state.subscriptions.is_online()
     }
 
-    /// The present subscriptions.
+    /// Returns the current subscriptions, one per consumer.
     pub fn consumers(&self) -> impl Iterator<Item = ChannelInfo> + use<D> {
-        self.cell.channels.list().into_iter()
+        self.state.subscriptions.list().into_iter()
     }
 
-    /// Sends an item: waits until the producer is online and has room. `Ok` means that it is
-    /// accepted, and will be delivered to every consumer that is connected and keeps up.
-    /// Cancel safe: an item is accepted or still in the future.
+    /// Sends an item, waiting until the producer is online and its send queue has room.
     ///
-    /// Concurrent sends through one handle are accepted in the order in which they were first polled. A waiting send that
-    /// is no longer polled holds later ones for a few seconds, and is then passed. Tasks that need no common order are
-    /// faster with a clone each.
+    /// By default a producer is online while it has at least one consumer. `Ok` means that the item
+    /// is accepted: it is queued for every connected consumer that keeps up. Use
+    /// [`flush`](Self::flush) to wait until it has arrived.
+    ///
+    /// Concurrent sends through one handle are accepted in the order in which they were first
+    /// polled. A waiting send that is no longer polled blocks later ones for a few seconds and is
+    /// then skipped. Tasks that need no common order are faster with one clone each.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped before it resolves, the item is dropped and is guaranteed not to
+    /// have been sent.
     ///
     /// # Errors
-    /// [`Error::Closed`], [`Error::Encoding`], [`Error::TooLarge`]; each gives the item back.
+    /// Returns [`Error::Closed`] if this handle is closed or the node is shutting down, and
+    /// [`Error::Encoding`] or [`Error::TooLarge`] if the item cannot be sent. Each error contains
+    /// the item.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let producer = network.streams().produce::<String>();
+    /// producer.send("hello".to_owned()).await?; // Waits for the first consumer.
+    /// producer.flush().await?; // Waits until the consumers have received it.
+    /// # Ok(())
+    /// # }
+    /// ```
     #[inline]
     pub fn send(&self, item: D) -> impl Future<Output = Result<(), Error<D>>> {
-        Sending::new(self, item, Self::send_later)
+        SendFuture::new(self, item, Self::send_slow)
     }
 
-    /// Sends an item that was refused, if waiting helps.
-    async fn send_later(&self, item: D, refusal: Refusal<D>) -> Result<(), Error<D>> {
+    /// The slow path of `send`: waits and retries if the item was refused for a temporary reason.
+    async fn send_slow(&self, item: D, refusal: Refusal<D>) -> Result<(), Error<D>> {
         let mut item = match error(item, refusal) {
             Error::Full(back) => back,
-            Error::Offline(back) => self.cell.check(back)?,
+            Error::Offline(back) => self.state.check(back)?,
             error => return Err(error),
         };
         if self.closed {
             return Err(Error::Closed(Some(item)));
         }
-        let turn = self.cell.turns.join(&self.line);
-        let _waits = self.cell.waits.begin(|| self.cell.announce());
+        let turn = self.state.waiters.join(&self.handle_waiters);
+        let _waits = self.state.blocked_senders.begin(|| self.state.notify_loop());
         let (mut room, mut online) = (None, None);
         loop {
             let ready = std::future::poll_fn(|cx| {
                 std::task::ready!(turn.poll(cx));
-                self.poll_room(&mut room, &mut online, false, cx)
+                self.poll_capacity(&mut room, &mut online, false, cx)
             })
             .await;
             if !ready {
@@ -161,35 +179,42 @@ impl<D: Datum> Producer<D> {
         }
     }
 
-    /// Waits until every consumer has all items accepted so far, by any handle of this producer.
-    /// Bound it with a timeout of your own; cancel safe.
+    /// Waits until every consumer has received all items accepted so far, through any clone of this
+    /// producer. It has no timeout of its own.
     ///
-    /// "Has" means that the item is in the memory of the consumer's process, where its application
-    /// gets it whatever happens to this one: a program may end right behind it. Only the
-    /// application can tell what it has done with an item, by a stream in the other direction or a
-    /// group's command. Consumers are those of the moment. One that leaves or is cut off meanwhile
-    /// is not waited for, and [`events`](Self::events) reports what it missed; one that loses the
-    /// link has ten seconds to come back. Of a node of the first release it is only known that
-    /// everything was sent; [`Network::shutdown`](crate::Network::shutdown) makes sure there too.
+    /// A received item is in the memory of the consumer's process, so this program can exit without
+    /// losing it. It may not have been processed yet: to learn that, use a stream in the other
+    /// direction or a group command.
     ///
-    /// This method takes the place of `flush` in [`SinkExt`](futures_util::SinkExt), which is ready
-    /// at once.
+    /// Only current consumers count. One that leaves or is disconnected as too slow is no longer
+    /// waited for, and [`events`](Self::events) reports what it missed. One that loses its
+    /// connection has ten seconds to reconnect. Nodes of the first release do not acknowledge
+    /// items, so for them this only waits until everything is sent;
+    /// [`Network::shutdown`](crate::Network::shutdown) confirms delivery to them too.
+    ///
+    /// This method shadows `flush` of [`SinkExt`](futures_util::SinkExt), which resolves
+    /// immediately.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. Dropping the future does not affect delivery.
     ///
     /// # Errors
-    /// [`Error::Closed`] if the node ended before, also if it ended with jobs that no worker had confirmed.
+    /// Returns [`Error::Closed`] if the node shuts down first, including with jobs that no worker
+    /// has confirmed.
     pub async fn flush(&self) -> Result<(), Error<D>> {
-        let upto = self.cell.accepted();
-        if self.cell.receipts.expect(upto) {
-            self.cell.announce();
+        let upto = self.state.accepted();
+        if self.state.receipts.expect(upto) {
+            self.state.notify_loop();
         }
-        let arrived = self.cell.receipts.until(upto).await;
+        let arrived = self.state.receipts.until(upto).await;
         if arrived { Ok(()) } else { Err(Error::Closed(None)) }
     }
 
-    /// Sends an item if that is possible at once.
+    /// Sends an item without waiting.
     ///
     /// # Errors
-    /// [`Error`] names the reason, and gives the item back.
+    /// Returns [`Error::Full`] or [`Error::Offline`] where [`send`](Self::send) would wait, and
+    /// otherwise fails as `send` does. Each error contains the item.
     #[inline]
     pub fn try_send(&self, item: D) -> Result<(), Error<D>> {
         self.push(item, false)
@@ -203,32 +228,33 @@ impl<D: Datum> Producer<D> {
     fn offer(&self, item: &D, reserved: bool) -> Result<(), Refusal<D>> {
         if self.closed {
             if reserved {
-                self.cell.lane.release();
+                self.state.queue.release();
             }
             return Err(Refused::Ended);
         }
-        if self.cell.push(item, reserved)? {
-            self.cell.announce();
+        if self.state.push(item, reserved)? {
+            self.state.notify_loop();
         }
         Ok(())
     }
 
-    /// Ready with `true` when the lane has room for an item, with `false` at the end.
-    fn poll_room(
+    /// Resolves to `true` when the producer is online and its send queue has room, or to `false`
+    /// once it is closed.
+    fn poll_capacity(
         &self,
         room: &mut Option<EventListener>,
         online: &mut Option<EventListener>,
         reserve: bool,
         cx: &mut Context<'_>,
     ) -> Poll<bool> {
-        let status = &self.cell.channels.status;
+        let status = &self.state.subscriptions.status;
         let closed = self.closed;
         let alive = status.poll_until(online, cx, |status| {
             let closed = status.closed || status.closing || closed;
             (status.online || closed).then_some(!closed)
         });
         match alive {
-            Poll::Ready(true) => self.cell.lane.poll_room(room, reserve, cx),
+            Poll::Ready(true) => self.state.queue.poll_capacity(room, reserve, cx),
             Poll::Ready(false) => alive,
             Poll::Pending => {
                 self.registry.shared.start_search();
@@ -240,19 +266,19 @@ impl<D: Datum> Producer<D> {
 
 impl<D: Datum> Clone for Producer<D> {
     fn clone(&self) -> Self {
-        self.cell.lane.join();
-        Self::of(Arc::clone(&self.cell), Arc::clone(&self.registry))
+        self.state.queue.join();
+        Self::of(Arc::clone(&self.state), Arc::clone(&self.registry))
     }
 }
 
 impl<D: Datum> Drop for Producer<D> {
     fn drop(&mut self) {
         if self.reserved {
-            self.cell.lane.release();
+            self.state.queue.release();
         }
-        if self.cell.lane.leave() {
-            self.registry.forget_producer(&self.cell);
-            self.cell.announce();
+        if self.state.queue.leave() {
+            self.registry.forget_producer(&self.state);
+            self.state.notify_loop();
         }
     }
 }
@@ -268,8 +294,8 @@ impl<D: Datum> fmt::Debug for Producer<D> {
 
 impl<D: Datum> Unpin for Producer<D> {}
 
-/// `poll_flush` is ready at once, because accepted items are sent without being asked for.
-/// `poll_close` closes this handle only.
+/// `poll_flush` is always ready, because accepted items are sent without an explicit flush.
+/// `poll_close` closes only this handle.
 impl<D: Datum> Sink<D> for Producer<D> {
     type Error = Error<D>;
 
@@ -278,7 +304,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
             return Poll::Ready(Ok(()));
         }
         let (mut room, mut online) = (self.parked.take(), self.parked_online.take());
-        let poll = self.poll_room(&mut room, &mut online, true, cx);
+        let poll = self.poll_capacity(&mut room, &mut online, true, cx);
         self.parked = room;
         self.parked_online = online;
         self.reserved = poll == Poll::Ready(true);
@@ -297,7 +323,7 @@ impl<D: Datum> Sink<D> for Producer<D> {
     fn poll_close(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<(), Error<D>>> {
         self.closed = true;
         if std::mem::take(&mut self.reserved) {
-            self.cell.lane.release();
+            self.state.queue.release();
         }
         Poll::Ready(Ok(()))
     }

@@ -1,4 +1,4 @@
-//! The producers and consumers of a node.
+//! The registry of a node's producers and consumers, shared with the event loop.
 
 mod inspect;
 
@@ -19,33 +19,33 @@ use mosaik_proto::{
 };
 
 use super::{
-    consumer::cell::ConsumerCell, producer::cell::ProducerCell, subscriptions::Channels,
-    tray::WorkerConfig, undelivered::Sinks,
+    consumer::shared_state::ConsumerState, job_queue::WorkerConfig,
+    producer::shared_state::ProducerState, subscriptions::Subscriptions, undelivered::Sinks,
 };
 use crate::{
     datum::{Datum, type_of},
-    shared::{Life, Shared},
-    sync::cell::lock,
-    zones::Part,
+    shared::{Lifecycle, Shared, zones::ZoneResource},
+    sync::watch::lock,
 };
 
 /// The open producers and consumers of a node.
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
-    producers: Mutex<BTreeMap<StreamId, Arc<ProducerCell>>>,
-    consumers: Mutex<BTreeMap<ConsumerId, Weak<ConsumerCell>>>,
+    producers: Mutex<BTreeMap<StreamId, Arc<ProducerState>>>,
+    consumers: Mutex<BTreeMap<ConsumerId, Weak<ConsumerState>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
-    /// The datum types of producers and consumers outside of zones, by the numbers of their ids, for reports.
+    /// The item type names for inspection reports, by producer or consumer id. Streams in zones are
+    /// omitted.
     types: Mutex<BTreeMap<u64, &'static str>>,
     last: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Opened {
-    producers: BTreeMap<ProducerId, Arc<ProducerCell>>,
-    consumers: BTreeMap<ConsumerId, Arc<ConsumerCell>>,
+    producers: BTreeMap<ProducerId, Arc<ProducerState>>,
+    consumers: BTreeMap<ConsumerId, Arc<ConsumerState>>,
 }
 
 impl Registry {
@@ -60,60 +60,62 @@ impl Registry {
         }
     }
 
-    /// Takes a producer that the loop sees for the first time.
-    pub(crate) fn meet_producer(&self, id: ProducerId) -> Option<Arc<ProducerCell>> {
+    /// Takes a newly opened producer, which the event loop tracks from then on.
+    pub(crate) fn take_new_producer(&self, id: ProducerId) -> Option<Arc<ProducerState>> {
         lock(&self.opened).producers.remove(&id)
     }
 
-    /// Takes a consumer that the loop sees for the first time.
-    pub(crate) fn meet_consumer(&self, id: ConsumerId) -> Option<Arc<ConsumerCell>> {
+    /// Takes a newly opened consumer, which the event loop tracks from then on.
+    pub(crate) fn take_new_consumer(&self, id: ConsumerId) -> Option<Arc<ConsumerState>> {
         lock(&self.opened).consumers.remove(&id)
     }
 
-    /// The producer of a stream, with one more handle; true if it is new.
+    /// Returns the producer of a stream, creating it if needed, and whether it was created. Counts
+    /// one more handle.
     pub(super) fn producer<D: Datum>(
         &self,
-        config: ProducerConfig,
+        (config, fixed_replay): (ProducerConfig, bool),
         buffer: usize,
         sinks: Sinks,
         zone: Option<&Zone>,
-    ) -> (Arc<ProducerCell>, bool) {
+    ) -> (Arc<ProducerState>, bool) {
         let shared = &self.shared;
         let mut producers = lock(&self.producers);
         let datum = TypeId::of::<D>();
-        if let Some(cell) = producers.get(&config.stream) {
+        if let Some(state) = producers.get(&config.stream) {
             assert!(
-                cell.datum == datum,
-                "this node produces the stream {} with another datum type",
+                state.datum == datum,
+                "this node already produces the stream {} with a different item type",
                 config.stream
             );
-            if cell.adopt() {
-                return (Arc::clone(cell), false);
+            if state.try_add_handle() {
+                return (Arc::clone(state), false);
             }
         }
         assert!(producers.len() < limits::STREAMS, "too many producers on one node");
         let stream = config.stream;
         let metrics = shared.metrics.stream(&stream, true);
-        let channels = Channels::new(stream, shared.me, true, shared.clock.clone(), metrics);
+        let subscriptions =
+            Subscriptions::new(stream, shared.me, true, shared.clock.clone(), metrics);
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
-        let cell = ProducerCell::new(id, datum, config, buffer, channels, sinks, inbox);
-        let cell = Arc::new(cell);
-        let this: Weak<ProducerCell> = Arc::downgrade(&cell);
-        cell.channels.begin(this, &cell.config.online_when);
-        cell.adopt();
-        producers.insert(stream, Arc::clone(&cell));
-        if shared.life.read(|life| *life != Life::Running) {
-            cell.end();
+        let state = ProducerState::new(id, datum, config, buffer, subscriptions, sinks, inbox);
+        let state = Arc::new(state.with_fixed_replay(fixed_replay));
+        let this: Weak<ProducerState> = Arc::downgrade(&state);
+        state.subscriptions.begin(this, &state.config.online_when);
+        state.try_add_handle();
+        producers.insert(stream, Arc::clone(&state));
+        if shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {
+            state.end();
         } else {
             shared.metrics.streams.producers.increment(1.0);
-            lock(&self.opened).producers.insert(id, Arc::clone(&cell));
-            cell.announce();
+            lock(&self.opened).producers.insert(id, Arc::clone(&state));
+            state.notify_loop();
             let mark = type_of::<D>(&stream).map(|of| of.mark);
             let listed = match zone {
                 Some(zone) => {
-                    shared.enter_zone(zone, Part::Stream(stream));
+                    shared.enter_zone(zone, ZoneResource::Stream(stream));
                     Ok(())
                 }
                 None => shared.list_stream(stream, mark),
@@ -122,32 +124,32 @@ impl Registry {
                 // No consumer would ever find the stream, so its sender gets an error at once.
                 tracing::error!(
                     stream = %stream,
-                    "this node produces too many streams for its entry ({error}); the producer is closed"
+                    "closed the producer: this node cannot advertise any more streams ({error})"
                 );
-                cell.end();
-                cell.announce();
+                state.end();
+                state.notify_loop();
             }
         }
-        (cell, true)
+        (state, true)
     }
 
-    /// The producers that have handles.
-    pub(crate) fn open_producers(&self) -> Vec<Arc<ProducerCell>> {
+    /// Returns the producers for which the application still holds a handle.
+    pub(crate) fn open_producers(&self) -> Vec<Arc<ProducerState>> {
         lock(&self.producers).values().cloned().collect()
     }
 
     /// Forgets a producer whose last handle is gone: the stream is not advertised any more.
-    pub(crate) fn forget_producer(&self, cell: &Arc<ProducerCell>) {
+    pub(crate) fn forget_producer(&self, state: &Arc<ProducerState>) {
         let mut producers = lock(&self.producers);
-        let stream = cell.channels.stream;
-        if cell.has_ended() {
-            lock(&self.types).remove(&cell.id.0);
+        let stream = state.subscriptions.stream;
+        if state.has_ended() {
+            lock(&self.types).remove(&state.id.0);
         }
-        let ours = producers.get(&stream).is_some_and(|known| Arc::ptr_eq(known, cell));
-        if ours && cell.has_ended() {
+        let ours = producers.get(&stream).is_some_and(|known| Arc::ptr_eq(known, state));
+        if ours && state.has_ended() {
             producers.remove(&stream);
             self.shared.metrics.streams.producers.decrement(1.0);
-            if !self.shared.leave_zone(&Part::Stream(stream)) {
+            if !self.shared.leave_zone(&ZoneResource::Stream(stream)) {
                 self.shared.unlist_stream(&stream);
             }
         }
@@ -155,54 +157,57 @@ impl Registry {
 
     pub(super) fn consumer<D: Datum>(
         &self,
-        config: ConsumerConfig,
+        (config, fixed_window): (ConsumerConfig, bool),
         of: Option<StreamType>,
         own: bool,
         worker: Option<WorkerConfig>,
         zone: Option<&Zone>,
-    ) -> Arc<ConsumerCell> {
+    ) -> Arc<ConsumerState> {
         let shared = &self.shared;
         let metrics = shared.metrics.stream(&config.stream, false);
         metrics.consumers_active.increment(1.0);
         let clock = shared.clock.clone();
-        let channels = Channels::new(config.stream, shared.me, false, clock, metrics);
+        let subscriptions = Subscriptions::new(config.stream, shared.me, false, clock, metrics);
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(zone.is_none().then(|| (id.0, type_name::<D>())));
         let inbox = Arc::clone(&shared.inbox);
-        let cell =
-            Arc::new(ConsumerCell::new(id, config, of, own, channels, inbox).sharing(worker));
-        let this: Weak<ConsumerCell> = Arc::downgrade(&cell);
-        cell.channels.begin(this, &cell.config.online_when);
+        let state = Arc::new(
+            ConsumerState::new(id, config, of, own, subscriptions, inbox)
+                .with_worker(worker)
+                .with_fixed_window(fixed_window),
+        );
+        let this: Weak<ConsumerState> = Arc::downgrade(&state);
+        state.subscriptions.begin(this, &state.config.online_when);
         {
             let mut consumers = lock(&self.consumers);
             assert!(consumers.len() < limits::STREAMS, "too many consumers on one node");
-            consumers.insert(id, Arc::downgrade(&cell));
+            consumers.insert(id, Arc::downgrade(&state));
         }
-        if shared.life.read(|life| *life == Life::Stopped) {
-            cell.end();
+        if shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Stopped) {
+            state.end();
         } else {
-            lock(&self.opened).consumers.insert(id, Arc::clone(&cell));
+            lock(&self.opened).consumers.insert(id, Arc::clone(&state));
             if let Some(zone) = zone {
-                shared.enter_zone(zone, Part::Consumer(id));
+                shared.enter_zone(zone, ZoneResource::Consumer(id));
             }
-            cell.announce();
+            state.notify_loop();
         }
-        cell
+        state
     }
 
     /// Forgets a consumer whose handle is gone.
-    pub(crate) fn forget_consumer(&self, cell: &ConsumerCell) {
-        lock(&self.consumers).remove(&cell.id);
-        lock(&self.types).remove(&cell.id.0);
-        self.shared.leave_zone(&Part::Consumer(cell.id));
-        cell.channels.metrics.consumers_active.decrement(1.0);
+    pub(crate) fn forget_consumer(&self, state: &ConsumerState) {
+        lock(&self.consumers).remove(&state.id);
+        lock(&self.types).remove(&state.id.0);
+        self.shared.leave_zone(&ZoneResource::Consumer(state.id));
+        state.subscriptions.metrics.consumers_active.decrement(1.0);
     }
 
     /// Ends all producers and consumers with their node, so that every handle resolves.
     pub(crate) fn end(&self) {
         // The lock is not held, because this calls functions of the application.
-        self.open_producers().iter().for_each(|cell| cell.end());
+        self.open_producers().iter().for_each(|state| state.end());
         let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
-        consumers.iter().for_each(|cell| cell.end());
+        consumers.iter().for_each(|state| state.end());
     }
 }

@@ -1,6 +1,6 @@
 //! The subscriptions of a producer or consumer, as its handles see them.
 
-mod missed;
+mod loss_reports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,21 +21,21 @@ use mosaik_proto::{
 };
 
 use crate::{
-    clock::Clock,
-    metrics::StreamMetrics,
+    runtime::clock::Clock,
     sync::{
         broadcast::Broadcast,
-        cell::{Watched, lock},
+        watch::{Watched, lock},
     },
-    trace::Tracer,
+    telemetry::{metrics::StreamMetrics, trace::Tracer},
 };
 
 pub use super::event::StreamEvent;
 
-/// Events that are kept for slow receivers.
+/// The number of subscription events that are buffered for slow receivers.
 const EVENTS: usize = 256;
 
-/// Counts of the datums and bytes that went through, and the time since the connection.
+/// The numbers of items and bytes that were transferred, and the time since the connection was
+/// made.
 #[derive(Clone)]
 pub struct Stats {
     counters: Arc<Counters>,
@@ -65,23 +65,22 @@ pub struct Lag {
 }
 
 impl Lag {
-    /// The lag of `done` behind `all`; zero if `done` was read later and is ahead.
+    /// Returns how far `done` is behind `all`, or zero if `done` was read later and is ahead.
     pub(crate) const fn between(done: (u64, u64), all: (u64, u64)) -> Self {
         Self { items: all.0.saturating_sub(done.0), bytes: all.1.saturating_sub(done.1) }
     }
 }
 
-/// A producer or consumer that can tell how far a subscription is behind. Called only when an
-/// application reads it.
-pub(crate) trait Lagging: fmt::Debug + Send + Sync {
+/// A producer or consumer that computes the lag of its subscriptions on demand.
+pub(crate) trait LagSource: fmt::Debug + Send + Sync {
     fn lag(&self, subscription: SubscriptionId, stats: &Stats) -> Lag;
 }
 
-/// The lag of a subscription whose producer or consumer is not known yet, or gone: none.
+/// A placeholder that reports zero lag when the producer or consumer is not available.
 #[derive(Debug)]
-pub(crate) struct Nowhere;
+pub(crate) struct NoLag;
 
-impl Lagging for Nowhere {
+impl LagSource for NoLag {
     fn lag(&self, _: SubscriptionId, _: &Stats) -> Lag {
         Lag::default()
     }
@@ -101,7 +100,7 @@ impl Stats {
         Self { counters: Arc::new(counters), clock }
     }
 
-    /// Number of datums so far.
+    /// Returns the number of items transferred so far.
     #[must_use]
     #[inline]
     pub fn datums(&self) -> u64 {
@@ -115,14 +114,13 @@ impl Stats {
         self.counters.bytes.load(Ordering::Relaxed)
     }
 
-    /// Number of datums that were missed: they had left the producer's tail before they could be
-    /// sent.
+    /// The number of items that were evicted from the replay buffer before they could be sent.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.counters.gaps.load(Ordering::Relaxed)
     }
 
-    /// Time since the connection, `None` while there is none.
+    /// Returns the time since the connection was made, or `None` while disconnected.
     #[must_use]
     pub fn uptime(&self) -> Option<Duration> {
         self.counters.since.map(|since| self.clock.mono().since(since))
@@ -147,17 +145,17 @@ impl Stats {
         (next.load(Ordering::Relaxed), before.load(Ordering::Relaxed))
     }
 
-    fn proceed(&self, next: u64, before: u64) {
+    fn set_position(&self, next: u64, before: u64) {
         self.counters.next.store(next, Ordering::Relaxed);
         self.counters.before.store(before, Ordering::Relaxed);
     }
 
-    /// The same counters with another start.
+    /// Returns a copy of the counters with a new connection time.
     fn restarted(&self, since: Option<Instant>) -> Self {
         let fresh = Self::new(since, self.clock.clone());
         fresh.set(self.datums(), self.bytes());
         let (next, before) = self.position();
-        fresh.proceed(next, before);
+        fresh.set_position(next, before);
         fresh.counters.gaps.store(self.missed(), Ordering::Relaxed);
         fresh
     }
@@ -179,7 +177,7 @@ impl fmt::Debug for Stats {
     }
 }
 
-/// A size in decimal units, as people write it.
+/// Formats a number of bytes in decimal units, such as `1.50 MB`.
 struct DecimalSize(u64);
 
 impl fmt::Display for DecimalSize {
@@ -195,15 +193,15 @@ impl fmt::Display for DecimalSize {
     }
 }
 
-/// The state of one subscription, from its first listing to its end.
+/// The connection state and end reason of a subscription, shared by all its `ChannelInfo` values.
 #[derive(Debug, Default)]
-struct Listing {
+struct LiveState {
     connected: AtomicBool,
     ended: OnceLock<EndReason>,
 }
 
-/// One subscription between a producer and a consumer, as one of its ends knows it. The other end
-/// and the first item are as of the call that returned this value; state, counts and end are live.
+/// A subscription between a producer and a consumer, as seen from this node. The peer and the first
+/// item are snapshots; the state, the counters and the end reason keep updating.
 #[derive(Clone, Debug)]
 pub struct ChannelInfo {
     pub(crate) subscription: SubscriptionId,
@@ -213,13 +211,13 @@ pub struct ChannelInfo {
     pub(crate) peer: PeerEntry,
     pub(crate) stats: Stats,
     terms: Option<Terms>,
-    listing: Arc<Listing>,
-    lagging: Weak<dyn Lagging>,
+    live: Arc<LiveState>,
+    lag_source: Weak<dyn LagSource>,
     pub(crate) status: Arc<Watched<Status>>,
 }
 
 impl ChannelInfo {
-    /// The stream.
+    /// Returns the id of the stream.
     #[must_use]
     pub const fn stream_id(&self) -> &StreamId {
         &self.stream
@@ -231,43 +229,43 @@ impl ChannelInfo {
         Criteria {}
     }
 
-    /// The peer that produces.
+    /// Returns the peer id of the producer.
     #[must_use]
     pub fn producer_id(&self) -> PeerId {
         if self.local_produces { self.local } else { self.peer.id() }
     }
 
-    /// The peer that consumes.
+    /// Returns the peer id of the consumer.
     #[must_use]
     pub fn consumer_id(&self) -> PeerId {
         if self.local_produces { self.peer.id() } else { self.local }
     }
 
-    /// The peer at the other end.
+    /// The remote peer.
     #[must_use]
     pub const fn peer(&self) -> &PeerEntry {
         &self.peer
     }
 
-    /// The state of the subscription; live.
+    /// Returns the current state of the subscription.
     #[must_use]
     pub fn state(&self) -> State {
         if self.ended().is_some() {
             State::Terminated
-        } else if self.listing.connected.load(Ordering::Acquire) {
+        } else if self.live.connected.load(Ordering::Acquire) {
             State::Connected
         } else {
             State::Connecting
         }
     }
 
-    /// True if items can flow; live.
+    /// Returns `true` if the subscription is currently connected.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.state() == State::Connected
     }
 
-    /// Counts of the items that went through; live.
+    /// Returns the counters of transferred items and bytes, which keep updating.
     #[must_use]
     pub const fn stats(&self) -> &Stats {
         &self.stats
@@ -280,33 +278,34 @@ impl ChannelInfo {
         self.terms.map(|terms| terms.kind)
     }
 
-    /// The number of the first item to come when the subscription was connected, within the
-    /// producer's incarnation; `None` before.
+    /// Returns the sequence number at which the subscription started, counted since the producer
+    /// started, or `None` if it has not connected yet.
     #[must_use]
     pub fn first(&self) -> Option<u64> {
         self.terms.map(|terms| terms.first)
     }
 
-    /// The lag of this subscription; live. At the producer: items accepted and not sent to this
-    /// consumer yet. At the consumer: items delivered to this process and not taken yet.
+    /// Returns the current lag. At the producer, that is the items accepted but not yet sent to
+    /// this consumer. At the consumer, it is the items received but not yet read by the
+    /// application.
     #[must_use]
     pub fn lag(&self) -> Lag {
-        let lagging = self.lagging.upgrade().filter(|_| self.ended().is_none());
-        lagging.map_or_else(Lag::default, |source| source.lag(self.subscription, &self.stats))
+        let lag_source = self.lag_source.upgrade().filter(|_| self.ended().is_none());
+        lag_source.map_or_else(Lag::default, |source| source.lag(self.subscription, &self.stats))
     }
 
-    /// The reason why this subscription is over; `None` while it is not. Live. A consumer that
-    /// reconnects is listed anew.
+    /// Returns why the subscription has ended, or `None` while it is active. A consumer that
+    /// reconnects gets a new `ChannelInfo`.
     #[must_use]
     pub fn ended(&self) -> Option<EndReason> {
-        self.listing.ended.get().copied()
+        self.live.ended.get().copied()
     }
 
-    /// Resolves when this subscription is over, at once if it is already; [`ended`](Self::ended)
-    /// gives the reason. Cancel safe, detached from the handle.
+    /// Resolves when the subscription has ended; [`ended`](Self::ended) returns the reason. The
+    /// future is cancel safe and does not borrow the handle.
     pub fn disconnected(&self) -> impl Future<Output = ()> + Send + Sync + use<> {
-        let (status, listing) = (Arc::clone(&self.status), Arc::clone(&self.listing));
-        async move { status.until(|_| listing.ended.get().map(|_| ())).await }
+        let (status, live) = (Arc::clone(&self.status), Arc::clone(&self.live));
+        async move { status.until(|_| live.ended.get().map(|_| ())).await }
     }
 }
 
@@ -315,23 +314,23 @@ impl ChannelInfo {
 #[derive(Debug, Default)]
 pub(crate) struct Status {
     pub(crate) online: bool,
-    /// True once the producer accepts nothing more.
+    /// True once the producer rejects new items because the node is shutting down.
     pub(crate) closing: bool,
     /// True once the handle's node has ended, or the producer was closed.
     pub(crate) closed: bool,
-    pub(crate) channels: BTreeMap<SubscriptionId, ChannelInfo>,
+    pub(crate) subscriptions: BTreeMap<SubscriptionId, ChannelInfo>,
 }
 
 impl Status {
     /// The entries of all connected peers.
     pub(crate) fn connected(&self) -> impl Iterator<Item = &PeerEntry> {
-        self.channels.values().filter(|c| c.is_connected()).map(|channel| &channel.peer)
+        self.subscriptions.values().filter(|c| c.is_connected()).map(|channel| &channel.peer)
     }
 }
 
-/// The part that producers and consumers have in common: stream, subscriptions and status.
+/// The subscriptions, status and metrics of one producer or consumer.
 #[derive(Debug)]
-pub(crate) struct Channels {
+pub(crate) struct Subscriptions {
     pub(crate) stream: StreamId,
     pub(crate) status: Arc<Watched<Status>>,
     /// A copy of `status.online` that can be read without the lock.
@@ -342,20 +341,20 @@ pub(crate) struct Channels {
     pub(crate) metrics: StreamMetrics,
     pub(crate) events: Broadcast<StreamEvent>,
     losses: Losses,
-    /// Peers for which the log has said that items do not decode.
-    pub(super) foreign: Mutex<BTreeSet<PeerId>>,
-    lagging: OnceLock<Weak<dyn Lagging>>,
+    /// The peers for which a decoding failure has been logged.
+    pub(super) undecodable_peers: Mutex<BTreeSet<PeerId>>,
+    lag_source: OnceLock<Weak<dyn LagSource>>,
     pub(crate) tracer: Tracer,
 }
 
-/// Items that were missed and producers that began anew, over all subscriptions.
+/// The totals of missed items and producer restarts over all subscriptions.
 #[derive(Debug, Default)]
 struct Losses {
     missed: AtomicU64,
     restarts: AtomicU64,
 }
 
-impl Channels {
+impl Subscriptions {
     pub(crate) fn new(
         stream: StreamId,
         local: PeerId,
@@ -376,23 +375,23 @@ impl Channels {
             metrics,
             events: Broadcast::new(EVENTS),
             losses: Losses::default(),
-            foreign: Mutex::default(),
-            lagging: OnceLock::new(),
+            undecodable_peers: Mutex::default(),
+            lag_source: OnceLock::new(),
         }
     }
 
     /// Sets the owner that computes lags, and goes online if the condition is met without any
     /// connection.
-    pub(crate) fn begin(&self, lagging: Weak<dyn Lagging>, online_when: &Condition) {
+    pub(crate) fn begin(&self, lag_source: Weak<dyn LagSource>, online_when: &Condition) {
         // A second call would be a bug whose only effect is wrong lags.
-        let _ = self.lagging.set(lagging);
+        let _ = self.lag_source.set(lag_source);
         if online_when.is_met(std::iter::empty()) {
             self.status.change(|status| status.online = true);
             self.online.store(true, Ordering::Release);
         }
     }
 
-    /// New counters that begin now.
+    /// Creates counters at zero, whose uptime starts now.
     pub(crate) fn stats(&self) -> Stats {
         Stats::new(Some(self.clock.mono()), self.clock.clone())
     }
@@ -411,7 +410,7 @@ impl Channels {
     }
 
     pub(crate) fn list(&self) -> Vec<ChannelInfo> {
-        self.status.read(|status| status.channels.values().cloned().collect())
+        self.status.read(|status| status.subscriptions.values().cloned().collect())
     }
 
     pub(crate) fn close(&self) {
@@ -421,20 +420,27 @@ impl Channels {
             self.metrics.connected(status.connected().count(), 0);
             status.online = false;
             status.closed = true;
-            while let Some((_, channel)) = status.channels.pop_first() {
-                let _ = channel.listing.ended.set(EndReason::Cancelled);
+            while let Some((_, channel)) = status.subscriptions.pop_first() {
+                let _ = channel.live.ended.set(EndReason::Cancelled);
             }
         });
     }
 
     /// Reports that our application cannot decode items of a peer as this type.
-    pub(crate) fn undecodable_here(&self, peer: PeerId, items: u64, last: u64, datum: &str) {
+    pub(crate) fn report_local_decode_error(
+        &self,
+        peer: PeerId,
+        items: u64,
+        last: u64,
+        datum: &str,
+    ) {
         let stream = &self.stream;
         if self.is_first(peer) {
             tracing::warn!(
                 %stream, %peer, item = last,
-                "an item of this producer does not decode as `{datum}`: its program has another version of \
-                 the type; `Cbor` lets both versions read each other (docs/changing-types.md)"
+                "cannot decode an item as `{datum}`: the producer uses a different version of \
+                 the type; use `Cbor` to keep versions compatible \
+                 (docs/guides/changing-types.md)"
             );
         }
         self.losses.missed.fetch_add(items, Ordering::Relaxed);
@@ -442,10 +448,15 @@ impl Channels {
     }
 
     /// Reports that the application of one of our consumers cannot decode items.
-    pub(crate) fn undecodable_there(&self, subscription: SubscriptionId, items: u64, last: u64) {
+    pub(crate) fn report_remote_decode_error(
+        &self,
+        subscription: SubscriptionId,
+        items: u64,
+        last: u64,
+    ) {
         self.losses.missed.fetch_add(items, Ordering::Relaxed);
         let peer = self.status.read(|status| {
-            let channel = status.channels.get(&subscription)?;
+            let channel = status.subscriptions.get(&subscription)?;
             channel.stats.counters.gaps.fetch_add(items, Ordering::Relaxed);
             Some(channel.peer.id())
         });
@@ -454,17 +465,18 @@ impl Channels {
         if self.is_first(peer) {
             tracing::warn!(
                 %stream, %peer, item = last,
-                "this consumer cannot decode items that it was sent: its program has another version of the \
-                 type; `Cbor` lets both versions read each other (docs/changing-types.md)"
+                "a consumer cannot decode our items: it uses a different version of the type; \
+                 use `Cbor` to keep versions compatible (docs/guides/changing-types.md)"
             );
         }
         self.events.send(StreamEvent::Undecodable { peer, items, last });
     }
 
-    /// True once for each peer, and never again when very many peers were reported.
+    /// Returns `true` the first time that a peer's decoding failure is seen, for a bounded number
+    /// of peers.
     fn is_first(&self, peer: PeerId) -> bool {
-        let mut foreign = lock(&self.foreign);
-        foreign.len() < EVENTS && foreign.insert(peer)
+        let mut undecodable_peers = lock(&self.undecodable_peers);
+        undecodable_peers.len() < EVENTS && undecodable_peers.insert(peer)
     }
 
     /// Updates the running totals of a subscription.
@@ -473,9 +485,9 @@ impl Channels {
             return;
         };
         self.status.read(|status| {
-            if let Some(channel) = status.channels.get(&subscription) {
+            if let Some(channel) = status.subscriptions.get(&subscription) {
                 channel.stats.set(items, bytes);
-                channel.stats.proceed(next, before);
+                channel.stats.set_position(next, before);
             }
         });
     }
@@ -499,7 +511,8 @@ impl Channels {
     fn apply_one(&self, status: &mut Status, change: Change) -> bool {
         match change {
             Change::Channel { subscription, peer, state, terms, .. } => {
-                let was = status.channels.get(&subscription).is_some_and(ChannelInfo::is_connected);
+                let was =
+                    status.subscriptions.get(&subscription).is_some_and(ChannelInfo::is_connected);
                 if let Some(Terms { first, .. }) = terms.filter(|_| !was) {
                     self.events.send(StreamEvent::Connected { peer: peer.id(), first });
                 }
@@ -507,9 +520,11 @@ impl Channels {
                 true
             }
             Change::ChannelGone { subscription, reason, .. } => {
-                let Some(channel) = status.channels.remove(&subscription) else { return false };
+                let Some(channel) = status.subscriptions.remove(&subscription) else {
+                    return false;
+                };
                 let (peer, connected) = (channel.peer.id(), channel.is_connected());
-                let _ = channel.listing.ended.set(reason);
+                let _ = channel.live.ended.set(reason);
                 self.events.send(if connected {
                     StreamEvent::Disconnected { peer, reason }
                 } else {
@@ -524,10 +539,10 @@ impl Channels {
             // Progress is on the hot path, and goes through `progress`.
             Change::Progress { .. } => false,
             Change::Gap { subscription, first, last, .. } => {
-                tracing::warn!(stream = %self.stream, first, last, "items were missed");
+                tracing::warn!(stream = %self.stream, first, last, "stream items were missed");
                 let missed = last - first + 1;
                 self.losses.missed.fetch_add(missed, Ordering::Relaxed);
-                if let Some(channel) = status.channels.get(&subscription) {
+                if let Some(channel) = status.subscriptions.get(&subscription) {
                     channel.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
                     let peer = channel.peer.id();
                     self.events.send(StreamEvent::Gap { peer, first, last });
@@ -535,9 +550,9 @@ impl Channels {
                 false
             }
             Change::Restarted { subscription, .. } => {
-                tracing::info!(stream = %self.stream, "the producer started anew");
+                tracing::info!(stream = %self.stream, "the producer restarted");
                 self.losses.restarts.fetch_add(1, Ordering::Relaxed);
-                if let Some(channel) = status.channels.get(&subscription) {
+                if let Some(channel) = status.subscriptions.get(&subscription) {
                     self.events.send(StreamEvent::Restarted(channel.peer.id()));
                 }
                 false
@@ -555,17 +570,17 @@ impl Channels {
     ) {
         let connected = state == State::Connected;
         let since = || connected.then(|| self.clock.mono());
-        let old = status.channels.get(&subscription);
+        let old = status.subscriptions.get(&subscription);
         let stats = match old {
             Some(old) if old.is_connected() == connected => old.stats.clone(),
             Some(old) => old.stats.restarted(since()),
             None => Stats::new(since(), self.clock.clone()),
         };
         if let Some(Terms { first, before, .. }) = terms.filter(|_| old.is_none()) {
-            stats.proceed(first, before);
+            stats.set_position(first, before);
         }
-        let listing = old.map(|old| Arc::clone(&old.listing)).unwrap_or_default();
-        listing.connected.store(connected, Ordering::Release);
+        let live = old.map(|old| Arc::clone(&old.live)).unwrap_or_default();
+        live.connected.store(connected, Ordering::Release);
         let info = ChannelInfo {
             subscription,
             stream: self.stream,
@@ -574,10 +589,10 @@ impl Channels {
             peer,
             stats,
             terms,
-            listing,
-            lagging: self.lagging.get().cloned().unwrap_or_else(|| Weak::<Nowhere>::new()),
+            live,
+            lag_source: self.lag_source.get().cloned().unwrap_or_else(|| Weak::<NoLag>::new()),
             status: Arc::clone(&self.status),
         };
-        status.channels.insert(subscription, info);
+        status.subscriptions.insert(subscription, info);
     }
 }

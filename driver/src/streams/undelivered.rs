@@ -18,7 +18,8 @@ use crate::datum::Datum;
 type TakeItem = dyn Fn(&[u8]) + Send + Sync;
 type TakeJob = dyn Fn(DeadJob) + Send + Sync;
 
-/// The application's functions for items that a producer gives up. A panic costs that item; the loop survives it.
+/// The application's callbacks for undelivered items and dead letters. A panic loses only that
+/// item.
 pub(crate) struct Sinks {
     undelivered: Option<Box<TakeItem>>,
     dead_letters: Option<Box<TakeJob>>,
@@ -27,7 +28,7 @@ pub(crate) struct Sinks {
 }
 
 impl Sinks {
-    /// No sinks, with a counter for their panics.
+    /// Creates an empty set of sinks. `panics` counts the panics of sinks that are set later.
     pub(super) const fn new(panics: Counter) -> Self {
         Self { undelivered: None, dead_letters: None, max_deliveries: None, panics }
     }
@@ -37,7 +38,8 @@ impl Sinks {
             Ok(datum) => sink(datum),
             Err(error) => tracing::error!(
                 %error, bytes = bytes.len(),
-                "an undelivered item is lost: its type cannot decode its own encoding, so the sink does not get it"
+                "dropped an undelivered item instead of passing it to the sink: its type cannot \
+                 decode its own encoding"
             ),
         }));
     }
@@ -50,7 +52,7 @@ impl Sinks {
         self.max_deliveries.get_or_insert(limits::JOB_DELIVERIES);
     }
 
-    /// Hands over a batch that reached no consumer, item by item.
+    /// Passes each item of a batch that reached no consumer to the undelivered sink.
     pub(super) fn undelivered(&self, batch: &Bytes) {
         let Some(sink) = &self.undelivered else { return };
         for bytes in item::Items::new(batch.clone()) {
@@ -59,7 +61,7 @@ impl Sinks {
         }
     }
 
-    /// Hands a job to the dead-letter sink, or else to the sink of undelivered items.
+    /// Passes a job to the dead-letter sink or, if there is none, to the undelivered sink.
     pub(super) fn dead_letter(&self, job: DeadJob) {
         match &self.dead_letters {
             Some(sink) => self.guard(|| sink(job)),

@@ -1,4 +1,5 @@
-//! Workers: consumers that share the items of a stream, each of which goes to one of them.
+//! Workers: members of a consumer group, which delivers each item to only one of them (a work
+//! queue).
 
 pub(crate) mod builder;
 
@@ -14,19 +15,20 @@ use std::{
 use futures_util::{Stream, stream::FusedStream};
 use mosaik_proto::streams::Claim;
 
-use super::consumer::{Consumer, Sender, TryRecvError, cell::ConsumerCell};
+use super::consumer::{Consumer, Sender, TryRecvError, shared_state::ConsumerState};
 use crate::{
     datum::Datum,
-    trace::{Operation, Span},
+    telemetry::trace::{Operation, Span},
 };
 
 pub use self::builder::WorkerBuilder as Builder;
 
-/// One of the consumers that share the items of a stream under one name. Each item of each producer goes to one of them, as a
-/// [`Job`] to be [confirmed](Job::confirm).
+/// A member of a consumer group. Each item of each producer goes to one worker of the group, as a
+/// [`Job`] that must be [confirmed](Job::confirm).
 ///
-/// Get it from [`consumer::Builder::shared`](super::consumer::Builder::shared). States, events and counts are those of a
-/// [`Consumer`], which it derefs to. Dropping it gives all its jobs to others, also those that are still in hand.
+/// Create one with [`consumer::Builder::shared`](super::consumer::Builder::shared). It dereferences
+/// to a [`Consumer`] for status, events and statistics. Dropping it returns all its unconfirmed
+/// jobs for redelivery to other workers, including those that the application still holds.
 pub struct Worker<D: Datum> {
     consumer: Consumer<D>,
     finished: bool,
@@ -37,22 +39,42 @@ impl<D: Datum> Worker<D> {
         Self { consumer, finished: false }
     }
 
-    /// The name that the worker has in common with others.
+    /// Returns the name of the worker's consumer group.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.consumer.cell().tray().crew()
+        self.consumer.state().job_queue().group()
     }
 
-    /// The next job; `None` once the network has shut down. Cancel safe. A method of its own, so that no extension trait is
-    /// needed.
+    /// Receives the next job, waiting until one is available. Returns `None` once the network has
+    /// shut down.
+    ///
+    /// Delivery is at least once: a job that is not [confirmed](Job::confirm) is redelivered. A job
+    /// that cannot be decoded is returned to its producer and skipped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. If the future is dropped before it resolves, no job is lost.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network, resize: impl AsyncFn(&str) -> bool) {
+    /// let mut worker = network.streams().consumer::<String>().shared("resizers").build();
+    /// while let Some(job) = worker.next().await {
+    ///     if resize(job.as_str()).await {
+    ///         job.confirm();
+    ///     } // Otherwise the job is dropped here, and redelivered.
+    /// }
+    /// # }
+    /// ```
     pub async fn next(&mut self) -> Option<Job<D>> {
         std::future::poll_fn(|cx| self.poll_job(Some(cx))).await
     }
 
-    /// The next job, if one is ready. A redelivered job becomes ready one round trip after the first call that finds it.
+    /// Returns the next job without waiting. A redelivered job becomes available one round trip
+    /// after the first call that finds it.
     ///
     /// # Errors
-    /// [`TryRecvError`] if there is none.
+    /// Returns [`TryRecvError::Empty`] if no job is available, or [`TryRecvError::Disconnected`] if
+    /// the network has shut down.
     pub fn try_next(&mut self) -> Result<Job<D>, TryRecvError> {
         match self.poll_job(None) {
             Poll::Ready(Some(job)) => Ok(job),
@@ -63,8 +85,10 @@ impl<D: Datum> Worker<D> {
 
     fn poll_job(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<Job<D>>> {
         loop {
-            let cell = self.consumer.cell();
-            let Poll::Ready(next) = cell.tray().next(cx.as_deref_mut(), || cell.announce()) else {
+            let state = self.consumer.state();
+            let Poll::Ready(next) =
+                state.job_queue().next(cx.as_deref_mut(), || state.notify_loop())
+            else {
                 if cx.is_some() {
                     self.consumer.start_search();
                 }
@@ -74,17 +98,21 @@ impl<D: Datum> Worker<D> {
                 self.finished = true;
                 return Poll::Ready(None);
             };
-            cell.count_job(claim.subscription, item.len() as u64);
-            let peer = cell.sender(claim.subscription);
-            let span =
-                cell.channels.tracer.resume(Operation::Process, claim.subscription.0, claim.number);
-            let task = Task { claim, span, cell: Arc::clone(cell), done: false };
+            state.count_job(claim.subscription, item.len() as u64);
+            let peer = state.sender(claim.subscription);
+            let span = state.subscriptions.tracer.resume(
+                Operation::Process,
+                claim.subscription.0,
+                claim.number,
+            );
+            let guard = JobGuard { claim, span, state: Arc::clone(state), done: false };
             match D::decode(&item) {
-                Ok(datum) => return Poll::Ready(Some(Job { datum, peer, task })),
-                // The task is dropped, so a worker that knows the type may get the item.
+                Ok(datum) => return Poll::Ready(Some(Job { datum, peer, guard })),
+                // Dropping the task returns the job, so that a worker that can decode it may get
+                // it.
                 Err(_) => {
                     let datum = std::any::type_name::<D>();
-                    cell.undecodable(claim.subscription, 1, claim.number, datum);
+                    state.undecodable(claim.subscription, 1, claim.number, datum);
                 }
             }
         }
@@ -124,22 +152,26 @@ impl<D: Datum> fmt::Debug for Worker<D> {
     }
 }
 
-/// An item that this worker alone has. It derefs to the item.
+/// An item that is assigned to this worker alone. It dereferences to the item.
 ///
-/// [`confirm`](Self::confirm) says that it is done. A job that is dropped before goes to another worker, if there is one: so does
-/// one whose worker panics, dies, loses its link or misses the [deadline](Builder::with_ack_timeout). An item is thus done at least once, and more than once only if
-/// [`repeated`](Self::repeated) is true.
+/// Call [`confirm`](Self::confirm) to acknowledge it. An unconfirmed job is redelivered, to another
+/// worker if there is one, when it is dropped or when its worker panics, crashes, disconnects or
+/// misses the [deadline](Builder::with_ack_timeout). Each item is therefore processed at least
+/// once, and can have been processed before only if [`repeated`](Self::repeated) is true.
 #[must_use = "a job that is dropped without `confirm()` goes to another worker"]
 pub struct Job<D> {
     datum: D,
     peer: mosaik_proto::PeerId,
-    task: Task,
+    guard: JobGuard,
 }
 
 impl<D> Job<D> {
-    /// Says that the job is done: nobody else gets it. Returns the item.
+    /// Acknowledges the job, so that it is not redelivered, and returns the item.
+    ///
+    /// The acknowledgement is sent in the background. If the worker crashes or disconnects before
+    /// it reaches the producer, the job can still be redelivered.
     pub fn confirm(mut self) -> D {
-        self.task.done = true;
+        self.guard.done = true;
         self.datum
     }
 
@@ -149,40 +181,41 @@ impl<D> Job<D> {
     /// # Errors
     /// [`JobExpired`] if the deadline has passed or the link to the producer was lost.
     pub fn extend_deadline(&self, time: Duration) -> Result<(), JobExpired> {
-        let Task { cell, claim, .. } = &self.task;
-        if !cell.tray().extend(*claim, time) {
+        let JobGuard { state, claim, .. } = &self.guard;
+        if !state.job_queue().extend(*claim, time) {
             return Err(JobExpired);
         }
-        cell.announce();
+        state.notify_loop();
         Ok(())
     }
 
-    /// The trace of the job, as the parent for spans of the work on it. Empty if the item was sent outside of a sampled
-    /// span.
+    /// Returns the job's trace context, to use as the parent of the spans that process it. It is
+    /// empty if the item was sent outside of a sampled span.
     #[cfg(feature = "otel")]
     #[must_use]
     pub fn trace_context(&self) -> opentelemetry::Context {
-        self.task.span.context()
+        self.guard.span.context()
     }
 
     /// The number of times that a worker may have started this item, this time included. A delivery that is known not to
     /// have reached an application does not count.
     #[must_use]
     pub const fn deliveries(&self) -> u32 {
-        self.task.claim.deliveries
+        self.guard.claim.deliveries
     }
 
-    /// True if another worker, or this one, had the item before and did not confirm it: it may have been done in part, or done
-    /// whole.
+    /// Returns `true` if the job is a redelivery: a worker received it before and did not confirm
+    /// it, so it may already have been processed in part or completely.
     #[must_use]
     pub const fn repeated(&self) -> bool {
         self.deliveries() > 1
     }
 
-    /// The producer of the item and its number there. Both together name the item as long as the producer lives.
+    /// Returns the item's producer and sequence number, which together identify the item until the
+    /// producer restarts.
     #[must_use]
     pub const fn sender(&self) -> Sender {
-        Sender { peer: self.peer, number: self.task.claim.number }
+        Sender { peer: self.peer, number: self.guard.claim.number }
     }
 }
 
@@ -214,25 +247,25 @@ impl<D: fmt::Debug> fmt::Debug for Job<D> {
 /// [`Job::confirm`] still prevents further deliveries, but another worker may be running the job already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the job missed its deadline or lost its producer, and another worker may be running it; drop it, or finish and \
-     confirm it"
+    "the job missed its deadline or its producer disconnected, and another worker may be running \
+     it; drop it, or finish and confirm it"
 )]
 #[non_exhaustive]
 pub struct JobExpired;
 
-/// The claim to an item, which ends when it is dropped.
+/// A worker's claim on a job. Dropping it reports the job as confirmed or failed.
 #[derive(Debug)]
-struct Task {
+struct JobGuard {
     claim: Claim,
-    cell: Arc<ConsumerCell>,
+    state: Arc<ConsumerState>,
     done: bool,
     span: Span,
 }
 
-impl Drop for Task {
+impl Drop for JobGuard {
     fn drop(&mut self) {
         self.span.end((!self.done).then_some(&"not confirmed"));
-        self.cell.tray().settle(self.claim, self.done);
-        self.cell.announce();
+        self.state.job_queue().settle(self.claim, self.done);
+        self.state.notify_loop();
     }
 }

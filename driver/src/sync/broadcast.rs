@@ -1,4 +1,4 @@
-//! A bounded broadcast: every receiver sees every value, or learns how many it was too slow for.
+//! A bounded broadcast channel. A receiver sees every value, or learns how many it missed.
 
 use std::{
     collections::VecDeque,
@@ -11,7 +11,7 @@ use std::{
 use event_listener::EventListener;
 use futures_util::Stream;
 
-use super::cell::Watched;
+use super::watch::Watched;
 
 #[derive(Debug)]
 struct Ring<T> {
@@ -22,7 +22,7 @@ struct Ring<T> {
     closed: bool,
 }
 
-/// The sending side.
+/// The sending half of a broadcast channel.
 #[derive(Debug)]
 pub(crate) struct Broadcast<T>(Arc<Watched<Ring<T>>>);
 
@@ -46,31 +46,32 @@ impl<T> Broadcast<T> {
         self.0.change(|ring| ring.closed = true);
     }
 
-    /// A receiver of the values from now on.
+    /// Returns a receiver of the values that are sent from now on.
     pub(crate) fn subscribe(&self) -> Events<T> {
         Events { ring: Arc::clone(&self.0), at: self.0.read(|ring| ring.next), listener: None }
     }
 }
 
-/// The reason why there is no event.
+/// The error of [`Events::recv`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecvError {
-    /// The receiver was too slow and missed this many events; it goes on with the oldest kept.
-    #[error("{0} events were missed")]
+    /// The receiver fell behind and missed this many events. It continues with the oldest buffered
+    /// one.
+    #[error("the receiver fell behind and missed {0} events")]
     Lagged(u64),
-    /// There will be no more events.
+    /// The sender is closed, so there will be no more events.
     #[error("the network has shut down")]
     Closed,
 }
 
 /// The receiver was too slow and missed this many events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} events were missed")]
+#[error("the receiver fell behind and missed {0} events")]
 pub struct Lagged(pub u64);
 
-/// Receives events, also as a [`Stream`]. Bounded: a receiver that falls more than
-/// [`with_events_backlog`](crate::discovery::ConfigBuilder::with_events_backlog) events behind
-/// learns how many it missed.
+/// A subscription to events, which is also a [`Stream`]. The buffer is bounded: a receiver that
+/// falls more than [`with_events_backlog`](crate::discovery::ConfigBuilder::with_events_backlog)
+/// events behind learns how many it missed.
 #[derive(Debug)]
 pub struct Events<T> {
     ring: Arc<Watched<Ring<T>>>,
@@ -79,9 +80,8 @@ pub struct Events<T> {
 }
 
 impl<T> Events<T> {
-    /// Begins with the first event there ever was; those that are not kept any more count as
-    /// [`Lagged`](RecvError::Lagged). Shows events between the construction of a handle and the
-    /// call that asked for its events.
+    /// Rewinds to the first event ever sent, to include events from before the subscription. Those
+    /// that are no longer buffered are reported as [`Lagged`](RecvError::Lagged).
     #[must_use]
     pub fn with_history(mut self) -> Self {
         self.at = 0;
@@ -90,15 +90,16 @@ impl<T> Events<T> {
 }
 
 impl<T: Clone> Events<T> {
-    /// The next event. Cancel safe.
+    /// Waits for the next event. Cancel safe.
     ///
     /// # Errors
-    /// [`RecvError::Lagged`] once after events were missed; [`RecvError::Closed`] at the end.
+    /// [`RecvError::Lagged`] once after events were missed, and [`RecvError::Closed`] after the
+    /// last event.
     pub async fn recv(&mut self) -> Result<T, RecvError> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// The next event, if there is one now.
+    /// Returns the next event if one is buffered, without waiting.
     ///
     /// # Errors
     /// As [`recv`](Self::recv).
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_is_what_is_kept() {
+    fn with_history_replays_the_buffered_events() {
         let events = Broadcast::new(2);
         (0..3).for_each(|n| events.send(n));
         let (mut live, mut whole) = (events.subscribe(), events.subscribe().with_history());

@@ -1,10 +1,10 @@
-//! The encoding of batches of items and commands, each with its length in front.
+//! Appends length-prefixed stream items and commands to a batch.
 
 use bytes::BytesMut;
 use mosaik_proto::streams::item;
 
-/// Appends an item or command to a batch, with its length in the long form if `long`, else in the
-/// form that fits. On failure the batch is as it was. Returns the bytes without the length.
+/// Appends a length-prefixed item or command to a batch, and returns the payload's length. The
+/// prefix is long if `long` is set or the payload needs it. On failure the batch is unchanged.
 #[inline(always)]
 pub(crate) fn frame<E>(
     batch: &mut BytesMut,
@@ -12,7 +12,7 @@ pub(crate) fn frame<E>(
     encode: impl FnOnce(&mut BytesMut) -> Result<(), E>,
     check: impl FnOnce(&[u8]) -> Result<(), E>,
 ) -> Result<usize, E> {
-    /// Cuts off a half-written item, also when the encoder panics.
+    /// Removes a partly written item when dropped, including when the encoder panics.
     struct Undo<'a>(&'a mut BytesMut, usize);
     impl Drop for Undo<'_> {
         fn drop(&mut self) {
@@ -22,7 +22,7 @@ pub(crate) fn frame<E>(
     let start = batch.len();
     let undo = Undo(batch, start);
     let form = if long { item::LONG } else { item::SHORT };
-    // Lengths that the compiler knows become plain stores.
+    // Constant lengths let the compiler emit plain stores instead of calling `memcpy`.
     match long {
         true => undo.0.extend_from_slice(&[0; item::LONG]),
         false => undo.0.extend_from_slice(&[0; item::SHORT]),

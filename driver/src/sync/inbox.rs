@@ -1,10 +1,10 @@
-//! A queue of sources that have news for the loop, each in it at most once.
+//! The event loop's ready queue: the sources that have work for it, each listed at most once.
 
 use std::{collections::VecDeque, task::Waker};
 
 use super::{
-    cell::lock,
-    prim::{AtomicBool, AtomicWaker, Mutex, Ordering},
+    primitives::{AtomicBool, AtomicWaker, Mutex, Ordering},
+    watch::lock,
 };
 
 /// Marks a source as queued, so that it is in the queue at most once.
@@ -12,18 +12,18 @@ use super::{
 pub(crate) struct Queued(AtomicBool);
 
 impl Queued {
-    /// True if the caller has to push the source.
-    pub(crate) fn raise(&self) -> bool {
+    /// Sets the flag. Returns true if it was clear, in which case the caller must push the source.
+    pub(crate) fn set(&self) -> bool {
         !self.0.swap(true, Ordering::AcqRel)
     }
 
-    /// Lowers the mark before the loop looks at the source, so that later news need a new push.
-    pub(crate) fn lower(&self) {
+    /// Clears the flag before the event loop polls the source, so that later work queues it again.
+    pub(crate) fn clear(&self) {
         self.0.store(false, Ordering::Release);
     }
 }
 
-/// The queue of sources. Its length is bounded by the number of live sources.
+/// The queue of ready sources. Its length is bounded by the number of live sources.
 #[derive(Debug)]
 pub(crate) struct Inbox<S> {
     queue: Mutex<VecDeque<S>>,
@@ -37,7 +37,8 @@ impl<S> Default for Inbox<S> {
 }
 
 impl<S> Inbox<S> {
-    /// Adds a source and wakes the loop. The caller has raised the source's [`Queued`].
+    /// Adds a source and wakes the event loop. The caller must have set the source's [`Queued`]
+    /// flag.
     pub(crate) fn push(&self, source: S) {
         let first = {
             let mut queue = lock(&self.queue);
@@ -50,12 +51,12 @@ impl<S> Inbox<S> {
         }
     }
 
-    /// Takes the next source.
+    /// Removes and returns the source that has been ready the longest.
     pub(crate) fn pop(&self) -> Option<S> {
         lock(&self.queue).pop_front()
     }
 
-    /// Sets the waker of the loop.
+    /// Registers the waker of the event loop's task.
     pub(crate) fn register(&self, waker: &Waker) {
         self.waker.register(waker);
     }

@@ -1,51 +1,52 @@
-//! Receipts: futures that wait until consumers have the items of a producer.
+//! Delivery receipts: lets callers wait until consumers have received a producer's items.
 
 use std::collections::BTreeSet;
 
 use super::{
-    cell::Watched,
-    prim::{AtomicBool, Ordering},
+    primitives::{AtomicBool, Ordering},
+    watch::Watched,
 };
 
 #[derive(Debug, Default)]
 struct State {
-    /// Numbers up to which a caller waits for items, and of which the core has not reported.
+    /// The sequence numbers that callers are waiting for and the core has not confirmed.
     awaited: BTreeSet<u64>,
-    /// All items before this number have arrived.
+    /// All items before this sequence number have been delivered.
     arrived: u64,
     ended: bool,
 }
 
-/// The arrival of one producer's items, as far as callers wait for it.
+/// Tracks the delivery of one producer's items for the callers that wait for it.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
     state: Watched<State>,
-    /// True if the loop has a question for the core. Read without the lock at each of the
-    /// producer's turns.
+    /// True if the event loop must request a receipt from the core. It is read without the lock on
+    /// each of the producer's turns.
     due: AtomicBool,
 }
 
 impl Receipts {
-    /// Notes that a caller waits for all items before `upto`. True if the loop has to look.
+    /// Registers a caller that waits for all items before `upto`. Returns true if the event loop
+    /// must be notified.
     pub(crate) fn expect(&self, upto: u64) -> bool {
-        let mut news = false;
+        let mut added = false;
         self.state.change_if(|state| {
-            news = upto > state.arrived && !state.ended && state.awaited.insert(upto);
+            added = upto > state.arrived && !state.ended && state.awaited.insert(upto);
             false
         });
-        news && !self.due.swap(true, Ordering::Release)
+        added && !self.due.swap(true, Ordering::Release)
     }
 
-    /// Resolves with `true` when all items before `upto` have arrived, or with `false` when they
-    /// never will.
+    /// Resolves to `true` when all items before `upto` have been delivered, or to `false` if the
+    /// producer closes first.
     pub(crate) async fn until(&self, upto: u64) -> bool {
         self.state
             .until(|state| (state.arrived >= upto || state.ended).then_some(state.arrived >= upto))
             .await
     }
 
-    /// The next number to ask the core about: the lowest, so that no caller waits for others'
-    /// items.
+    /// Returns the next sequence number to request a receipt for. It is the lowest, so that no
+    /// caller waits for later items.
     pub(crate) fn next(&self) -> Option<u64> {
         if !self.due.load(Ordering::Acquire) {
             return None;
@@ -54,7 +55,8 @@ impl Receipts {
         self.state.read(|state| state.awaited.first().copied())
     }
 
-    /// Notes that all items before `upto` have arrived. True if callers wait for more.
+    /// Records that all items before `upto` have been delivered. Returns true if callers wait for
+    /// more.
     pub(crate) fn arrived(&self, upto: u64) -> bool {
         let more = self.state.change(|state| {
             state.arrived = state.arrived.max(upto);
@@ -67,7 +69,7 @@ impl Receipts {
         more
     }
 
-    /// Ends all waits, because no more items will arrive.
+    /// Wakes all callers, because no more items will be delivered.
     pub(crate) fn end(&self) {
         self.state.change(|state| state.ended = true);
     }
@@ -83,10 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_for_less_is_told_first() {
+    fn the_lowest_sequence_number_is_confirmed_first() {
         let receipts = Receipts::default();
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(receipts.expect(7) && !receipts.expect(3), "the loop looks once");
+        assert!(receipts.expect(7) && !receipts.expect(3), "the event loop is notified once");
         let (mut less, mut more) = (pin!(receipts.until(3)), pin!(receipts.until(7)));
         assert_eq!(receipts.next(), Some(3));
         assert_eq!(receipts.next(), None, "once");
@@ -95,6 +97,9 @@ mod tests {
         assert!(more.as_mut().poll(&mut cx).is_pending());
         receipts.end();
         assert_eq!(more.as_mut().poll(&mut cx), Poll::Ready(false));
-        assert!(!receipts.expect(2) && !receipts.expect(9), "nothing to ask for");
+        assert!(
+            !receipts.expect(2) && !receipts.expect(9),
+            "a closed producer requests no receipts"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Answers to single requests to the loop.
+//! One-shot replies to requests that handles send to the event loop.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 
 use mosaik_proto::{discovery::CommandError, ids::RequestId, limits};
 
-use super::{cell::lock, prim::Mutex};
+use super::{primitives::Mutex, watch::lock};
 
 type Outcome = Result<(), CommandError>;
 
@@ -21,7 +21,7 @@ enum Slot {
     Done(Outcome),
 }
 
-/// The requests that wait for an answer; at most [`limits::REQUESTS`].
+/// The reply slots of pending requests; at most [`limits::REQUESTS`].
 #[derive(Debug, Default)]
 pub(crate) struct Replies {
     state: Mutex<State>,
@@ -35,7 +35,8 @@ struct State {
 }
 
 impl Replies {
-    /// Opens a request, if there is room for its answer.
+    /// Allocates a request id and its reply slot. Fails if too many are pending or the node is
+    /// shutting down.
     pub(crate) fn open(&self) -> Result<RequestId, CommandError> {
         let state = &mut *lock(&self.state);
         if state.closed {
@@ -68,7 +69,7 @@ impl Replies {
         }
     }
 
-    /// Answers all requests, waiting and later ones, with `ShuttingDown`.
+    /// Fails all pending and future requests with `ShuttingDown`.
     pub(crate) fn close(&self) {
         let waiting: Vec<_> = {
             let state = &mut *lock(&self.state);
@@ -81,8 +82,8 @@ impl Replies {
     }
 }
 
-/// The answer to one request, as a future. Dropping it before it is ready gives the request up.
-#[must_use = "the answer comes only to who waits for it"]
+/// The future of one request's reply. Dropping it before it is ready cancels the request.
+#[must_use = "dropping this future cancels the request"]
 pub(crate) struct Reply {
     replies: Arc<Replies>,
     id: Result<RequestId, CommandError>,

@@ -1,4 +1,4 @@
-//! Backups of stores that are open, and the commit point.
+//! Tests backups of open stores, and the stored commit point.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
@@ -14,28 +14,28 @@ use mosaik_proto::{
     groups::CommitPoint,
     raft::{Position, Run},
 };
+use mosaik_testkit::TempDir;
 use proptest::prelude::*;
 
 use crate::{
-    files::Place,
-    model::{LINEAGE, Model, Step, steps},
-    models::{SEGMENT, wal},
-    sim_disk::{Dice, SimDisk},
+    files::store_dir,
+    model::{LINEAGE, Model, Step, steps, without_restarts},
+    random_steps::{SEGMENT, empty_store, wal},
+    sim_disk::Rng,
 };
 
-/// The store of a group in a data directory.
-fn open(place: &Place) -> (Wal, Model) {
-    let path = place.0.join(Digest::from("group").to_string());
+/// Creates a group's store in a data directory, with its model.
+fn open(dir: &TempDir) -> (Wal, Model) {
+    let path = dir.join(Digest::from("group").to_string());
     let (mut store, mut model) = (Wal::new(path).with_segment_bytes(SEGMENT), Model::default());
     store.load().unwrap();
-    model.step(&Step::Reset { ahead: 1, bytes: 10 }, &mut store).unwrap();
-    store.sync().unwrap();
+    model.run(&[Step::Reset { ahead: 1, bytes: 10 }, Step::Sync], &mut store);
     (store, model)
 }
 
-fn back_up(place: &Place) -> backup::GroupInfo {
-    let file = place.0.join("backup");
-    backup::save(&place.0, &file, |_| {}).unwrap();
+fn back_up(dir: &TempDir) -> backup::GroupInfo {
+    let file = dir.join("backup");
+    backup::save(dir.path(), &file, |_| {}).unwrap();
     backup::verify(&file, |_| {}).unwrap().groups.remove(0)
 }
 
@@ -43,14 +43,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     #[test]
-    fn store_23_a_backup_holds_what_a_restart_finds(steps in steps()) {
-        let place = Place::new();
-        let (mut store, mut model) = open(&place);
-        for step in steps.iter().filter(|step| !matches!(step, Step::Reopen | Step::Crash { .. })) {
-            model.step(step, &mut store).unwrap();
-        }
+    fn store_23_a_backup_equals_the_state_after_a_restart(steps in steps()) {
+        let dir = store_dir();
+        let (mut store, mut model) = open(&dir);
+        model.run(without_restarts(&steps), &mut store);
         store.sync().unwrap();
-        let (saved, loaded) = (back_up(&place), store.load().unwrap());
+        let (saved, loaded) = (back_up(&dir), store.load().unwrap());
         let runs = || loaded.stored.runs.iter();
         let bytes: u64 = runs().map(|run| run.data.len() as u64).chain(loaded.snapshot).sum();
         let last = loaded.stored.base.commands + runs().map(Run::commands).sum::<u64>();
@@ -60,8 +58,8 @@ proptest! {
 
 #[test]
 fn store_23_a_store_is_backed_up_while_it_compacts() {
-    let (place, synced_term) = (Place::new(), AtomicU64::new(0));
-    let (mut store, mut model) = open(&place);
+    let (dir, synced_term) = (store_dir(), AtomicU64::new(0));
+    let (mut store, mut model) = open(&dir);
     let round = [
         Step::Append { count: 5, size: 1_400, terms: 1 },
         Step::Replace { cut: 2, count: 3 },
@@ -72,13 +70,11 @@ fn store_23_a_store_is_backed_up_while_it_compacts() {
         let backups = scope.spawn(|| {
             for _ in 0..200 {
                 let synced = synced_term.load(SeqCst);
-                assert!(back_up(&place).term.0 >= synced);
+                assert!(back_up(&dir).term.0 >= synced);
             }
         });
         while !backups.is_finished() {
-            for step in &round {
-                model.step(step, &mut store).unwrap();
-            }
+            model.run(&round, &mut store);
             synced_term.store(model.hard.term.0, SeqCst);
         }
     });
@@ -87,13 +83,11 @@ fn store_23_a_store_is_backed_up_while_it_compacts() {
 #[test]
 fn store_21_the_commit_point_survives_a_shutdown_but_not_a_wipe() {
     for seed in 0..16 {
-        let (disk, point) =
-            (SimDisk::default(), CommitPoint { lineage: LINEAGE, position: Position::default() });
-        let mut store = wal(&disk);
-        store.load().unwrap();
+        let (disk, mut store, _) = empty_store();
+        let point = CommitPoint { lineage: LINEAGE, position: Position::default() };
         store.save_commit(point);
         drop(store);
-        disk.crash(&mut Dice(seed));
+        disk.crash(&mut Rng(seed));
         let mut store = wal(&disk);
         store.load().unwrap();
         assert_eq!(store.saved_commit(), Some(point));

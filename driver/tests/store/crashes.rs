@@ -1,15 +1,15 @@
-//! A crash or an error at each call in the life of a store, with every kind of step.
+//! Injects a crash or an I/O error at every disk call of a workload that has every kind of step.
 
 use mosaik_driver::storage::{LogStore, StoreError, Wal};
 
 use crate::{
     model::{Durable, Model, Step, found},
-    models::{Possible, reopen, wal},
-    sim_disk::{Dice, Fault, SimDisk},
+    random_steps::{PossibleStates, empty_store, reopen, wal},
+    sim_disk::{Fault, Rng, SimDisk},
 };
 
-/// Steps in which segments begin and end, and the log is cut, compacted and replaced.
-pub(crate) fn life() -> Vec<Step> {
+/// Returns a workload that rolls over segments and truncates, compacts and resets the log.
+pub(crate) fn workload() -> Vec<Step> {
     let append = |count, size| Step::Append { count, size, terms: 0 };
     vec![
         Step::Boot,
@@ -46,15 +46,15 @@ pub(crate) fn life() -> Vec<Step> {
 }
 
 /// A store with its model, and the states that a crash may leave.
-struct Life {
+struct Workload {
     disk: SimDisk,
     store: Wal,
     model: Model,
-    possible: Possible,
+    possible: PossibleStates,
 }
 
-impl Life {
-    /// Does one step. If it fails, its effect may be found later or not.
+impl Workload {
+    /// Runs one step. If it fails, its effect may or may not survive.
     fn step(&mut self, step: &Step) -> Result<(), StoreError> {
         if let Step::Reopen = step {
             self.store = wal(&SimDisk::default());
@@ -69,60 +69,56 @@ impl Life {
     }
 }
 
-/// Does all steps up to the first error, which is returned with the steps that are left.
-fn live(disk: SimDisk) -> (Life, Option<(StoreError, Vec<Step>)>) {
+/// Runs the workload on a new disk with a fault at `call`. Stops at the first error, and returns
+/// that with the remaining steps.
+fn run_workload(call: u64, fault: Fault) -> (Workload, Option<(StoreError, Vec<Step>)>) {
+    let disk = SimDisk::default();
+    disk.fail_at(call, fault);
+    let mut steps = workload().into_iter();
     let store = wal(&disk);
-    let (model, possible) = (Model::default(), Possible(vec![Model::default()]));
-    let mut life = Life { disk, store, model, possible };
-    let mut steps = life_steps();
-    let failed = match life.store.load() {
+    let (model, possible) = (Model::default(), PossibleStates(vec![Model::default()]));
+    let mut workload = Workload { disk, store, model, possible };
+    let failed = match workload.store.load() {
         Err(error) => Some(error),
         Ok(_) => loop {
             let Some(step) = steps.next() else { break None };
-            if let Err(error) = life.step(&step) {
+            if let Err(error) = workload.step(&step) {
                 break Some(error);
             }
         },
     };
-    (life, failed.map(|error| (error, steps.collect())))
+    (workload, failed.map(|error| (error, steps.collect())))
 }
 
-fn life_steps() -> std::vec::IntoIter<Step> {
-    life().into_iter()
-}
-
-/// The number of calls that a whole life makes.
-fn calls() -> u64 {
-    let disk = SimDisk::default();
-    disk.fail_at(u64::MAX, Fault::Crash);
-    let (life, failed) = live(disk.view());
+/// Runs the whole workload without a fault, closes the store and returns its disk.
+fn after_workload() -> SimDisk {
+    let (Workload { disk, store, .. }, failed) = run_workload(u64::MAX, Fault::Crash);
     assert!(failed.is_none(), "{failed:?}");
-    drop(life);
-    disk.calls()
+    drop(store);
+    disk
 }
 
 /// STORE-01, STORE-10, STORE-11, STORE-12: after a crash at any call nothing durable is lost,
 /// however much of that call reached the disk, and the remaining steps can be done.
 #[test]
 fn a_crash_at_every_call() {
-    for call in 0..calls() {
+    for call in 0..after_workload().calls() {
         for seed in 0..6 {
-            let disk = SimDisk::default();
-            disk.fail_at(call, Fault::Crash);
-            let (life, failed) = live(disk.view());
-            let Life { store, possible, .. } = life;
+            let (Workload { disk, store, possible, .. }, failed) = run_workload(call, Fault::Crash);
             drop(store);
             assert!(disk.has_failed());
-            disk.crash(&mut Dice(call * 100 + seed));
+            disk.crash(&mut Rng(call * 100 + seed));
             let (store, model) = reopen(&disk, &possible);
-            let possible = Possible(vec![model.clone()]);
-            let mut life = Life { disk, store, model, possible };
+            let possible = PossibleStates(vec![model.clone()]);
+            let mut workload = Workload { disk, store, model, possible };
             for step in failed.into_iter().flat_map(|(_, steps)| steps) {
-                life.step(&step).unwrap_or_else(|error| panic!("call {call} seed {seed}: {error}"));
+                workload
+                    .step(&step)
+                    .unwrap_or_else(|error| panic!("call {call} seed {seed}: {error}"));
             }
-            let Life { disk, store, model, .. } = life;
+            let Workload { disk, store, model, .. } = workload;
             drop(store);
-            reopen(&disk, &Possible(vec![model]));
+            reopen(&disk, &PossibleStates(vec![model]));
         }
     }
 }
@@ -131,15 +127,12 @@ fn a_crash_at_every_call() {
 /// everything that was, also if the power fails after that start.
 fn an_error_at_every_call(fault: Fault, is_right: impl Fn(&StoreError) -> bool) {
     let mut tolerated = 0;
-    for call in 0..calls() {
-        let disk = SimDisk::default();
-        disk.fail_at(call, fault);
-        let (life, failed) = live(disk.view());
-        let Life { mut store, possible, .. } = life;
+    for call in 0..after_workload().calls() {
+        let (Workload { disk, mut store, possible, .. }, failed) = run_workload(call, fault);
         match &failed {
             Some((error, _)) => {
                 assert!(is_right(error), "call {call}: {error:?}");
-                // A failed snapshot harms nothing; any other error ends the store.
+                // A failed snapshot leaves the log usable; any other error poisons the store.
                 let goes_on = store.raise_boot().is_ok();
                 let in_snapshot = error.to_string().contains("snapshot");
                 assert!(!goes_on || in_snapshot, "call {call}: {error}");
@@ -156,15 +149,15 @@ fn an_error_at_every_call(fault: Fault, is_right: impl Fn(&StoreError) -> bool) 
         assert!(disk.has_failed());
         let names_after = |disk: &SimDisk| disk.contents().len();
         let (store, model) = reopen(&disk, &possible);
-        // The states found at a start are durable from then on, whether or not they were before.
+        // Whatever a start finds is durable from then on, even if it was not before.
         disk.fail_at(0, Fault::Crash);
         drop(store);
-        disk.crash(&mut Dice(call));
-        let (store, _) = reopen(&disk, &Possible(vec![model]));
+        disk.crash(&mut Rng(call));
+        let (store, _) = reopen(&disk, &PossibleStates(vec![model]));
         drop(store);
         assert!(names_after(&disk) <= 5, "nothing is left over: {:?}", disk.contents().keys());
     }
-    // Removing needless files may fail without an error, and so may the end of a dropped value.
+    // Errors are ignored only when deleting obsolete files and when the store is dropped.
     assert!(tolerated < 30, "{tolerated} errors were not noticed");
 }
 
@@ -178,29 +171,23 @@ fn an_input_output_error_at_every_call() {
     an_error_at_every_call(Fault::Io, |error| matches!(error, StoreError::Io { .. }));
 }
 
-/// A write or read that does less than it was asked for is completed by the next.
+/// A short write or read is completed by the next call.
 #[test]
 fn a_short_write_or_read_at_every_call() {
-    for call in 0..calls() {
-        let disk = SimDisk::default();
-        disk.fail_at(call, Fault::Short);
-        let (life, failed) = live(disk.view());
+    for call in 0..after_workload().calls() {
+        let (Workload { disk, store, model, .. }, failed) = run_workload(call, Fault::Short);
         assert!(failed.is_none(), "call {call}: {failed:?}");
-        let Life { store, model, .. } = life;
         drop(store);
-        reopen(&disk, &Possible(vec![model]));
+        reopen(&disk, &PossibleStates(vec![model]));
     }
 }
 
-/// STORE-08: a crash at any call of a start, with a store that a failed sync or a crash left
-/// behind.
+/// STORE-08: crashes at every disk call of recovery, in a store left by a failed sync or a crash.
 #[test]
 fn a_crash_at_every_call_of_a_start() {
-    let calls = calls();
+    let calls = after_workload().calls();
     for (first, fault) in (0..calls).flat_map(|call| [(call, Fault::Io), (call, Fault::Crash)]) {
-        let disk = SimDisk::default();
-        disk.fail_at(first, fault);
-        let (Life { store, possible, .. }, _) = live(disk.view());
+        let (Workload { disk, store, possible, .. }, _) = run_workload(first, fault);
         drop(store);
         disk.revive();
         for call in 0.. {
@@ -210,18 +197,16 @@ fn a_crash_at_every_call_of_a_start() {
             if !disk.has_failed() {
                 break;
             }
-            disk.crash(&mut Dice(first * 1_000 + call));
+            disk.crash(&mut Rng(first * 1_000 + call));
             reopen(&disk, &possible);
         }
     }
 }
 
-/// STORE-14: a crash at any call of a wipe leaves a store that is still damaged, or a new one.
+/// STORE-14: a crash at any disk call of a wipe leaves either the corrupt store or a new one.
 #[test]
 fn a_crash_at_every_call_of_a_wipe() {
-    let disk = SimDisk::default();
-    let (life, _) = live(disk.view());
-    drop(life);
+    let disk = after_workload();
     let mut store = wal(&disk);
     let seat = store.load().unwrap().seat;
     drop(store);
@@ -234,7 +219,7 @@ fn a_crash_at_every_call_of_a_wipe() {
         let _ = store.wipe();
         let done = !disk.has_failed();
         drop(store);
-        disk.crash(&mut Dice(call));
+        disk.crash(&mut Rng(call));
         let mut store = wal(&disk);
         match store.load() {
             Err(StoreError::Damaged { .. }) if !done => {}
@@ -252,26 +237,21 @@ fn a_crash_at_every_call_of_a_wipe() {
     }
 }
 
-/// STORE-06: a torn tail is cut wherever it is torn. If the mark says that it was synced, it is
-/// damage.
+/// STORE-06: a torn tail is truncated wherever it is torn. If the sync mark covers it, it is
+/// reported as corruption.
 #[test]
 fn a_batch_that_is_torn_at_every_byte() {
-    let disk = SimDisk::default();
-    let mut store = wal(&disk);
-    store.load().unwrap();
-    let mut model = Model::default();
-    let step = |step: Step, model: &mut Model, store: &mut Wal| model.step(&step, store).unwrap();
-    step(Step::Append { count: 2, size: 50, terms: 1 }, &mut model, &mut store);
-    step(Step::Sync, &mut model, &mut store);
+    let (disk, mut store, mut model) = empty_store();
+    model.run(&[Step::Append { count: 2, size: 50, terms: 1 }, Step::Sync], &mut store);
     let name = disk.contents().keys().next().unwrap().clone();
     let before = disk.contents()[&name].clone();
-    let mut possible = Possible(vec![model.clone()]);
+    let mut possible = PossibleStates(vec![model.clone()]);
     for batch in [
         Step::Append { count: 3, size: 70, terms: 0 },
         Step::Replace { cut: 2, count: 2 },
         Step::Append { count: 1, size: 200, terms: 1 },
     ] {
-        let durable = step(batch, &mut model, &mut store);
+        let durable = model.step(&batch, &mut store).unwrap();
         possible.push(&model, durable);
     }
     store.sync().unwrap();
@@ -282,7 +262,7 @@ fn a_batch_that_is_torn_at_every_byte() {
     let start = (pages..end).find(|at| before[*at] != after[*at]).unwrap();
     for tear in start..end {
         for (kept, lost) in [(&after, &before), (&before, &after)] {
-            // The mark on disk is the one before the batch, and then the one after it.
+            // Try both the sync mark from before the batch and the one from after it.
             for (mark, torn) in [(&before, true), (&after, false)] {
                 let mut bytes = kept[..tear].to_vec();
                 bytes.extend_from_slice(&lost[tear..]);

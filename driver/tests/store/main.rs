@@ -1,14 +1,14 @@
-//! Stores against a model, on a disk that fails in every way it can.
+//! Tests stores against a reference model, on a simulated disk with fault injection.
 #![expect(clippy::unwrap_used, reason = "also in the helpers of tests")]
 
-#[path = "../../../tests/support/asked_store.rs"]
-mod asked_store;
 mod backups;
+mod corruption;
 mod crashes;
 mod files;
-mod flips;
+#[path = "../../../tests/support/hooked_store.rs"]
+mod hooked_store;
 mod model;
-mod models;
-mod passing;
+mod random_steps;
 mod sim_disk;
 mod threads;
+mod transient_faults;

@@ -1,4 +1,4 @@
-//! A model of a store, in the simplest terms, and steps that change it.
+//! A reference model of a store, and the steps that change both.
 
 use std::collections::BTreeMap;
 
@@ -30,34 +30,34 @@ pub(crate) struct Model {
     pub(crate) boots: Vec<(Seat, u64)>,
 }
 
-/// A step that is done to both store and model.
+/// An operation that is applied to both the store and the model.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     /// Append `count` commands of this size, in a term that is `terms` later.
     Append { count: u8, size: u16, terms: u8 },
     /// Append one command of this many bytes.
     Large { bytes: u32 },
-    /// Cut off `cut` entries, and append `count` of a later term in the same write.
+    /// Truncate `cut` entries, and append `count` of a later term in the same write.
     Replace { cut: u8, count: u8 },
     /// Vote in a term that is `terms` later.
     Vote { terms: u8 },
     /// Take a snapshot of this many bytes, whose last entry is `before` entries before the end.
     Compact { before: u8, bytes: u32 },
-    /// Take a snapshot of another history than that of the log.
+    /// Take a snapshot whose last term conflicts with the log.
     Disagree { before: u8 },
-    /// Install a snapshot of another history, `ahead` entries ahead.
+    /// Reset the log to a snapshot of a later term, `ahead` entries past its end.
     Reset { ahead: u8, bytes: u32 },
     /// Write a snapshot that is never used.
     Stage { bytes: u32 },
-    /// Count a start of this store.
+    /// Increment this store's boot number.
     Boot,
-    /// Remember a start of another seat.
+    /// Record the boot number of another replica.
     Seen { who: u8, boot: u8 },
     /// Make everything so far durable.
     Sync,
     /// Close the store and open it again.
     Reopen,
-    /// Let the power fail.
+    /// Simulate a power failure.
     Crash { seed: u64 },
 }
 
@@ -81,11 +81,16 @@ pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
+/// Leaves out the steps that close the store.
+pub(crate) fn without_restarts(steps: &[Step]) -> impl Iterator<Item = &Step> {
+    steps.iter().filter(|step| !matches!(step, Step::Reopen | Step::Crash { .. }))
+}
+
 pub(crate) fn seat(n: u8) -> Seat {
     Seat { peer: PeerId::from_bytes([n; 32]), id: SeatId([n; 16]) }
 }
 
-/// A run of commands of this size.
+/// Builds a run of `count` commands of this size.
 pub(crate) fn commands(term: u64, first: u64, count: u8, size: u16) -> Run {
     let mut data = Vec::new();
     for n in 0..count {
@@ -96,7 +101,7 @@ pub(crate) fn commands(term: u64, first: u64, count: u8, size: u16) -> Run {
     Run { term, first, count, kind: Kind::Commands, origin: ORIGIN, data: data.into() }
 }
 
-/// A snapshot's content.
+/// Generates this many bytes of snapshot data.
 pub(crate) fn content(bytes: u32) -> Vec<u8> {
     (0..bytes).map(|n| (n ^ (n >> 8) ^ bytes) as u8).collect()
 }
@@ -149,8 +154,18 @@ impl Model {
         self.boots.push((seat, before.max(boot)));
     }
 
-    /// Changes the model as a step changes the store. Pushes the states that a crash in this step
-    /// may leave, the last of them first if it is durable.
+    /// Applies steps that must succeed to the model and the store.
+    pub(crate) fn run<'a>(
+        &mut self,
+        steps: impl IntoIterator<Item = &'a Step>,
+        store: &mut dyn LogStore,
+    ) {
+        for step in steps {
+            self.step(step, store).unwrap();
+        }
+    }
+
+    /// Applies a step to the model and the store. Returns whether everything is durable afterwards.
     pub(crate) fn step(
         &mut self,
         step: &Step,
@@ -209,7 +224,7 @@ impl Model {
                 store.sync()?;
                 return Ok(Durable::Yes);
             }
-            Step::Reopen | Step::Crash { .. } => unreachable!("the test does it"),
+            Step::Reopen | Step::Crash { .. } => unreachable!("the test performs this step itself"),
         };
         self.apply(&write);
         if let Step::Reset { bytes, .. } = step
@@ -267,11 +282,16 @@ impl Model {
     }
 }
 
+/// Describes a snapshot of the first `index` commands of term 1.
+pub(crate) fn snapshot(index: u64) -> Snapshot {
+    base(Position { term: Term(1), index: LogIndex(index) }, 1, index)
+}
+
 fn base(last: Position, voter: u8, commands: u64) -> Snapshot {
     Snapshot { lineage: LINEAGE, last, membership: sole(seat(voter)), commands }
 }
 
-/// True if everything up to a step is durable when it returns.
+/// Whether a step makes all earlier changes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durable {
     Yes,

@@ -1,4 +1,5 @@
-//! A disk in memory that loses, tears and reorders unsynced writes, and fails where a test says.
+//! An in-memory disk that loses, tears and reorders unsynced writes, and injects faults at chosen
+//! calls.
 
 use std::{
     collections::BTreeMap,
@@ -10,28 +11,27 @@ use std::{
 use bytes::Bytes;
 use mosaik_driver::storage::disk::{Disk, DiskFile};
 
-/// Sizes that survive a crash in one piece: a sector, or less on a disk that does not keep its
-/// word.
+/// The sizes in which writes are atomic in a crash: a sector, or less on a faulty disk.
 const PIECES: [usize; 2] = [512, 24];
 
-/// A fault at one call.
+/// A fault to inject at one disk call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// There is no space; a write still writes half.
+    /// The disk is full. A write still writes half of its bytes.
     Full,
-    /// The hardware fails.
+    /// The call fails with an I/O error.
     Io,
     /// The process dies: this call and all later ones fail.
     Crash,
-    /// A write or read does half of what it should, without an error.
+    /// A write or read transfers half of its bytes, without an error.
     Short,
 }
 
-/// A disk. Clones share it, as processes share a real one.
+/// A simulated disk. Clones share it, as processes share a real one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SimDisk {
     inner: Arc<Mutex<Inner>>,
-    /// Held together with the disk's lock.
+    /// Set while this handle holds the directory's lock.
     lock: Option<Arc<()>>,
 }
 
@@ -57,8 +57,7 @@ enum NameChange {
 
 #[derive(Clone, Debug, Default)]
 struct File {
-    /// Content that forks share until one of them changes it, because disks are forked at each of
-    /// thousands of calls.
+    /// The current contents. They are copy-on-write, because tests fork a disk thousands of times.
     now: Arc<Vec<u8>>,
     durable: Arc<Vec<u8>>,
     changes: Vec<Change>,
@@ -70,11 +69,11 @@ enum Change {
     Length(usize),
 }
 
-/// A small seeded generator.
+/// A small seeded random number generator (SplitMix64).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn roll(&mut self, below: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -89,12 +88,12 @@ impl SimDisk {
         self.inner.lock().unwrap()
     }
 
-    /// Another view of the same disk, which holds no lock.
+    /// Returns another handle of the same disk, which holds no lock.
     pub(crate) fn view(&self) -> Self {
         Self { inner: self.inner.clone(), lock: None }
     }
 
-    /// Another disk with the same content, all durable.
+    /// Returns a copy of the disk in which everything is durable.
     pub(crate) fn image(&self) -> Self {
         let copy = Self::default();
         for (name, bytes) in self.contents() {
@@ -103,14 +102,14 @@ impl SimDisk {
         copy
     }
 
-    /// Ends the fault as if only the process had died: nothing is lost.
+    /// Clears the fault as if only the process had died, so that no write is lost.
     pub(crate) fn revive(&self) {
         let mut inner = self.inner();
         inner.dead = false;
         inner.fault = None;
     }
 
-    /// Another disk in the same state, with the same unsynced writes.
+    /// Returns an independent copy of the disk, with the same unsynced writes.
     pub(crate) fn fork(&self) -> Self {
         let inner = Inner { lock: std::sync::Weak::new(), ..self.inner().clone() };
         Self { inner: Arc::new(Mutex::new(inner)), lock: None }
@@ -144,7 +143,7 @@ impl SimDisk {
         inner.durable_names.remove(name);
     }
 
-    /// Flips bits of a file at rest.
+    /// Flips bits in a stored file.
     pub(crate) fn flip(&self, name: &str, at: usize, mask: u8) {
         let mut inner = self.inner();
         let file = inner.names[name];
@@ -153,7 +152,7 @@ impl SimDisk {
         Arc::make_mut(&mut file.durable)[at] ^= mask;
     }
 
-    /// Lets the call with this number fail, counted from 0 from now on.
+    /// Injects a fault at the disk call with this number, counting from 0 at the next call.
     pub(crate) fn fail_at(&self, call: u64, fault: Fault) {
         let mut inner = self.inner();
         inner.calls = 0;
@@ -169,19 +168,19 @@ impl SimDisk {
         self.inner().fault.is_none()
     }
 
-    /// Cuts the power: of the unsynced writes an arbitrary part survives.
-    pub(crate) fn crash(&self, dice: &mut Dice) {
+    /// Simulates a power failure, in which a random subset of the unsynced writes survives.
+    pub(crate) fn crash(&self, rng: &mut Rng) {
         // One crash in four loses all unsynced writes, one none, the others a part.
-        let odds = [0, 4, 1, 3][dice.roll(4) as usize];
-        self.lose(odds, dice);
+        let odds = [0, 4, 1, 3][rng.roll(4) as usize];
+        self.lose(odds, rng);
     }
 
-    /// Cuts the power: this many in four pieces of the unsynced writes survive.
-    pub(crate) fn lose(&self, odds: u64, dice: &mut Dice) {
+    /// Simulates a power failure, in which each unsynced piece survives with probability `odds`/4.
+    pub(crate) fn lose(&self, odds: u64, rng: &mut Rng) {
         let mut inner = self.inner();
         let Inner { files, durable_names, name_changes, names, .. } = &mut *inner;
-        let piece = PIECES[dice.roll(2) as usize];
-        let mut survives = || dice.roll(4) < odds;
+        let piece = PIECES[rng.roll(2) as usize];
+        let mut survives = || rng.roll(4) < odds;
         for change in take(name_changes) {
             if survives() {
                 change.apply(durable_names);
@@ -219,7 +218,7 @@ impl SimDisk {
         }
     }
 
-    /// Begins a call that either happens or not.
+    /// Starts a disk call that either succeeds completely or has no effect.
     fn whole(&self) -> io::Result<MutexGuard<'_, Inner>> {
         match self.enter()? {
             (inner, None | Some(Fault::Short)) => Ok(inner),
@@ -271,7 +270,7 @@ impl Change {
         }
     }
 
-    /// The pieces of a write, of which each may survive or not.
+    /// Splits a write into pieces that survive a crash independently.
     fn pieces(self, size: usize) -> Vec<Self> {
         match self {
             Self::Write(mut at, mut bytes) => {
@@ -405,8 +404,7 @@ impl DiskFile for Handle {
         let file = inner.files.get_mut(&self.file).unwrap();
         let changes = take(&mut file.changes);
         if let Some(fault) = fault.filter(|fault| *fault != Fault::Short) {
-            // Linux does the same: data that could not be written stays readable and is never tried
-            // again.
+            // As on Linux, data that failed to sync stays readable and is never written again.
             return Err(fault.error());
         }
         let durable = Arc::make_mut(&mut file.durable);

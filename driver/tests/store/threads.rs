@@ -1,4 +1,4 @@
-//! The thread that owns a store: order, group commit, errors, the end.
+//! Tests the store thread: ordering, group commit, errors and shutdown.
 
 use std::{
     fs,
@@ -9,48 +9,48 @@ use std::{
     },
 };
 
-use mosaik_driver::storage::{LogStore, Report, StoreError, StoreThread, Task, Wal};
+use mosaik_driver::storage::{Loaded, LogStore, Report, StoreError, StoreThread, Task, Wal};
 use mosaik_proto::{
     limits,
-    raft::{LogIndex, Position, Snapshot, Term, Ticket, Write, sole},
+    raft::{Ticket, Write},
 };
 
 use crate::{
-    asked_store::{AskedStore, Call},
-    files::Place,
-    model::{LINEAGE, commands, content, seat},
+    files::store_dir,
+    hooked_store::{Call, HookedStore},
+    model::{commands, content, seat, snapshot},
 };
 
-/// The result of a sync.
-enum How {
-    Well,
-    Badly,
-    Panicking,
+/// The result that the test chooses for a sync.
+enum SyncResult {
+    Success,
+    Error,
+    Panic,
 }
 
-impl How {
+impl SyncResult {
     fn end(self) -> Result<(), StoreError> {
         match self {
-            Self::Well => Ok(()),
-            Self::Badly => {
+            Self::Success => Ok(()),
+            Self::Error => {
                 let error = Arc::new(std::io::Error::other("no"));
                 Err(StoreError::Io { doing: "testing", error })
             }
-            Self::Panicking => panic!("as the test wants it"),
+            Self::Panic => panic!("injected panic"),
         }
     }
 }
 
-struct Rig {
+struct Fixture {
     thread: StoreThread,
     reports: Receiver<Report>,
     syncs: Arc<AtomicUsize>,
     entered: Receiver<()>,
-    gate: Sender<How>,
+    gate: Sender<SyncResult>,
     settled: Receiver<()>,
 }
 
-fn start(store: impl LogStore) -> (StoreThread, Receiver<Report>) {
+pub(crate) fn start(store: impl LogStore) -> (StoreThread, Receiver<Report>) {
     let (report, reports) = mpsc::channel();
     let thread = StoreThread::start(Box::new(store), move |it| {
         let _ = report.send(it);
@@ -58,20 +58,20 @@ fn start(store: impl LogStore) -> (StoreThread, Receiver<Report>) {
     (thread.unwrap(), reports)
 }
 
-/// Starts a store that syncs only when the test says how the sync ends.
-fn gated() -> Rig {
+/// Starts a store whose syncs block until the test chooses their result.
+fn gated() -> Fixture {
     let (enter, entered) = mpsc::channel();
-    let (gate, gated) = mpsc::channel::<How>();
+    let (gate, gated) = mpsc::channel::<SyncResult>();
     let (settle, settled) = mpsc::channel();
     let syncs = Arc::new(AtomicUsize::new(0));
     let counted = syncs.clone();
-    let (thread, reports) = start(AskedStore::new(move |call| match call {
+    let (thread, reports) = start(HookedStore::new(move |call| match call {
         Call::Sync => {
             counted.fetch_add(1, Ordering::SeqCst);
             let _ = enter.send(());
             match gated.recv() {
-                Ok(how) => how.end(),
-                // A disk that never answers.
+                Ok(result) => result.end(),
+                // Simulate a disk that hangs.
                 Err(_) => loop {
                     std::thread::park();
                 },
@@ -83,8 +83,23 @@ fn gated() -> Rig {
         }
         Call::Load | Call::Write | Call::SnapshotChunk | Call::Wipe => Ok(()),
     }));
-    assert!(matches!(reports.recv().unwrap(), Report::Loaded(Ok(loaded)) if loaded.boot == 1));
-    Rig { thread, reports, syncs, entered, gate, settled }
+    assert_eq!(loaded(&reports).boot, 1);
+    Fixture { thread, reports, syncs, entered, gate, settled }
+}
+
+/// Starts a [`gated`] store, submits write 1 and waits until the store is blocked in its sync.
+fn syncing() -> Fixture {
+    let fixture = gated();
+    fixture.thread.submit(write(1)).unwrap();
+    fixture.entered.recv().unwrap();
+    fixture
+}
+
+fn loaded(reports: &Receiver<Report>) -> Loaded {
+    match reports.recv().unwrap() {
+        Report::Loaded(Ok(loaded)) => *loaded,
+        other => panic!("the store did not load: {other:?}"),
+    }
 }
 
 fn write(ticket: u64) -> Task {
@@ -100,18 +115,18 @@ fn persisted(reports: &Receiver<Report>) -> Option<u64> {
     }
 }
 
-/// STORE-15: a store that starts while an ending program still has the directory waits for it.
+/// STORE-15: a store waits for a directory that an exiting process still has locked.
 #[test]
-fn a_directory_that_is_let_go_of_is_waited_for() {
+fn a_locked_directory_is_retried() {
     let mut refusals = 3;
-    let (thread, reports) = start(AskedStore::new(move |call| match call {
+    let (thread, reports) = start(HookedStore::new(move |call| match call {
         Call::Load if refusals > 0 => {
             refusals -= 1;
             Err(StoreError::Locked)
         }
         _ => Ok(()),
     }));
-    assert!(matches!(reports.recv().unwrap(), Report::Loaded(Ok(loaded)) if loaded.boot == 1));
+    assert_eq!(loaded(&reports).boot, 1);
     thread.submit(write(1)).unwrap();
     assert_eq!(persisted(&reports), Some(1));
 }
@@ -119,107 +134,101 @@ fn a_directory_that_is_let_go_of_is_waited_for() {
 /// STORE-17: writes that wait while the disk is busy share the next sync, and reports keep their
 /// order.
 #[test]
-fn what_waits_shares_one_sync() {
-    let rig = gated();
-    rig.thread.submit(write(1)).unwrap();
-    rig.entered.recv().unwrap();
-    (2..=500).for_each(|ticket| rig.thread.submit(write(ticket)).unwrap());
-    rig.gate.send(How::Well).unwrap();
-    rig.gate.send(How::Well).unwrap();
+fn queued_writes_share_one_sync() {
+    let fixture = syncing();
+    (2..=500).for_each(|ticket| fixture.thread.submit(write(ticket)).unwrap());
+    fixture.gate.send(SyncResult::Success).unwrap();
+    fixture.gate.send(SyncResult::Success).unwrap();
     for ticket in 1..=500 {
-        assert_eq!(persisted(&rig.reports), Some(ticket));
+        assert_eq!(persisted(&fixture.reports), Some(ticket));
     }
-    assert_eq!(rig.syncs.load(Ordering::SeqCst), 2);
+    assert_eq!(fixture.syncs.load(Ordering::SeqCst), 2);
 }
 
-/// STORE-04: a store without work is told once to settle.
+/// STORE-04: `settle` is called once when the store becomes idle.
 #[test]
 fn an_idle_thread_settles_its_store() {
-    let rig = gated();
-    rig.settled.recv().unwrap();
-    rig.thread.submit(write(1)).unwrap();
-    rig.gate.send(How::Well).unwrap();
-    assert_eq!(persisted(&rig.reports), Some(1));
-    rig.settled.recv().unwrap();
+    let fixture = gated();
+    fixture.settled.recv().unwrap();
+    fixture.thread.submit(write(1)).unwrap();
+    fixture.gate.send(SyncResult::Success).unwrap();
+    assert_eq!(persisted(&fixture.reports), Some(1));
+    fixture.settled.recv().unwrap();
 }
 
-/// STORE-07: writes that a failed sync was to cover are written again after the store was opened
-/// again, and reported as durable only after a sync that succeeded.
+/// STORE-07: after a failed sync, the store is reopened and the writes are repeated. They are
+/// reported as durable only after a successful sync.
 #[test]
-fn store_07_a_failed_sync_is_made_good() {
-    for how in [How::Badly, How::Panicking] {
-        let rig = gated();
-        rig.thread.submit(write(1)).unwrap();
-        rig.entered.recv().unwrap();
-        rig.thread.submit(write(2)).unwrap();
-        rig.gate.send(how).unwrap();
-        assert!(matches!(rig.reports.recv().unwrap(), Report::Failed(_)), "it is said, once");
-        rig.entered.recv().unwrap();
-        rig.thread.submit(write(3)).unwrap();
-        rig.gate.send(How::Badly).unwrap();
-        rig.entered.recv().unwrap();
-        let mut said = rig.reports.try_iter();
-        assert!(said.all(|report| matches!(report, Report::Failed(_))), "nothing is durable yet");
-        rig.gate.send(How::Well).unwrap();
-        rig.gate.send(How::Well).unwrap();
-        let durable: Vec<_> = (0..3).map(|_| persisted(&rig.reports)).collect();
+fn store_07_writes_are_repeated_after_a_failed_sync() {
+    for result in [SyncResult::Error, SyncResult::Panic] {
+        let fixture = syncing();
+        fixture.thread.submit(write(2)).unwrap();
+        fixture.gate.send(result).unwrap();
+        assert!(
+            matches!(fixture.reports.recv().unwrap(), Report::Failed(_)),
+            "the failure is reported once"
+        );
+        fixture.entered.recv().unwrap();
+        fixture.thread.submit(write(3)).unwrap();
+        fixture.gate.send(SyncResult::Error).unwrap();
+        fixture.entered.recv().unwrap();
+        let mut other_reports = fixture.reports.try_iter();
+        assert!(
+            other_reports.all(|report| matches!(report, Report::Failed(_))),
+            "nothing is durable yet"
+        );
+        fixture.gate.send(SyncResult::Success).unwrap();
+        fixture.gate.send(SyncResult::Success).unwrap();
+        let durable: Vec<_> = (0..3).map(|_| persisted(&fixture.reports)).collect();
         assert_eq!(durable, [Some(1), Some(2), Some(3)]);
     }
 }
 
-/// STORE-18: the queue is bounded in tasks and in bytes, and gives back a task for which it has no
-/// room.
+/// STORE-18: the queue is bounded in tasks and in bytes, and returns a task that does not fit.
 #[test]
-fn a_full_queue_gives_the_task_back() {
-    let rig = gated();
-    rig.thread.submit(write(1)).unwrap();
-    rig.entered.recv().unwrap();
+fn a_full_queue_returns_the_task() {
+    let fixture = syncing();
     let tasks = limits::STORE_TASKS as u64;
-    (2..2 + tasks).for_each(|ticket| rig.thread.submit(write(ticket)).unwrap());
-    let busy = rig.thread.submit(write(0)).unwrap_err();
+    (2..2 + tasks).for_each(|ticket| fixture.thread.submit(write(ticket)).unwrap());
+    let busy = fixture.thread.submit(write(0)).unwrap_err();
     assert!(matches!(*busy.0, Task::Write(Ticket(0), _)));
-    drop(rig);
+    drop(fixture);
 
-    let rig = gated();
-    rig.thread.submit(write(1)).unwrap();
-    rig.entered.recv().unwrap();
+    let fixture = syncing();
     let large = || Task::SnapshotChunk(vec![0; limits::STORE_QUEUE_BYTES / 2 + 1].into());
-    rig.thread.submit(large()).unwrap();
-    rig.thread.submit(large()).unwrap_err();
-    rig.thread.submit(write(2)).unwrap();
-    rig.gate.send(How::Well).unwrap();
-    rig.gate.send(How::Well).unwrap();
-    assert_eq!((persisted(&rig.reports), persisted(&rig.reports)), (Some(1), Some(2)));
+    fixture.thread.submit(large()).unwrap();
+    fixture.thread.submit(large()).unwrap_err();
+    fixture.thread.submit(write(2)).unwrap();
+    fixture.gate.send(SyncResult::Success).unwrap();
+    fixture.gate.send(SyncResult::Success).unwrap();
+    assert_eq!((persisted(&fixture.reports), persisted(&fixture.reports)), (Some(1), Some(2)));
 }
 
-/// STORE-18: a dropped handle waits for its tasks, but not for ever.
+/// STORE-18: dropping the handle waits for queued tasks, with a timeout.
 #[test]
-fn the_end_writes_what_waits_and_is_bounded() {
-    let place = Place::new();
-    let (thread, reports) = start(Wal::new(&place.0));
+fn drop_flushes_queued_writes_with_a_timeout() {
+    let dir = store_dir();
+    let (thread, reports) = start(Wal::new(dir.path()));
     assert!(matches!(reports.recv().unwrap(), Report::Loaded(Ok(_))));
     (1..=300).for_each(|ticket| thread.submit(write(ticket)).unwrap());
     drop(thread);
     assert_eq!(reports.iter().count(), 300);
-    let loaded = Wal::new(&place.0).load().unwrap();
+    let loaded = Wal::new(dir.path()).load().unwrap();
     assert_eq!(loaded.stored.runs.len(), 300);
 
-    let Rig { thread, entered, gate, reports, .. } = gated();
-    thread.submit(write(1)).unwrap();
-    entered.recv().unwrap();
+    let Fixture { thread, gate, reports, .. } = syncing();
     drop(gate);
     drop(thread);
     assert!(reports.try_recv().is_err());
 }
 
-/// Every kind of task goes through the store's thread, and the store is damaged at the end.
+/// Sends every kind of task through the store thread, then corrupts and wipes the store.
 #[test]
 fn snapshots_boots_and_damage() {
-    let place = Place::new();
-    let (thread, reports) = start(Wal::new(&place.0));
-    let Report::Loaded(Ok(first)) = reports.recv().unwrap() else { panic!("it loads") };
-    let last = Position { term: Term(1), index: LogIndex(2) };
-    let snapshot = Snapshot { lineage: LINEAGE, last, membership: sole(seat(1)), commands: 2 };
+    let dir = store_dir();
+    let (thread, reports) = start(Wal::new(dir.path()));
+    let first = loaded(&reports);
+    let snapshot = snapshot(2);
     let bytes = content(300_000);
     let tasks = [
         Task::SnapshotChunk(vec![1].into()),
@@ -231,8 +240,8 @@ fn snapshots_boots_and_damage() {
         Task::SnapshotChunk(bytes[..200_000].to_vec().into()),
         Task::SnapshotChunk(bytes[200_000..].to_vec().into()),
         Task::FinishSnapshot,
-        Task::Compact(last),
-        Task::Compact(last),
+        Task::Compact(snapshot.last),
+        Task::Compact(snapshot.last),
         Task::OpenSnapshot,
     ];
     tasks.into_iter().for_each(|task| thread.submit(task).unwrap());
@@ -254,23 +263,23 @@ fn snapshots_boots_and_damage() {
     assert_eq!(persisted(&reports), Some(4));
     drop(thread);
 
-    let (thread, reports) = start(Wal::new(&place.0));
-    let Report::Loaded(Ok(second)) = reports.recv().unwrap() else { panic!("it loads") };
+    let (thread, reports) = start(Wal::new(dir.path()));
+    let second = loaded(&reports);
     assert_eq!((second.seat, first.boot, second.boot), (first.seat, 1, 2));
     assert_eq!((second.stored.base, second.boots), (snapshot, vec![(seat(2), 7)]));
     assert_eq!(second.stored.runs, [commands(1, 3, 1, 16), commands(1, 4, 1, 16)]);
     drop(thread);
 
-    let file = place.0.join("0000000000000001.wal");
+    let file = dir.join("0000000000000001.wal");
     let mut bytes = fs::read(&file).unwrap();
     bytes[12_500] ^= 1;
     fs::write(&file, bytes).unwrap();
-    let (thread, reports) = start(Wal::new(&place.0));
+    let (thread, reports) = start(Wal::new(dir.path()));
     let report = reports.recv().unwrap();
     assert!(matches!(report, Report::Loaded(Err(StoreError::Damaged { .. }))), "{report:?}");
     thread.submit(write(1)).unwrap();
     assert_eq!(persisted(&reports), None);
     thread.submit(Task::Wipe).unwrap();
-    let Report::Loaded(Ok(third)) = reports.recv().unwrap() else { panic!("it loads") };
+    let third = loaded(&reports);
     assert!(third.fresh && third.seat != first.seat && third.boot == 1);
 }

@@ -1,13 +1,17 @@
-//! Tests of the driver's interfaces, which every driver crate runs with its runtime.
+//! Tests of the driver's interfaces, which each runtime adapter runs on its own runtime.
 //!
-//! The crate's test program has a module `on` with
+//! The adapter's test crate provides a module `on` with:
 //!
-//! - `runtime()` and `quinn()`, its runtime as the event loop and as quinn see it,
-//! - `one_thread(future)` and `many_threads(future)`, two ways to run a test,
-//! - `Mortal`, a runtime that can be killed in the middle of everything.
+//! - `runtime()` and `quinn()`, which return the runtime for the event loop and for quinn;
+//! - `one_thread(future)` and `many_threads(future)`, which run a test;
+//! - `KillableRuntime`, a runtime that can be killed abruptly.
 
-/// Makes a test of each named function.
+/// Declares a `#[test]` for each named async function, on one kind of runtime or on both.
 macro_rules! tests {
+    (both: $($test:ident)*) => {
+        tests! { one_thread: $($test)* }
+        tests! { many_threads: $($test)* }
+    };
     ($run:ident: $($test:ident)*) => {
         mod $run {
             $(
@@ -20,8 +24,8 @@ macro_rules! tests {
     };
 }
 
-mod port;
+mod raw_client;
+mod rebind;
 mod runtime;
 mod socket;
-mod stranger;
 mod transport;

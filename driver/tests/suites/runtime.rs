@@ -1,4 +1,4 @@
-//! The runtime as the event loop uses it.
+//! Tests of a runtime's timers, clocks and task spawning.
 
 use std::{
     future::poll_fn,
@@ -29,13 +29,13 @@ async fn a_timer_fires_once_and_never_early() {
         timer.arm(Some(at));
         fired(&mut timer).await;
         assert!(runtime.now().mono >= at);
-        assert!(is_pending(&mut timer), "off again");
+        assert!(is_pending(&mut timer), "the timer is disarmed again");
     }
     timer.arm(Some(Instant::ZERO));
     fired(&mut timer).await;
 }
 
-async fn a_timer_is_moved_and_switched_off() {
+async fn a_timer_can_be_rearmed_and_disarmed() {
     let runtime = on::runtime();
     let (mut moved, mut off) = (runtime.timer(), runtime.timer());
     let soon = runtime.now().mono + Duration::from_millis(5);
@@ -67,7 +67,7 @@ async fn tasks_and_timers_start_outside_of_the_runtime() {
             fired(&mut timer).await;
             let mut quinn_timer = quinn_timer;
             poll_fn(|cx| quinn_timer.as_mut().poll(cx)).await;
-            done.send(()).expect("somebody waits");
+            done.send(()).expect("the receiver is alive");
         });
     });
     foreign.join().expect("no panic");
@@ -77,7 +77,7 @@ async fn tasks_and_timers_start_outside_of_the_runtime() {
 tests! {
     one_thread:
     a_timer_fires_once_and_never_early
-    a_timer_is_moved_and_switched_off
+    a_timer_can_be_rearmed_and_disarmed
     the_clocks_advance
 }
 

@@ -1,4 +1,4 @@
-//! The UDP sockets that a runtime gives to quinn.
+//! Tests of the UDP sockets that a runtime provides to quinn.
 
 use std::{
     future::poll_fn,
@@ -15,7 +15,7 @@ use quinn::{
 
 use crate::on;
 
-/// A socket of the runtime, and one of the system that sends to it.
+/// Returns a socket of the runtime and a blocking socket connected to it.
 fn pair() -> (Arc<dyn AsyncUdpSocket>, UdpSocket) {
     let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bound");
     let (to, from) = (bind(), bind());
@@ -23,8 +23,8 @@ fn pair() -> (Arc<dyn AsyncUdpSocket>, UdpSocket) {
     (on::quinn().wrap_udp_socket(to).expect("wrapped"), from)
 }
 
-/// Receives as quinn does: many packets at once, and again until there are no more. Returns the
-/// first byte of each packet, at least one.
+/// Receives in batches until the socket is empty, as quinn does. Waits for at least one packet and
+/// returns the first byte of each.
 async fn received(socket: &dyn AsyncUdpSocket) -> Vec<u8> {
     let mut firsts = Vec::new();
     let mut bytes = [[0; 64]; BATCH_SIZE];
@@ -36,8 +36,7 @@ async fn received(socket: &dyn AsyncUdpSocket) -> Vec<u8> {
                 Poll::Ready(count) => {
                     let count = count.expect("received");
                     let packets = bufs.iter().zip(meta).take(count);
-                    // The system may hand over packets of one length as one buffer, one after the
-                    // other.
+                    // With receive offload, one buffer may hold several packets of the same length.
                     firsts.extend(packets.flat_map(|(buf, meta)| {
                         buf[..meta.len]
                             .chunks(meta.stride)
@@ -54,8 +53,8 @@ async fn received(socket: &dyn AsyncUdpSocket) -> Vec<u8> {
     firsts
 }
 
-/// A socket that takes itself for empty must notice the next packet, whenever it comes.
-async fn each_packet_is_noticed_when_it_comes_alone() {
+/// A socket that was drained must wake its reader for the next packet, whenever it arrives.
+async fn every_single_packet_wakes_the_reader() {
     let (socket, from) = pair();
     for number in 0..200 {
         from.send(&[number]).expect("sent");
@@ -63,11 +62,11 @@ async fn each_packet_is_noticed_when_it_comes_alone() {
     }
 }
 
-async fn more_packets_than_one_receive_takes_are_all_noticed() {
+async fn a_burst_larger_than_one_batch_is_received_completely() {
     let (socket, from) = pair();
     let numbers: Vec<u8> = (0..BATCH_SIZE as u8 + 8).collect();
     for (at, number) in numbers.iter().enumerate() {
-        // The system does not join packets of different lengths.
+        // Use different lengths, so that the OS does not coalesce the packets.
         from.send(&vec![*number; 1 + at]).expect("sent");
     }
     let mut all = Vec::new();
@@ -78,13 +77,7 @@ async fn more_packets_than_one_receive_takes_are_all_noticed() {
 }
 
 tests! {
-    one_thread:
-    each_packet_is_noticed_when_it_comes_alone
-    more_packets_than_one_receive_takes_are_all_noticed
-}
-
-tests! {
-    many_threads:
-    each_packet_is_noticed_when_it_comes_alone
-    more_packets_than_one_receive_takes_are_all_noticed
+    both:
+    every_single_packet_wakes_the_reader
+    a_burst_larger_than_one_batch_is_received_completely
 }

@@ -1,4 +1,4 @@
-//! The bytes of an element.
+//! The immutable byte strings used for keys and values.
 
 use alloc::{sync::Arc, vec::Vec};
 use core::{borrow::Borrow, cmp::Ordering, fmt, hash, ops::Deref};
@@ -6,26 +6,26 @@ use core::{borrow::Borrow, cmp::Ordering, fmt, hash, ops::Deref};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Bytes that do not change. Short ones, as most keys and numbers are, stand in place: they take no memory besides, and
-/// who compares them need not look elsewhere. Clones of longer ones share them.
+/// An immutable byte string. Short ones, such as most keys and numbers, are stored inline without
+/// an allocation. Longer ones are reference-counted.
 #[derive(Clone)]
-pub struct Blob(Held);
+pub struct Blob(Repr);
 
-/// Bytes that stand in place at most. So a blob is as large as a `Vec`.
+/// The maximum length stored inline, chosen so that a `Blob` is the size of a `Vec`.
 const SHORT: usize = 22;
 
 #[derive(Clone)]
-enum Held {
-    /// The length, and the bytes with zeros behind them.
+enum Repr {
+    /// The length and the zero-padded bytes.
     Short(u8, [u8; SHORT]),
     Long(Arc<[u8]>),
 }
 
 impl Blob {
-    /// No bytes.
+    /// Creates an empty byte string.
     #[must_use]
     pub const fn new() -> Self {
-        Self(Held::Short(0, [0; SHORT]))
+        Self(Repr::Short(0, [0; SHORT]))
     }
 }
 
@@ -35,9 +35,9 @@ impl From<&[u8]> for Blob {
         Self(match short.get_mut(..bytes.len()) {
             Some(place) => {
                 place.copy_from_slice(bytes);
-                Held::Short(bytes.len() as u8, short)
+                Repr::Short(bytes.len() as u8, short)
             }
-            None => Held::Long(bytes.into()),
+            None => Repr::Long(bytes.into()),
         })
     }
 }
@@ -63,10 +63,11 @@ impl From<Bytes> for Blob {
 impl Deref for Blob {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Held::Short(length, bytes) => bytes.get(..usize::from(*length)).unwrap_or(bytes),
-            Held::Long(bytes) => bytes,
+            Repr::Short(length, bytes) => bytes.get(..usize::from(*length)).unwrap_or(bytes),
+            Repr::Long(bytes) => bytes,
         }
     }
 }
@@ -98,9 +99,10 @@ impl PartialOrd for Blob {
 }
 
 impl Ord for Blob {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.0, &other.0) {
-            (Held::Short(length, bytes), Held::Short(others, other)) => {
+            (Repr::Short(length, bytes), Repr::Short(others, other)) => {
                 words(bytes).cmp(&words(other)).then_with(|| length.cmp(others))
             }
             _ => (**self).cmp(&**other),
@@ -108,11 +110,12 @@ impl Ord for Blob {
     }
 }
 
-/// Numbers that are ordered as these bytes are. Searches in trees compare little else, and most keys differ in the first.
+/// Converts inline bytes to integers with the same order. This speeds up tree searches, since most
+/// keys differ in the first word.
 #[inline]
 fn words(bytes: &[u8; SHORT]) -> [u64; 3] {
     let (first, rest) = bytes.split_first_chunk().unwrap_or((&[0; 8], &[]));
-    // The last one has two bytes of the second again, which are equal where it matters.
+    // The last word overlaps the second by two bytes, which are equal whenever it is compared.
     let (second, last) =
         (rest.first_chunk().unwrap_or(&[0; 8]), bytes.last_chunk().unwrap_or(&[0; 8]));
     [first, second, last].map(|word| u64::from_be_bytes(*word))

@@ -6,15 +6,15 @@
 //!
 //! Nothing here is replicated state: members may disagree about it without diverging.
 
-mod ages;
 mod batch;
-mod holders;
+mod command_ages;
+mod sessions;
 mod timers;
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use self::{batch::Batch, holders::Holders, timers::Timers};
+use self::{batch::Batch, sessions::Holders, timers::Timers};
 use super::{
     Blob, Lease, Table,
     table::v2::{Command, Step},
@@ -28,10 +28,10 @@ use crate::{
 };
 
 /// Marks an [`End`](Command::End) as a checkpoint. No lease has this index, so the command changes
-/// nothing, also on members of released versions.
+/// nothing, even on members running older versions.
 const CHECKPOINT: Index = Index::ZERO;
 
-/// What a member knows about itself when it polls.
+/// The state of the local member, passed to [`Expiry::poll`].
 #[derive(Clone, Copy, Debug)]
 pub struct Env {
     /// The member's monotonic time.
@@ -53,12 +53,13 @@ pub struct Expiry {
     written: Vec<Blob>,
     /// The last checkpoint of another process, if it arrived since the last poll.
     checkpoint: Option<Vec<(Index, u64)>>,
-    /// The weight of the removals in flight, and when they count as lost.
+    /// The share of the expiry window that proposed removals use, and the time at which they count
+    /// as lost.
     in_flight: (usize, Instant),
 }
 
 impl Expiry {
-    /// The expiry of an empty table, in the process with this session number.
+    /// Creates the expiry state for an empty table, in the process with this session number.
     #[must_use]
     pub fn new(session: [u8; 8]) -> Self {
         Self {
@@ -71,7 +72,8 @@ impl Expiry {
         }
     }
 
-    /// The expiry of a table that was restored from a later snapshot of the same log.
+    /// Returns the expiry state for a table that was restored from a later snapshot of the same
+    /// log.
     #[must_use]
     pub fn restored(&self) -> Self {
         Self { timers: self.timers.restored(), ..Self::new(self.session) }
@@ -83,7 +85,7 @@ impl Expiry {
         self.session
     }
 
-    /// Notes a command that is being applied to the table.
+    /// Observes a command that is being applied to the table.
     pub fn on_command(&mut self, command: &Command) {
         match command {
             Command::Transact { then, or_else, .. } => {
@@ -109,7 +111,7 @@ impl Expiry {
         }
     }
 
-    /// Notes that a snapshot was taken. Snapshots hold no checkpoint, so another one is due.
+    /// Schedules a new TTL checkpoint after a snapshot, because snapshots do not contain one.
     pub const fn on_snapshot(&mut self) {
         self.timers.checkpoint_now();
     }
@@ -123,8 +125,8 @@ impl Expiry {
             && self.holders.is_idle()
     }
 
-    /// Does a bounded step of work. Returns commands to propose, and when to poll again unless a
-    /// command is applied before. `probe` returns for how long a writer has been silent.
+    /// Does a bounded amount of work. Returns the commands to propose, and when to poll again
+    /// unless a command is applied first. `probe` returns how long a writer has been unresponsive.
     pub fn poll(
         &mut self,
         table: &Table,
@@ -142,7 +144,7 @@ impl Expiry {
         }
         let room = self.in_flight.0 < limits::EXPIRY_WINDOW;
         let mut batch = Batch::new(if room { budget } else { 0 });
-        // Somebody may be waiting for a lock, so ephemeral entries go first.
+        // A member may be waiting for a lock, so ephemeral entries go first.
         let holders = self.holders.collect(table, now, &mut batch);
         let timers = self.timers.collect(table, env, budget, &mut batch);
         let mut commands = Vec::new();

@@ -1,39 +1,41 @@
-//! The last changes of a collection, for those who watch it.
+//! A bounded log of a collection's recent changes, for watchers.
 
 use alloc::collections::VecDeque;
 
 use crate::{groups::Index, limits};
 
-/// The last changes, in order. Every member keeps its own, in memory: who asks for more than is here gets the
-/// whole collection instead.
+/// The recent changes of a collection, in order. Each member keeps its own in memory. A watcher
+/// that falls further behind gets the whole collection instead.
 #[derive(Clone, Debug)]
 pub struct Journal<C> {
-    /// All changes behind this place are here.
+    /// The journal has all changes after this command index.
     from: Index,
     changes: VecDeque<(Index, usize, C)>,
     bytes: usize,
 }
 
 impl<C> Journal<C> {
-    /// A journal that begins behind this place.
+    /// Creates an empty journal that starts after command index `from`.
     #[must_use]
     pub const fn new(from: Index) -> Self {
         Self { from, changes: VecDeque::new(), bytes: 0 }
     }
 
-    /// Adds a change, made by the command at this place, which keeps this many bytes alive.
+    /// Appends a change made by the command at index `at`. `bytes` is the memory that the change
+    /// retains.
     pub fn push(&mut self, at: Index, bytes: usize, change: C) {
         self.changes.push_back((at, bytes, change));
         self.bytes += bytes;
         while self.changes.len() > limits::JOURNAL_CHANGES || self.bytes > limits::JOURNAL_BYTES {
             let Some((at, bytes, _)) = self.changes.pop_front() else { return };
-            // Of a command all changes count, or none.
+            // A command's changes are returned either completely or not at all.
             self.from = at;
             self.bytes -= bytes;
         }
     }
 
-    /// The changes behind a place, each with that of its command. `None` if some of them are not here any more.
+    /// Returns the changes after index `at` with their command indexes, or `None` if some have been
+    /// evicted.
     pub fn since(&self, at: Index) -> Option<impl Iterator<Item = (Index, &C)>> {
         let begin = self.changes.partition_point(|(index, _, _)| *index <= at);
         (at >= self.from)
@@ -52,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_has_all_behind_a_place_or_says_so() {
+    fn since_returns_all_later_changes_or_none() {
         let mut journal = Journal::new(Index(3));
         (10..14).for_each(|change| journal.push(Index(change / 2), 1, change));
         assert_eq!(since(&journal, 2), None);
@@ -61,9 +63,9 @@ mod tests {
         assert_eq!(since(&journal, 9), Some(Vec::new()));
     }
 
-    /// Half of a command's changes would be a state that never was.
+    /// Returning only some of a command's changes would expose a state that never existed.
     #[test]
-    fn a_command_is_forgotten_as_a_whole() {
+    fn partly_evicted_commands_are_not_returned() {
         let mut journal = Journal::new(Index(0));
         (0..3).for_each(|change| journal.push(Index(1), 0, change));
         (0..limits::JOURNAL_CHANGES as u64 - 1)

@@ -11,38 +11,39 @@ use serde::{Deserialize, Serialize};
 use super::{Blob, Table};
 use crate::{groups::Index, ids::PeerId, limits, time::Instant};
 
-/// What an entry is bound to.
+/// The condition under which a map entry stays alive: a TTL or a member's session.
+#[doc(alias = "ttl")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lease {
-    /// So many milliseconds from the last time that it was written or renewed.
+    /// A TTL in milliseconds, counted from the entry's last write or renewal.
     For(u64),
-    /// A member that stays in reach.
+    /// The entry is ephemeral, and lives while this session's member is reachable.
     While(Session),
 }
 
 impl Lease {
-    /// A lease for a time; at least for a millisecond.
+    /// Creates a TTL lease of at least one millisecond.
     #[must_use]
     pub fn of(time: Duration) -> Self {
         Self::For(u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1))
     }
 }
 
-/// One life of a member: a process that comes back is another one.
+/// Identifies one run of a member's process. A restarted process has a new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Session {
-    /// The member.
+    /// The member's peer id.
     pub peer: PeerId,
-    /// Drawn at random when it began.
+    /// A random number chosen when the process started.
     pub number: [u8; 8],
 }
 
-/// A lease, and the command that began or renewed it.
+/// A lease, and the index of the command that started or last renewed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leased {
-    /// The lease.
+    /// The TTL or session that the entry is bound to.
     pub lease: Lease,
-    /// The place of the command.
+    /// The index of the command that started or last renewed the lease.
     pub since: Index,
 }
 
@@ -50,24 +51,25 @@ pub struct Leased {
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
     timed: BTreeMap<Blob, Timed>,
-    /// The moment of each timed entry.
+    /// The TTL entries, ordered by when they are next checked.
     moments: BTreeSet<(Instant, Blob)>,
-    /// Sessions that entries are bound to, and since when they are out of reach.
+    /// The sessions that own entries, and since when each has been unreachable.
     sessions: BTreeMap<Session, Option<Instant>>,
 }
 
-/// An entry with a time, as it was seen last.
+/// The timer of one TTL entry.
 #[derive(Clone, Copy, Debug)]
 struct Timed {
-    /// The command that counts, and when it was seen.
+    /// The index of the command that started or last renewed the lease.
     since: Index,
     begun: Instant,
-    /// The moment at which to look again. Renewals do not move it: most entries are renewed many times.
+    /// When to check the entry next. Renewals do not move this, since most entries are renewed many
+    /// times.
     moment: Instant,
 }
 
 impl Watch {
-    /// Notes the lease that a key has now, if it has one.
+    /// Starts tracking the current lease of `key`, if it has one.
     pub fn note(&mut self, key: &Blob, table: &Table, now: Instant) {
         let Some(Leased { lease, since }) = table.leased(key) else { return };
         let time = match lease {
@@ -92,8 +94,8 @@ impl Watch {
         }
     }
 
-    /// The entries that are over by now, each with the command that counts. They come again after
-    /// [`limits::LEASE_AGAIN`], if they are still there then.
+    /// Returns the expired keys with the indexes of their leases. Keys that still exist after
+    /// [`limits::LEASE_AGAIN`] are returned again.
     pub fn over(
         &mut self,
         table: &Table,
@@ -121,7 +123,7 @@ impl Watch {
         over
     }
 
-    /// Adds the entries of sessions that are over.
+    /// Adds the keys owned by expired sessions to `over`.
     fn lost(
         &mut self,
         now: Instant,
@@ -151,13 +153,14 @@ impl Watch {
         }
     }
 
-    /// True if nothing is watched.
+    /// Returns true if no lease is being tracked.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.timed.is_empty() && self.sessions.is_empty()
     }
 
-    /// The next moment at which something may be over, at least `now`. `None` if nothing ends by itself.
+    /// Returns the next time at which an entry may expire, no earlier than `now`, or `None` if
+    /// there are no leases.
     #[must_use]
     pub fn next(&self, now: Instant) -> Option<Instant> {
         let timed = self.moments.first().map(|(moment, _)| *moment);
@@ -179,7 +182,7 @@ mod tests {
         Instant::from_millis(seconds * 1_000)
     }
 
-    /// A table with a watch, as a member has them.
+    /// A table and its expiry tracker, as one member has them.
     #[derive(Default)]
     struct Member {
         table: Table,
@@ -212,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_ends_after_its_time_and_not_before() {
+    fn an_entry_expires_after_its_ttl_and_not_before() {
         let mut member = Member::default();
         member.step(lend("a", Lease::For(10_000)), at(5));
         member.step(lend("b", Lease::For(60_000)), at(5));
@@ -221,7 +224,7 @@ mod tests {
         member.step(Step::Renew("a".into()), at(14));
         assert_eq!((member.over(at(15), true), member.watch.next(at(15))), (0, Some(at(24))));
         assert_eq!((member.over(at(24), true), member.table.len()), (1, 1));
-        // A shorter time than before counts at once.
+        // A shorter TTL takes effect immediately.
         member.step(lend("b", Lease::For(1_000)), at(30));
         assert_eq!((member.over(at(30), true), member.watch.next(at(30))), (0, Some(at(31))));
         assert_eq!((member.over(at(31), true), member.table.len()), (1, 0));
@@ -230,20 +233,20 @@ mod tests {
 
     /// The leader may have sent the removal before it saw the renewal.
     #[test]
-    fn a_renewed_entry_is_not_removed_by_an_older_word() {
+    fn a_stale_removal_spares_a_renewed_entry() {
         let mut member = Member::default();
         member.step(lend("a", Lease::For(1_000)), at(0));
         let over = member.watch.over(&member.table, at(1), |_| true);
         member.step(Step::Renew("a".into()), at(1));
         member.apply(Command::End(over));
         assert_eq!(member.table.len(), 1);
-        // An entry that is written without a time stays.
+        // An entry that is overwritten without a TTL no longer expires.
         member.apply(Command::Insert(Vec::from([("a".into(), "b".into())])));
         assert_eq!((member.over(at(60), true), member.table.len()), (0, 1));
     }
 
     #[test]
-    fn an_entry_ends_with_its_member() {
+    fn an_ephemeral_entry_expires_with_its_session() {
         let mut member = Member::default();
         member.step(lend("a", Lease::While(SESSION)), at(0));
         assert_eq!(member.over(at(100), true), 0);

@@ -1,40 +1,40 @@
-//! Keys in the order of their priorities.
+//! The state machine of a priority queue with unique keys.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Change, Exchanged, RestoreError, tally::Tally, tree::Tree};
+use super::{Blob, Change, Exchanged, RestoreError, btree::Tree, checksum::Checksum};
 use crate::wire;
 
-/// A key with its priority and its value.
+/// An element of a priority queue: a key with its priority and value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ranked {
-    /// The priority.
+    /// The element's priority, compared as bytes.
     pub priority: Blob,
-    /// The key.
+    /// The element's unique key.
     pub key: Blob,
-    /// The value.
+    /// The element's value.
     pub value: Blob,
 }
 
 /// A command for a [`Ranking`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Sets priorities and values of keys, one after the other.
+    /// Inserts or replaces elements, in order.
     Insert(Vec<Ranked>),
-    /// Gives a key another priority.
+    /// Changes the priority of an existing key.
     Prioritize(Blob, Blob),
-    /// Gives a key another value.
+    /// Changes the value of an existing key.
     Update(Blob, Blob),
-    /// Gives a key another value, or removes it, if its value is the expected one.
+    /// Replaces the value of a key, or removes the key, if its value equals `expected`.
     Exchange {
-        /// The key.
+        /// The key to update.
         key: Blob,
-        /// The value that it must have.
+        /// The value that the key must currently have.
         expected: Blob,
-        /// The value that it gets.
+        /// The new value, or `None` to remove the key.
         new: Option<Blob>,
     },
     /// Removes keys.
@@ -47,64 +47,68 @@ pub enum Command {
     PopMax,
 }
 
-/// What came of a command.
+/// The result of a [`Ranking`] command.
+#[doc(alias = "result")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Came {
-    /// The command was carried out, or found nothing to do.
+    /// The command was applied and has no result.
     Out,
-    /// A value was exchanged, or not.
+    /// The result of a compare-and-swap.
     Exchanged(Exchanged),
-    /// This key was removed because of its priority.
+    /// The element that was popped, or `None` if the queue was empty.
     Popped(Option<Ranked>),
 }
 
 /// A change of a key's priority or value.
 pub type Changed = Change<Blob, (Blob, Blob)>;
 
-/// Keys with priorities and values. A clone shares everything. Of keys with one priority the smaller is lower.
+/// A priority queue of unique keys with values. Ties are ordered by key, and clones share their
+/// data.
+#[doc(alias = "priority queue")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ranking {
     keys: Tree<Blob, (Blob, Blob)>,
     ranks: Tree<(Blob, Blob), ()>,
-    tally: Tally,
+    checksum: Checksum,
     capacity: u64,
 }
 
 impl Ranking {
-    /// A ranking that holds so many keys: of more, those with the lowest priorities leave.
+    /// Creates a queue that holds up to `capacity` keys. Beyond that, the lowest priorities are
+    /// evicted.
     #[must_use]
     pub fn new(capacity: u64) -> Self {
-        let (keys, ranks, tally) = (Tree::default(), Tree::default(), Tally::default());
-        Self { keys, ranks, tally, capacity }
+        let (keys, ranks, checksum) = (Tree::default(), Tree::default(), Checksum::default());
+        Self { keys, ranks, checksum, capacity }
     }
 
-    /// Carries out a command, and tells each change as it is made.
-    pub fn apply(&mut self, command: Command, mut told: impl FnMut(Changed)) -> Came {
-        let told = &mut told;
+    /// Applies a command, calling `on_change` for each change as it is made.
+    pub fn apply(&mut self, command: Command, mut on_change: impl FnMut(Changed)) -> Came {
+        let on_change = &mut on_change;
         match command {
             Command::Insert(all) => {
                 for Ranked { priority, key, value } in all {
-                    self.set(&key, Some((priority, value)), told);
+                    self.set(&key, Some((priority, value)), on_change);
                     while self.len() as u64 > self.capacity {
-                        self.pop(false, told);
+                        self.pop(false, on_change);
                     }
                 }
             }
             Command::Prioritize(key, priority) => {
                 let value = self.get(&key).map(|(_, value)| value.clone());
                 if let Some(value) = value {
-                    self.set(&key, Some((priority, value)), told);
+                    self.set(&key, Some((priority, value)), on_change);
                 }
             }
-            Command::Update(key, value) => self.update(&key, Some(value), told),
+            Command::Update(key, value) => self.update(&key, Some(value), on_change),
             Command::Exchange { key, expected, new } => {
                 if self.get(&key).is_none_or(|(_, value)| *value != expected) {
                     return Came::Exchanged(Exchanged::No);
                 }
-                self.update(&key, new, told);
+                self.update(&key, new, on_change);
                 return Came::Exchanged(Exchanged::Yes);
             }
-            Command::Remove(keys) => keys.iter().for_each(|key| self.set(key, None, told)),
+            Command::Remove(keys) => keys.iter().for_each(|key| self.set(key, None, on_change)),
             Command::RemoveRange(from, to) => {
                 let low = match &from {
                     Bound::Included(from) | Bound::Excluded(from) => {
@@ -123,35 +127,40 @@ impl Ranking {
                         break;
                     }
                     if !matches!(&from, Bound::Excluded(from) if priority == from) {
-                        self.set(key, None, told);
+                        self.set(key, None, on_change);
                     }
                 }
             }
-            Command::PopMin => return Came::Popped(self.pop(false, told)),
-            Command::PopMax => return Came::Popped(self.pop(true, told)),
+            Command::PopMin => return Came::Popped(self.pop(false, on_change)),
+            Command::PopMax => return Came::Popped(self.pop(true, on_change)),
         }
         Came::Out
     }
 
-    fn update(&mut self, key: &Blob, value: Option<Blob>, told: &mut impl FnMut(Changed)) {
+    fn update(&mut self, key: &Blob, value: Option<Blob>, on_change: &mut impl FnMut(Changed)) {
         let priority = self.get(key).map(|(priority, _)| priority.clone());
         if let Some(priority) = priority {
-            self.set(key, value.map(|value| (priority, value)), told);
+            self.set(key, value.map(|value| (priority, value)), on_change);
         }
     }
 
-    fn set(&mut self, key: &Blob, after: Option<(Blob, Blob)>, told: &mut impl FnMut(Changed)) {
+    fn set(
+        &mut self,
+        key: &Blob,
+        after: Option<(Blob, Blob)>,
+        on_change: &mut impl FnMut(Changed),
+    ) {
         let before = self.keys.get(key).cloned();
         if before == after {
             return;
         }
         if let Some((priority, value)) = &before {
-            self.tally.take([key, priority, value]);
+            self.checksum.take([key, priority, value]);
             self.ranks.remove(&(priority.clone(), key.clone()));
         }
         match &after {
             Some(after) => {
-                self.tally.add([key, &after.0, &after.1]);
+                self.checksum.add([key, &after.0, &after.1]);
                 self.ranks.insert((after.0.clone(), key.clone()), ());
                 self.keys.insert(key.clone(), after.clone());
             }
@@ -159,47 +168,47 @@ impl Ranking {
                 self.keys.remove(key);
             }
         }
-        told(Change { at: key.clone(), before, after, ended: false });
+        on_change(Change { at: key.clone(), before, after, ended: false });
     }
 
-    fn pop(&mut self, highest: bool, told: &mut impl FnMut(Changed)) -> Option<Ranked> {
+    fn pop(&mut self, highest: bool, on_change: &mut impl FnMut(Changed)) -> Option<Ranked> {
         let end = if highest { self.ranks.last() } else { self.ranks.first() };
         let (priority, key) = end.map(|(rank, ())| rank.clone())?;
         let (_, value) = self.keys.get(&key).cloned()?;
-        self.set(&key, None, told);
+        self.set(&key, None, on_change);
         Some(Ranked { priority, key, value })
     }
 
-    /// The priority and the value of a key.
+    /// Returns the priority and the value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&(Blob, Blob)> {
         self.keys.get(key)
     }
 
-    /// A number for the content, as [`Table::digest`](super::Table::digest) has it.
+    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest).
     #[must_use]
     pub const fn digest(&self) -> u64 {
-        self.tally.get()
+        self.checksum.get()
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// True if there is no key.
+    /// Returns true if the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Priorities and keys, in the order of both.
+    /// Returns the (priority, key) pairs in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &(Blob, Blob)> {
         self.ranks.iter().map(|(rank, ())| rank)
     }
 
-    /// All keys in the order of their priorities, or backwards, by pages of some hundred.
+    /// Returns all elements in ascending or descending order of priority, in pages of up to 256.
     pub fn into_pages(self, descending: bool) -> impl Iterator<Item = Vec<Ranked>> {
         const PAGE: usize = 256;
         let mut from = Some(Bound::Unbounded);
@@ -222,17 +231,17 @@ impl Ranking {
         })
     }
 
-    /// Appends the content.
+    /// Appends a snapshot of the content to `into`.
     pub fn write(&self, into: &mut Vec<u8>) {
         for (key, (priority, value)) in self.keys.iter() {
             wire::encode_into(&(priority, key, value), into);
         }
     }
 
-    /// A ranking of the same capacity with this content.
+    /// Decodes a snapshot into a queue with the same capacity as this one.
     ///
     /// # Errors
-    /// [`RestoreError`] if no ranking wrote it.
+    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
     pub fn read(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
         let (mut ranking, mut rest) = (Self::new(self.capacity), bytes);
         while !rest.is_empty() {
@@ -285,7 +294,7 @@ mod tests {
         ]
     }
 
-    /// Keys with their priorities and values, in a map that is searched.
+    /// A reference model: a plain map that is scanned for the lowest and highest priority.
     #[derive(Clone, Debug, Default)]
     struct Model(BTreeMap<Blob, (Blob, Blob)>);
 
@@ -349,7 +358,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
-        /// Like a map that is searched for its lowest and highest priority.
+        /// The priority queue behaves like the reference model.
         #[test]
         fn a_ranking_is_a_map_with_an_order(
             capacity in 0_usize..12,

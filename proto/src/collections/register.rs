@@ -1,44 +1,49 @@
-//! One value, or none.
+//! The state machine of a cell that holds one optional value.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Change, Exchanged, RestoreError, tally::number};
+use super::{Blob, Change, Exchanged, RestoreError, checksum::hash};
 use crate::wire;
 
 /// A command for a [`Register`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Sets the value, or takes it away.
+    /// Sets the value, or clears it if `None`.
     Set(Option<Blob>),
-    /// Sets the value, or takes it away, if it is the expected one; `None` is no value.
+    /// Sets or clears the value if it equals `expected` (compare-and-swap).
     Exchange {
-        /// The value that there must be.
+        /// The value that the register must currently have, or `None` if it must be empty.
         expected: Option<Blob>,
-        /// The value that there will be.
+        /// The new value, or `None` to clear the register.
         new: Option<Blob>,
     },
 }
 
-/// One value, or none.
+/// A cell that holds one optional value.
+#[doc(alias = "cell")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Register {
     value: Option<Blob>,
-    /// The first value stays for ever.
+    /// True if the register is write-once.
     once: bool,
 }
 
 impl Register {
-    /// A register whose first value stays for ever, whatever commands say.
+    /// Creates a write-once register, whose first value can never be changed.
     #[must_use]
     pub const fn once() -> Self {
         Self { value: None, once: true }
     }
 
-    /// Carries out a command, and tells a change. `No` if the value stays because it is another one than expected,
-    /// or because it is there for ever.
-    pub fn apply(&mut self, command: Command, told: impl FnOnce(Change<(), Blob>)) -> Exchanged {
+    /// Applies a command, calling `on_change` if the value changes. Returns `No` if the value is
+    /// not the expected one, or if a write-once register is already set.
+    pub fn apply(
+        &mut self,
+        command: Command,
+        on_change: impl FnOnce(Change<(), Blob>),
+    ) -> Exchanged {
         let (fits, new) = match command {
             Command::Set(new) => (true, new),
             Command::Exchange { expected, new } => (self.value == expected, new),
@@ -48,32 +53,32 @@ impl Register {
         }
         let before = core::mem::replace(&mut self.value, new);
         if before != self.value {
-            told(Change { at: (), before, after: self.value.clone(), ended: false });
+            on_change(Change { at: (), before, after: self.value.clone(), ended: false });
         }
         Exchanged::Yes
     }
 
-    /// The value.
+    /// Returns the current value.
     #[must_use]
     pub const fn get(&self) -> Option<&Blob> {
         self.value.as_ref()
     }
 
-    /// A number for the content, as [`Table::digest`](super::Table::digest) has it.
+    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest).
     #[must_use]
     pub fn digest(&self) -> u64 {
-        self.value.as_ref().map_or(0, |value| number([value]))
+        self.value.as_ref().map_or(0, |value| hash([value]))
     }
 
-    /// Appends the content.
+    /// Appends a snapshot of the content to `into`.
     pub fn write(&self, into: &mut Vec<u8>) {
         wire::encode_into(&self.value, into);
     }
 
-    /// A register of the same kind with this content.
+    /// Decodes a snapshot into a register that is write-once if this one is.
     ///
     /// # Errors
-    /// [`RestoreError`] if no register wrote it.
+    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
     pub fn read(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
         Ok(Self { value: wire::decode(bytes)?, once: self.once })
     }
@@ -103,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_value_stays_once_and_for_all() {
+    fn a_write_once_register_keeps_its_first_value() {
         let mut register = Register::once();
         assert_eq!(register.apply(Command::Set(None), drop), Exchanged::Yes);
         assert_eq!(register.apply(Command::Set(a()), drop), Exchanged::Yes);

@@ -1,4 +1,4 @@
-//! A sequence of values.
+//! The state machine of a replicated vector.
 
 mod chunk;
 
@@ -10,7 +10,8 @@ use self::chunk::Chunk;
 use super::{Blob, Change, RestoreError};
 use crate::wire;
 
-/// Values in one chunk at most. A chunk is the unit that clones share, and that an insertion moves.
+/// The maximum number of values in a chunk. Clones share chunks, and an insertion shifts values
+/// within only one.
 const CHUNK: usize = 1024;
 
 /// A command for a [`Sequence`].
@@ -18,89 +19,96 @@ const CHUNK: usize = 1024;
 pub enum Command {
     /// Appends values at the end.
     Extend(Vec<Blob>),
-    /// Puts a value in front of all.
+    /// Inserts a value at the front.
     PushFront(Blob),
-    /// Puts a value in front of the one at this place, or at the end.
+    /// Inserts a value at this index, which may equal the length.
     Insert(u64, Blob),
-    /// Exchanges two values.
+    /// Swaps the values at two indexes.
     Swap(u64, u64),
-    /// Removes the value at this place.
+    /// Removes the value at this index.
     Remove(u64),
     /// Removes the first value.
     PopFront,
     /// Removes the last value.
     PopBack,
-    /// Removes all values from this place on.
+    /// Removes all values from this index onwards.
     Truncate(u64),
 }
 
-/// What came of a command.
+/// The result of a [`Sequence`] command.
+#[doc(alias = "result")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Came {
-    /// The command was carried out. The value that it removed, if it is one that removes one value.
+    /// The command was applied. Holds the removed value if the command removes a single one.
     Out(Option<Blob>),
-    /// There is no such place. Nothing changed.
+    /// The index is out of bounds. Nothing changed.
     Nowhere,
 }
 
-/// Values in order. A clone shares them, and what changes is copied by chunks.
+/// A vector of values. Clones share their data, which is copied on write in chunks.
+#[doc(alias = "vec")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sequence {
-    /// None is empty.
+    /// The chunks in order, none of which is empty.
     chunks: VecDeque<Arc<Chunk>>,
     len: usize,
 }
 
-/// A change of one place. A value that is added or removed moves those behind it.
+/// A change at one index. An insertion or removal shifts the following values.
 pub type Changed = Change<u64, Blob>;
 
 impl Sequence {
-    /// Carries out a command, and tells each change in the order in which they make the new content of the old
-    /// one.
-    pub fn apply(&mut self, command: Command, mut told: impl FnMut(Changed)) -> Came {
-        let told = &mut told;
+    /// Applies a command, calling `on_change` for each change. Replaying the changes in that order
+    /// turns the old content into the new.
+    pub fn apply(&mut self, command: Command, mut on_change: impl FnMut(Changed)) -> Came {
+        let on_change = &mut on_change;
         match command {
             Command::Extend(values) => {
                 for value in values {
-                    told(added(self.len, &value));
+                    on_change(added(self.len, &value));
                     self.push_back(value);
                 }
             }
             Command::PushFront(value) => {
-                told(added(0, &value));
+                on_change(added(0, &value));
                 self.insert(0, value);
             }
-            Command::Insert(at, value) => match self.place(at) {
+            Command::Insert(at, value) => match self.index(at) {
                 Some(at) => {
-                    told(added(at, &value));
+                    on_change(added(at, &value));
                     self.insert(at, value);
                 }
                 None => return Came::Nowhere,
             },
             Command::Swap(a, b) => match (self.get(a).cloned(), self.get(b).cloned()) {
                 (Some(first), Some(second)) => {
-                    self.set(a, second, told);
-                    self.set(b, first, told);
+                    self.set(a, second, on_change);
+                    self.set(b, first, on_change);
                 }
                 _ => return Came::Nowhere,
             },
-            Command::Remove(at) => match self.place(at).filter(|at| *at < self.len) {
-                Some(at) => return Came::Out(self.remove(at, told)),
+            Command::Remove(at) => match self.index(at).filter(|at| *at < self.len) {
+                Some(at) => return Came::Out(self.remove(at, on_change)),
                 None => return Came::Nowhere,
             },
-            Command::PopFront => return Came::Out(self.remove(0, told)),
-            Command::PopBack => return Came::Out(self.remove(self.len.saturating_sub(1), told)),
-            Command::Truncate(to) => self.truncate(usize::try_from(to).unwrap_or(usize::MAX), told),
+            Command::PopFront => return Came::Out(self.remove(0, on_change)),
+            Command::PopBack => {
+                return Came::Out(self.remove(self.len.saturating_sub(1), on_change));
+            }
+            Command::Truncate(to) => {
+                self.truncate(usize::try_from(to).unwrap_or(usize::MAX), on_change)
+            }
         }
         Came::Out(None)
     }
 
-    /// A place among the values, or right behind them.
-    fn place(&self, at: u64) -> Option<usize> {
+    /// Converts `at` to an index, if it is at most the length.
+    fn index(&self, at: u64) -> Option<usize> {
         usize::try_from(at).ok().filter(|at| *at <= self.len)
     }
 
-    /// The chunk of a place among the values, and the place in it; from the nearer end.
+    /// Returns the chunk that contains index `at` and the offset within it, searching from the
+    /// nearer end.
     fn locate(&self, at: usize) -> (usize, usize) {
         if at < self.len / 2 {
             let mut at = at;
@@ -146,7 +154,7 @@ impl Sequence {
         }
     }
 
-    /// As [`locate`](Self::locate), when the length counts one more already.
+    /// Like [`locate`](Self::locate), for use after `len` has already been incremented.
     fn locate_before(&mut self, at: usize) -> (usize, usize) {
         self.len -= 1;
         let found = self.locate(at);
@@ -154,21 +162,21 @@ impl Sequence {
         found
     }
 
-    /// Sets the value of a place that there is.
-    fn set(&mut self, at: u64, value: Blob, told: &mut impl FnMut(Changed)) {
-        let (number, place) = self.locate(at as usize);
+    /// Replaces the value at an existing index.
+    fn set(&mut self, at: u64, value: Blob, on_change: &mut impl FnMut(Changed)) {
+        let (number, index) = self.locate(at as usize);
         let Some(chunk) = self.chunks.get_mut(number).map(Arc::make_mut) else { return };
-        let before = chunk.set(place, value.clone());
+        let before = chunk.set(index, value.clone());
         if before.as_ref() != Some(&value) {
-            told(Change { at, before, after: Some(value), ended: false });
+            on_change(Change { at, before, after: Some(value), ended: false });
         }
     }
 
-    fn remove(&mut self, at: usize, told: &mut impl FnMut(Changed)) -> Option<Blob> {
+    fn remove(&mut self, at: usize, on_change: &mut impl FnMut(Changed)) -> Option<Blob> {
         if at >= self.len {
             return None;
         }
-        let place = at as u64;
+        let index = at as u64;
         let (number, at) = self.locate(at);
         let chunk = Arc::make_mut(self.chunks.get_mut(number)?);
         let removed = chunk.remove(at);
@@ -176,14 +184,14 @@ impl Sequence {
         if chunk.len() == 0 {
             self.chunks.remove(number);
         }
-        told(Change { at: place, before: removed.clone(), after: None, ended: false });
+        on_change(Change { at: index, before: removed.clone(), after: None, ended: false });
         removed
     }
 
-    fn truncate(&mut self, to: usize, told: &mut impl FnMut(Changed)) {
+    fn truncate(&mut self, to: usize, on_change: &mut impl FnMut(Changed)) {
         let beyond = self.iter().rev().take(self.len.saturating_sub(to));
         for (at, value) in (0..self.len as u64).rev().zip(beyond) {
-            told(Change { at, before: Some(value.clone()), after: None, ended: false });
+            on_change(Change { at, before: Some(value.clone()), after: None, ended: false });
         }
         while self.len > to
             && let Some(chunk) = self.chunks.back_mut()
@@ -200,32 +208,33 @@ impl Sequence {
         }
     }
 
-    /// The value at a place.
+    /// Returns the value at an index.
     #[must_use]
     pub fn get(&self, at: u64) -> Option<&Blob> {
-        let at = self.place(at).filter(|at| *at < self.len)?;
+        let at = self.index(at).filter(|at| *at < self.len)?;
         let (number, at) = self.locate(at);
         self.chunks.get(number)?.values().get(at)
     }
 
-    /// How many values there are.
+    /// Returns the number of values.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// True if there is no value.
+    /// Returns true if there are no values.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All values in order.
+    /// Returns all values in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Blob> {
         self.chunks.iter().flat_map(|chunk| chunk.values())
     }
 
-    /// What `read` makes of the values in order, by chunks of up to a thousand. Each chunk is dropped once it was read.
+    /// Maps `read` over the chunks of up to 1,024 values, in order. Each chunk is dropped once it
+    /// has been read.
     pub fn into_chunks<T>(
         self,
         mut read: impl FnMut(&VecDeque<Blob>) -> T,
@@ -233,26 +242,27 @@ impl Sequence {
         self.chunks.into_iter().map(move |chunk| read(chunk.values()))
     }
 
-    /// A number for the content, as [`Table::digest`](super::Table::digest) has it. Costs no look at the values.
+    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest), without
+    /// reading the values.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let (mut before, mut number) = (0, 0_u64);
         for chunk in &self.chunks {
-            number = number.wrapping_add(chunk.number_behind(before));
+            number = number.wrapping_add(chunk.checksum_after(before));
             before += chunk.len();
         }
         number
     }
 
-    /// Appends the content.
+    /// Appends a snapshot of the content to `into`.
     pub fn write(&self, into: &mut Vec<u8>) {
         self.iter().for_each(|value| wire::encode_into(value, into));
     }
 
-    /// A sequence with this content.
+    /// Decodes a sequence from a snapshot.
     ///
     /// # Errors
-    /// [`RestoreError`] if no sequence wrote it.
+    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
     pub fn read(bytes: &[u8]) -> Result<Self, RestoreError> {
         let (mut sequence, mut rest) = (Self::default(), bytes);
         while !rest.is_empty() {
@@ -279,16 +289,16 @@ mod tests {
     }
 
     fn command() -> impl Strategy<Value = Command> {
-        let place = || 0_u64..4_000;
+        let index = || 0_u64..4_000;
         prop_oneof![
             6 => vec(value(), 0..900).prop_map(Command::Extend),
             2 => value().prop_map(Command::PushFront),
-            6 => (place(), value()).prop_map(|(at, value)| Command::Insert(at, value)),
-            2 => (place(), place()).prop_map(|(a, b)| Command::Swap(a, b)),
-            4 => place().prop_map(Command::Remove),
+            6 => (index(), value()).prop_map(|(at, value)| Command::Insert(at, value)),
+            2 => (index(), index()).prop_map(|(a, b)| Command::Swap(a, b)),
+            4 => index().prop_map(Command::Remove),
             1 => Just(Command::PopFront),
             1 => Just(Command::PopBack),
-            1 => place().prop_map(Command::Truncate),
+            1 => index().prop_map(Command::Truncate),
         ]
     }
 
@@ -314,7 +324,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(100))]
 
         #[test]
-        fn a_sequence_is_a_queue_with_copies(commands in vec(command(), 0..30)) {
+        fn a_sequence_matches_a_deque(commands in vec(command(), 0..30)) {
             let (mut sequence, mut expected) = (Sequence::default(), VecDeque::new());
             let mut told = VecDeque::new();
             for command in commands {
@@ -342,13 +352,13 @@ mod tests {
             sequence.write(&mut bytes);
             let read = Sequence::read(&bytes);
             prop_assert!(read.as_ref().is_ok_and(|read| read.iter().eq(&expected)));
-            // However it came about, the same content has the same number.
+            // Equal content has an equal checksum, however it was built.
             prop_assert_eq!(read.map(|read| read.digest()), Ok(sequence.digest()));
         }
     }
 
     #[test]
-    fn places_far_beyond_the_end_are_nowhere() {
+    fn out_of_bounds_indexes_change_nothing() {
         let mut sequence = Sequence::default();
         assert_eq!(sequence.apply(Command::Insert(u64::MAX, Blob::new()), drop), Came::Nowhere);
         assert_eq!(sequence.apply(Command::Remove(0), drop), Came::Nowhere);

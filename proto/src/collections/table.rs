@@ -1,4 +1,4 @@
-//! An ordered table of keys and values: maps, and sets, whose values are empty.
+//! The state machine of a sorted map. A set is a map with empty values.
 
 pub mod v2;
 mod versions;
@@ -11,40 +11,41 @@ use serde::{Deserialize, Serialize};
 use self::versions::Versions;
 use super::{
     Blob, Change, Exchanged, Lease, Leased, RestoreError, Session,
-    tally::Tally,
-    tree::{Rising, Tree},
+    btree::{BulkLoader, Tree},
+    checksum::Checksum,
 };
 use crate::{groups::Index, wire};
 
-/// The start of a snapshot with entry versions. It is not a valid key length, so versions of mosaik
-/// that cannot track them refuse the snapshot.
+/// The prefix of a snapshot with entry versions. It is not a valid key length, so older versions of
+/// mosaik refuse the snapshot.
 const VERSIONED: [u8; 10] = [0xff; 10];
 
 /// A command for a [`Table`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Sets the values of keys, one after the other.
+    /// Inserts or replaces key-value pairs, in order.
     Insert(Vec<(Blob, Blob)>),
     /// Removes keys.
     Remove(Vec<Blob>),
     /// Removes all keys.
     Clear,
-    /// Takes the first steps if all conditions hold, else the others.
+    /// Atomically applies `then` if all conditions hold, and `or_else` otherwise.
     Transact {
-        /// The conditions.
+        /// The conditions to check.
         when: Vec<Condition>,
-        /// The steps if they hold.
+        /// The steps to apply if all conditions hold.
         then: Vec<Step>,
-        /// The steps if one of them does not.
+        /// The steps to apply if any condition fails.
         or_else: Vec<Step>,
     },
-    /// Removes keys whose lease is over. One that was written or renewed behind the command that is named with it
-    /// stays.
+    /// Removes expired keys. A key that was written or renewed after the given command index is
+    /// kept.
     End(Vec<(Blob, Index)>),
 }
 
 impl Command {
-    /// Steps on conditions, and none if one of them does not hold.
+    /// Creates a transaction that applies `then` if all conditions hold, and otherwise does
+    /// nothing.
     #[must_use]
     pub const fn of(when: Vec<Condition>, then: Vec<Step>) -> Self {
         Self::Transact { when, then, or_else: Vec::new() }
@@ -54,29 +55,29 @@ impl Command {
 /// A condition for a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// The key has this value; `None`: there is no such key.
+    /// The key has this value, or is absent (`None`).
     Is(Blob, Option<Blob>),
-    /// There is such a key.
+    /// The key exists.
     Present(Blob),
 }
 
 /// A step of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// Sets the value of a key. It stays.
+    /// Sets the value of a key, and removes any lease.
     Set(Blob, Blob),
-    /// Gives a key that is there another value. Its lease goes on.
+    /// Changes the value of an existing key, and keeps its lease.
     Update(Blob, Blob),
-    /// Sets the value of a key for as long as the lease lasts.
+    /// Sets the value of a key that expires with the given lease.
     Lend(Blob, Blob, Lease),
-    /// Lets the lease of a key begin again, if it has one.
+    /// Restarts the lease of a key, if it has one.
     Renew(Blob),
     /// Removes a key.
     Remove(Blob),
 }
 
 impl Step {
-    /// The key.
+    /// Returns the key that the step operates on.
     #[must_use]
     pub const fn key(&self) -> &Blob {
         match self {
@@ -89,27 +90,33 @@ impl Step {
     }
 }
 
-/// Keys in the order of their bytes, each with a value. A clone shares everything.
+/// A map sorted by the bytes of its keys. Clones share their data.
+#[doc(alias = "map")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     entries: Tree<Blob, Blob>,
-    /// The keys that end by themselves.
+    /// The leases of the keys that expire.
     leases: Tree<Blob, Leased>,
-    /// The ephemeral keys among them, by session and age.
+    /// The ephemeral keys, ordered by session and age.
     ephemeral: Tree<(Session, Index, Blob), ()>,
     /// Entry versions, once they are enabled.
     versions: Option<Versions>,
-    tally: Tally,
+    checksum: Checksum,
 }
 
 /// A change of a key's value.
 pub type Changed = Change<Blob, Blob>;
 
 impl Table {
-    /// Carries out the command at this place, and tells each change as it is made. `No` if the conditions of a
-    /// transaction did not hold; other commands always do what they say.
-    pub fn apply(&mut self, command: Command, at: Index, told: impl FnMut(Changed)) -> Exchanged {
-        self.apply_v2(command.into(), at, told)
+    /// Applies the command with index `at`, calling `on_change` for each change as it is made.
+    /// Returns `No` only if the conditions of a transaction did not hold.
+    pub fn apply(
+        &mut self,
+        command: Command,
+        at: Index,
+        on_change: impl FnMut(Changed),
+    ) -> Exchanged {
+        self.apply_v2(command.into(), at, on_change)
     }
 
     /// As [`apply`](Self::apply), for the extended command set.
@@ -117,25 +124,25 @@ impl Table {
         &mut self,
         command: v2::Command,
         at: Index,
-        mut told: impl FnMut(Changed),
+        mut on_change: impl FnMut(Changed),
     ) -> Exchanged {
         use v2::Command;
 
-        let told = &mut told;
+        let on_change = &mut on_change;
         match command {
             Command::Insert(pairs) => {
                 pairs
                     .into_iter()
-                    .for_each(|(key, value)| self.set(key, Some(value), None, at, told));
+                    .for_each(|(key, value)| self.set(key, Some(value), None, at, on_change));
             }
             Command::Remove(keys) => {
-                keys.into_iter().for_each(|key| self.set(key, None, None, at, told));
+                keys.into_iter().for_each(|key| self.set(key, None, None, at, on_change));
             }
             Command::Clear => {
                 let Self { entries, versions, .. } = core::mem::take(self);
                 self.versions = versions.map(|_| Versions::new(at));
                 for (key, value) in entries.iter() {
-                    told(Change {
+                    on_change(Change {
                         at: key.clone(),
                         before: Some(value.clone()),
                         after: None,
@@ -146,14 +153,14 @@ impl Table {
             Command::Transact { when, then, or_else } => {
                 let holds = when.iter().all(|condition| self.holds_v2(condition));
                 let steps = if holds { then } else { or_else };
-                steps.into_iter().for_each(|step| self.step(step, at, told));
+                steps.into_iter().for_each(|step| self.step(step, at, on_change));
                 return if holds { Exchanged::Yes } else { Exchanged::No };
             }
             Command::End(keys) => {
                 for (key, since) in keys {
                     if self.leases.get(&key).is_some_and(|leased| leased.since == since) {
                         self.set(key, None, None, at, &mut |change| {
-                            told(Change { ended: true, ..change })
+                            on_change(Change { ended: true, ..change })
                         });
                     }
                 }
@@ -165,23 +172,23 @@ impl Table {
         Exchanged::Yes
     }
 
-    fn step(&mut self, step: Step, at: Index, told: &mut impl FnMut(Changed)) {
+    fn step(&mut self, step: Step, at: Index, on_change: &mut impl FnMut(Changed)) {
         match step {
-            Step::Set(key, value) => self.set(key, Some(value), None, at, told),
+            Step::Set(key, value) => self.set(key, Some(value), None, at, on_change),
             Step::Update(key, value) if self.entries.contains_key(&key) => {
                 let leased = self.leases.get(&key).copied();
-                self.set(key, Some(value), leased, at, told);
+                self.set(key, Some(value), leased, at, on_change);
             }
             Step::Update(..) => {}
             Step::Lend(key, value, lease) => {
-                self.set(key, Some(value), Some(Leased { lease, since: at }), at, told);
+                self.set(key, Some(value), Some(Leased { lease, since: at }), at, on_change);
             }
             Step::Renew(key) => {
                 if let Some(leased) = self.leases.get(&key).copied() {
                     self.lend(&key, Some(Leased { since: at, ..leased }));
                 }
             }
-            Step::Remove(key) => self.set(key, None, None, at, told),
+            Step::Remove(key) => self.set(key, None, None, at, on_change),
         }
     }
 
@@ -191,7 +198,7 @@ impl Table {
         after: Option<Blob>,
         lease: Option<Leased>,
         at: Index,
-        told: &mut impl FnMut(Changed),
+        on_change: &mut impl FnMut(Changed),
     ) {
         self.lend(&key, lease);
         if let Some(versions) = &mut self.versions {
@@ -205,28 +212,28 @@ impl Table {
             return;
         }
         if let Some(value) = &before {
-            self.tally.take([&key, value]);
+            self.checksum.take([&key, value]);
         }
         if let Some(value) = &after {
-            self.tally.add([&key, value]);
+            self.checksum.add([&key, value]);
         }
-        told(Change { at: key, before, after, ended: false });
+        on_change(Change { at: key, before, after, ended: false });
     }
 
-    /// Sets the lease of a key, or takes it away.
+    /// Sets or removes the lease of a key.
     fn lend(&mut self, key: &Blob, lease: Option<Leased>) {
         let before = match lease {
             Some(leased) => self.leases.insert(key.clone(), leased),
             None => self.leases.remove(key),
         };
         if let Some(leased) = before {
-            self.tally.take([key, &wire::encode(&leased), b"leased"]);
+            self.checksum.take([key, &wire::encode(&leased), b"leased"]);
             if let Lease::While(session) = leased.lease {
                 self.ephemeral.remove(&(session, leased.since, key.clone()));
             }
         }
         if let Some(leased) = lease {
-            self.tally.add([key, &wire::encode(&leased), b"leased"]);
+            self.checksum.add([key, &wire::encode(&leased), b"leased"]);
             if let Lease::While(session) = leased.lease {
                 self.ephemeral.insert((session, leased.since, key.clone()), ());
             }
@@ -264,24 +271,24 @@ impl Table {
         self.entries.contains_key(key).then(|| versions.get(key))
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&Blob> {
         self.entries.get(key)
     }
 
-    /// The lease of a key that ends by itself.
+    /// Returns the lease of a key, if it has a TTL or is ephemeral.
     #[must_use]
     pub fn leased(&self, key: &[u8]) -> Option<&Leased> {
         self.leases.get(key)
     }
 
-    /// All keys that end by themselves, with their leases.
+    /// Returns all keys that have a TTL or are ephemeral, with their leases.
     pub fn leases(&self) -> impl Iterator<Item = (&Blob, &Leased)> {
         self.leases.iter()
     }
 
-    /// True if some key ends by itself.
+    /// Returns true if any key has a TTL or is ephemeral.
     #[must_use]
     pub fn has_leases(&self) -> bool {
         !self.leases.is_empty()
@@ -318,34 +325,35 @@ impl Table {
         keys.map(|((_, since, key), ())| (*since, key))
     }
 
-    /// A number for the content: members whose content is another have another number, almost surely. It is kept as the
-    /// content changes, so asking costs nothing. That of an empty one is 0.
+    /// Returns a checksum of the content, for detecting diverged replicas. It is maintained
+    /// incrementally, so this takes constant time. An empty table has checksum 0.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         match &self.versions {
-            Some(versions) => self.tally.get().wrapping_add(versions.digest()),
-            None => self.tally.get(),
+            Some(versions) => self.checksum.get().wrapping_add(versions.digest()),
+            None => self.checksum.get(),
         }
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// True if there is no key.
+    /// Returns true if the table is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// All keys with their values, in order.
+    /// Returns all key-value pairs in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Blob, &Blob)> {
         self.entries.iter()
     }
 
-    /// The keys between two bounds with their values, in order. None if the bounds are the wrong way round.
+    /// Returns the key-value pairs between two bounds, in order. The range is empty if the bounds
+    /// are reversed.
     pub fn range(
         &self,
         from: Bound<Blob>,
@@ -362,7 +370,7 @@ impl Table {
         range.then(|| self.entries.range(from.as_ref(), to.as_ref())).into_iter().flatten()
     }
 
-    /// Appends the content.
+    /// Appends a snapshot of the content to `into`.
     pub fn write(&self, into: &mut Vec<u8>) {
         if let Some(versions) = &self.versions {
             into.extend_from_slice(&VERSIONED);
@@ -377,12 +385,12 @@ impl Table {
         }
     }
 
-    /// A table with this content.
+    /// Decodes a table from a snapshot.
     ///
     /// # Errors
-    /// [`RestoreError`] if no table wrote it.
+    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
     pub fn read(bytes: &[u8]) -> Result<Self, RestoreError> {
-        let (mut table, mut entries, mut rest) = (Self::default(), Rising::default(), bytes);
+        let (mut table, mut entries, mut rest) = (Self::default(), BulkLoader::default(), bytes);
         if let Some(versioned) = bytes.strip_prefix(&VERSIONED) {
             let floor;
             (floor, rest) = wire::decode_first(versioned)?;
@@ -400,7 +408,7 @@ impl Table {
             if leased.is_some() {
                 table.lend(&key, leased);
             }
-            table.tally.add([&key, &value]);
+            table.checksum.add([&key, &value]);
             if !entries.push(key, value) {
                 return Err(RestoreError::Order);
             }

@@ -1,38 +1,41 @@
-//! Secret keys as text, as people keep them in files and variables.
+//! The text form of secret keys, as stored in files and environment variables.
 
 use core::{fmt, str::FromStr};
 
 use super::SecretKey;
 use crate::ids::{Hex, trim};
 
-/// Digits of a key.
+/// The number of hexadecimal digits in a secret key.
 const DIGITS: usize = 64;
 
-/// The text to keep: 64 hexadecimal digits, which [`FromStr`] reads back. **Whoever reads it can act as
-/// this peer**: logs and messages show a key by `Debug`, which names only the peer that it belongs to.
+/// Prints the private key as 64 hexadecimal digits, which [`FromStr`] parses. **Anyone who reads it
+/// can impersonate this peer.** Use `Debug`, which prints only the peer id, in logs.
 impl fmt::Display for SecretKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&Hex(&self.to_bytes()), f)
     }
 }
 
-/// Why a text is no secret key. Holds nothing of the text, so that it can be shown and logged.
+/// The error returned when text is not a valid secret key. It contains none of the text, so it is
+/// safe to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseSecretKeyError {
-    /// There is nothing but white space.
-    #[error("a secret key has 64 hexadecimal digits, and there are none")]
+    /// The text is empty or only whitespace.
+    #[error("invalid secret key: expected 64 hexadecimal digits, found empty text")]
     Empty,
-    /// Too few digits, or too many.
-    #[error("a secret key has 64 hexadecimal digits, not {0}")]
+    /// The text has this many digits instead of 64.
+    #[error("invalid secret key: expected 64 hexadecimal digits, found {0}")]
     Length(usize),
-    /// A character among the digits is none.
-    #[error("a secret key has 64 hexadecimal digits, and character {0} is none")]
+    /// The character at this position, counted from 1, is not a hexadecimal digit.
+    #[error(
+        "invalid secret key: expected 64 hexadecimal digits, found another character at position {0}"
+    )]
     Digit(usize),
 }
 
-/// Takes the digits in either case, also with `0x` in front and white space or a byte-order mark
-/// around them, as editors and shells save them. Any other text is refused.
+/// Parses 64 hexadecimal digits in either case. A `0x` prefix, surrounding whitespace and a
+/// byte-order mark are ignored.
 impl FromStr for SecretKey {
     type Err = ParseSecretKeyError;
 
@@ -86,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nearly_a_key_is_refused() {
+    fn malformed_keys_are_rejected() {
         let text = key().to_string();
         let error = |text: &str| text.parse::<SecretKey>().map(drop).unwrap_err();
         assert_eq!(error(&text[1..]), ParseSecretKeyError::Length(63));

@@ -1,4 +1,4 @@
-//! Access: the ways to a peer besides dialling its addresses (REACH-04).
+//! The NAT and relay information in a peer record (REACH-04).
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -7,30 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ids::PeerId, limits, wire};
 
-/// The part of an entry that tells of NATs and relays. The default, a node on a plain host, takes no room in it.
+/// The NAT and relay information in a peer record. The default describes a directly reachable node
+/// and adds no bytes to the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Access {
     /// True if the peer is behind a NAT.
     pub nat: bool,
-    /// True if strangers cannot dial the peer from outside its local network.
+    /// True if the peer does not accept unsolicited connections from outside its local network.
     pub closed: bool,
-    /// True if the peer's operator has it relay for nobody.
+    /// True if the peer is configured not to relay for others.
     pub no_relay: bool,
-    /// Addresses of the peer's NAT, which are dialled only while the peer dials too.
+    /// The public addresses of the peer's NAT, which are only dialled during hole punching.
     pub public: Vec<SocketAddr>,
-    /// Members that pass calls on to the peer.
+    /// Peers that forward connection requests to this peer.
     pub via: Vec<PeerId>,
 }
 
 impl Access {
-    /// True if the peer can be dialled and is willing to relay.
+    /// Returns true if the peer is publicly reachable and willing to relay.
     #[must_use]
     pub const fn relays(&self) -> bool {
         !self.closed && !self.no_relay
     }
 
-    /// Reads the fields that this version knows; later ones may follow them. Nonsense counts as the default.
+    /// Decodes the fields that this version knows and ignores any that follow. Malformed input
+    /// yields the default.
     pub(super) fn read(bytes: &[u8]) -> Self {
         let mut access: Self =
             wire::decode_first(bytes).map(|(access, _)| access).unwrap_or_default();

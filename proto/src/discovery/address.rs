@@ -1,4 +1,4 @@
-//! Where a peer can be reached.
+//! A peer id together with the socket addresses at which it can be reached.
 
 use alloc::collections::BTreeSet;
 use core::{fmt, net::SocketAddr, str::FromStr};
@@ -7,26 +7,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{PeerId, trim};
 
-/// A peer and the socket addresses under which it may answer, possibly none: a bare id is resolved
-/// through the address books when it is dialled.
+/// A peer id and the socket addresses at which the peer may be reached. An id without addresses is
+/// looked up in the node's address sources when it is dialled.
 ///
-/// As text: the id, or `id@addr`, or `id@addr,addr`.
+/// The text form is `id`, `id@addr` or `id@addr,addr`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EndpointAddr {
-    /// The peer.
+    /// The peer's id.
     pub id: PeerId,
     /// The peer's socket addresses.
     pub addrs: BTreeSet<SocketAddr>,
 }
 
 impl EndpointAddr {
-    /// An address that nobody can dial, because its port is 0; if there is one.
+    /// Returns an address that cannot be dialled because its port is 0, if there is one.
     #[must_use]
     pub fn undialable(&self) -> Option<SocketAddr> {
         self.addrs.iter().copied().find(has_no_port)
     }
 
-    /// A peer at these addresses.
+    /// Creates an address from a peer id and its socket addresses.
     #[must_use]
     pub fn new(id: PeerId, addrs: impl IntoIterator<Item = SocketAddr>) -> Self {
         Self { id, addrs: addrs.into_iter().collect() }
@@ -55,10 +55,11 @@ impl From<&Self> for EndpointAddr {
     }
 }
 
-/// The text is not `peer` or `peer@addr[,addr]`, or names port 0, at which nobody answers.
+/// The error returned when text is not of the form `peer` or `peer@addr[,addr]`, or has port 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not an endpoint address: expected <peer id> or <peer id>@<ip:port>[,<ip:port>], ports above 0"
+    "invalid endpoint address: expected <peer id> or <peer id>@<ip:port>[,<ip:port>], with ports \
+     above 0"
 )]
 pub struct ParseEndpointAddrError;
 
@@ -66,7 +67,7 @@ impl FromStr for EndpointAddr {
     type Err = ParseEndpointAddrError;
 
     fn from_str(text: &str) -> Result<Self, ParseEndpointAddrError> {
-        // An address may be pasted with the line end behind it.
+        // A pasted address may end with a newline.
         let text = trim(text);
         let (id, addrs) = text.split_once('@').map_or((text, None), |(id, a)| (id, Some(a)));
         let id = id.parse().map_err(|_| ParseEndpointAddrError)?;

@@ -1,4 +1,4 @@
-//! Everything known about peers: the replicated state, and what this node knows for itself.
+//! The catalog: the replicated peer records, plus this node's local view of which peers are down.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -9,8 +9,8 @@ use core::ops::Bound;
 use super::{
     PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
     frames::{Item, Listed},
-    hidden::Hidden,
-    refused::Refused,
+    rejection::Refused,
+    zone_only::Hidden,
 };
 use crate::{
     ids::{NetworkId, PeerId},
@@ -18,12 +18,12 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// Everything known about peers.
+/// A node's table of known peers and their signed records.
 ///
-/// The replicated part is a CRDT: per peer the highest (version, tombstone beats entry) wins, so
-/// merging is commutative, associative and idempotent (DISC-01). What this node alone knows, that
-/// a peer was given up or purged and when its version last advanced, is kept beside it and decides
-/// what is *visible*, never what wins.
+/// The replicated part is a CRDT: for each peer the highest version wins, and a tombstone beats the
+/// record of the same version. Merging is therefore commutative, associative and idempotent
+/// (DISC-01). Local state, such as whether a peer is down or purged, only decides which records are
+/// *visible*. It never affects the merge.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     network: NetworkId,
@@ -31,77 +31,77 @@ pub struct Catalog {
     local: Option<SignedPeerEntry>,
     records: BTreeMap<PeerId, Record>,
     unsigned: BTreeMap<PeerId, PeerEntry>,
-    /// Tombstones and floors by age: the first to go when there are too many.
-    graves: BTreeSet<(Instant, PeerId)>,
-    /// Peers given up, by age: the next to go.
-    fallen: BTreeSet<(Instant, PeerId)>,
+    /// Tombstones and purged versions, oldest first, which is the eviction order.
+    ended: BTreeSet<(Instant, PeerId)>,
+    /// Peers marked down, oldest first, which is the eviction order.
+    down_peers: BTreeSet<(Instant, PeerId)>,
     visible: usize,
-    /// The sum of all [`weight`]s: equal for equal catalogs.
+    /// The wrapping sum of all [`weight`]s, which is equal for equal catalogs.
     fingerprint: u128,
 }
 
-/// The record of one peer.
+/// The catalog's state for one peer.
 #[derive(Clone, Debug)]
 struct Record {
-    held: Held,
-    /// When the version last advanced here.
+    held: Stored,
+    /// When this node last saw the peer's version increase.
     since: Instant,
-    /// Since when the peer is given up at this version.
+    /// When the peer was marked down at this version, if it was.
     down: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
-enum Held {
+enum Stored {
     Entry(SignedPeerEntry),
     Tombstone(Tombstone),
-    /// Purged here: neither this version nor a lower one comes back.
+    /// The record was purged locally. This version and lower ones are not accepted again.
     Floor(PeerEntryVersion),
 }
 
-/// Orders what is known of one peer: the version, then an end beats an entry.
+/// The merge order of one peer's items: by version, then tombstones above records.
 pub(super) type Rank = (PeerEntryVersion, bool);
 
 impl Record {
     fn rank(&self) -> Rank {
         match &self.held {
-            Held::Entry(entry) => (entry.update_version(), false),
-            Held::Tombstone(tombstone) => (tombstone.version(), true),
-            Held::Floor(version) => (*version, true),
+            Stored::Entry(entry) => (entry.update_version(), false),
+            Stored::Tombstone(tombstone) => (tombstone.version(), true),
+            Stored::Floor(version) => (*version, true),
         }
     }
 
     fn weight(&self, peer: &PeerId) -> u128 {
         let (version, _) = self.rank();
         let kind = match self.held {
-            Held::Tombstone(_) => Listed::Tombstone,
-            Held::Entry(_) if self.down.is_some() => Listed::Down,
-            // A floor weighs as much as the entry: neither side has anything to send to the other.
-            Held::Entry(_) | Held::Floor(_) => Listed::Entry,
+            Stored::Tombstone(_) => Listed::Tombstone,
+            Stored::Entry(_) if self.down.is_some() => Listed::Down,
+            // A purged version hashes like the record, because neither side has anything to send.
+            Stored::Entry(_) | Stored::Floor(_) => Listed::Entry,
         };
         weight(peer, version, kind)
     }
 
     fn visible(&self) -> Option<&SignedPeerEntry> {
         match &self.held {
-            Held::Entry(entry) if self.down.is_none() => Some(entry),
-            Held::Entry(_) | Held::Tombstone(_) | Held::Floor(_) => None,
+            Stored::Entry(entry) if self.down.is_none() => Some(entry),
+            Stored::Entry(_) | Stored::Tombstone(_) | Stored::Floor(_) => None,
         }
     }
 }
 
-/// The effect of merging an entry.
+/// The effect of merging a peer record into the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Merged {
     /// The peer was not visible before.
     Discovered,
-    /// A visible entry has new content.
+    /// A visible record has new content.
     Updated,
-    /// A visible entry has a new version but the same content.
+    /// A visible record has a new version but the same content.
     Resigned,
 }
 
 impl Catalog {
-    /// The empty catalog of node `me` in `network`.
+    /// Creates the empty catalog of node `me` in `network`.
     #[must_use]
     pub const fn new(network: NetworkId, me: PeerId) -> Self {
         Self {
@@ -110,32 +110,32 @@ impl Catalog {
             local: None,
             records: BTreeMap::new(),
             unsigned: BTreeMap::new(),
-            graves: BTreeSet::new(),
-            fallen: BTreeSet::new(),
+            ended: BTreeSet::new(),
+            down_peers: BTreeSet::new(),
             visible: 0,
             fingerprint: 0,
         }
     }
 
-    /// The visible entry of another peer: signed, or else unsigned.
+    /// Returns the visible record of another peer, preferring a signed one to an unsigned one.
     #[must_use]
     pub fn get(&self, peer: &PeerId) -> Option<&PeerEntry> {
         self.signed(peer).map(SignedPeerEntry::entry).or_else(|| self.unsigned.get(peer))
     }
 
-    /// The visible signed entry of another peer.
+    /// Returns the signed record of another peer, unless the peer is down or has left.
     #[must_use]
     pub fn signed(&self, peer: &PeerId) -> Option<&SignedPeerEntry> {
         self.records.get(peer)?.visible()
     }
 
-    /// The unsigned entry of a peer, if the application inserted one.
+    /// Returns the unsigned record of a peer, if the application inserted one.
     #[must_use]
     pub fn unsigned(&self, peer: &PeerId) -> Option<&PeerEntry> {
         self.unsigned.get(peer)
     }
 
-    /// All visible entries of others in the order of their ids, unsigned ones included.
+    /// Returns the visible records of all other peers, signed and unsigned, ordered by id.
     pub fn peers(&self) -> impl Iterator<Item = &PeerEntry> {
         let mut signed = self.signed_peers().map(SignedPeerEntry::entry).peekable();
         let mut unsigned = self.unsigned.values().peekable();
@@ -150,89 +150,89 @@ impl Catalog {
         })
     }
 
-    /// All visible signed entries of others in the order of their ids.
+    /// Returns the visible signed records of all other peers, ordered by id.
     pub fn signed_peers(&self) -> impl Iterator<Item = &SignedPeerEntry> {
         self.records.values().filter_map(Record::visible)
     }
 
-    /// Our own entry; `None` until it was signed for the first time.
+    /// Returns this node's own record, or `None` until it has been signed.
     #[must_use]
     pub const fn local(&self) -> Option<&SignedPeerEntry> {
         self.local.as_ref()
     }
 
-    /// Our own id.
+    /// Returns this node's id.
     #[must_use]
     pub const fn local_id(&self) -> PeerId {
         self.me
     }
 
-    /// The network that this is the catalog of.
+    /// Returns the id of this node's network.
     #[must_use]
     pub const fn network_id(&self) -> &NetworkId {
         &self.network
     }
 
-    /// The number of visible signed entries of others.
+    /// Returns the number of other peers with a visible signed record.
     #[must_use]
     pub const fn signed_count(&self) -> usize {
         self.visible
     }
 
-    /// The number of unsigned entries.
+    /// Returns the number of unsigned records.
     #[must_use]
     pub fn unsigned_count(&self) -> usize {
         self.unsigned.len()
     }
 
-    /// The number of peers that something is held about, tombstones and hidden ones included.
+    /// Returns the number of peers stored, including those that are down, purged or have left.
     #[must_use]
     pub fn held_count(&self) -> usize {
         self.records.len()
     }
 
-    /// The tombstone of a peer that left and did not come back.
+    /// Returns the tombstone of a peer that left and has not returned.
     #[must_use]
     pub fn tombstone(&self, peer: &PeerId) -> Option<&Tombstone> {
         match &self.records.get(peer)?.held {
-            Held::Tombstone(tombstone) => Some(tombstone),
-            Held::Entry(_) | Held::Floor(_) => None,
+            Stored::Tombstone(tombstone) => Some(tombstone),
+            Stored::Entry(_) | Stored::Floor(_) => None,
         }
     }
 
-    /// The version at which this node gave a peer up, if it did.
+    /// Returns the version at which this node marked a peer as down, if it did.
     #[must_use]
     pub fn given_up(&self, peer: &PeerId) -> Option<PeerEntryVersion> {
         let record = self.records.get(peer)?;
         record.down.map(|_| record.rank().0)
     }
 
-    /// The last known addresses of a peer that this node gave up.
+    /// Returns the last known addresses of a peer, even if it is marked down.
     pub(crate) fn last_addrs(&self, peer: &PeerId) -> alloc::vec::Vec<core::net::SocketAddr> {
         match self.records.get(peer).map(|record| &record.held) {
-            Some(Held::Entry(entry)) => entry.address().addrs.iter().copied().collect(),
-            Some(Held::Tombstone(_) | Held::Floor(_)) | None => alloc::vec::Vec::new(),
+            Some(Stored::Entry(entry)) => entry.address().addrs.iter().copied().collect(),
+            Some(Stored::Tombstone(_) | Stored::Floor(_)) | None => alloc::vec::Vec::new(),
         }
     }
 
-    /// When the version of a peer's entry last advanced here.
+    /// Returns when this node last saw the version of a peer's record increase.
     #[must_use]
     pub fn since(&self, peer: &PeerId) -> Option<Instant> {
         self.records.get(peer).map(|record| record.since)
     }
 
-    /// Puts a signed entry in by hand, whatever its version: for tests of siblings.
+    /// Inserts a signed record regardless of its version. Intended for tests of other cores.
     pub fn set(&mut self, entry: SignedPeerEntry) {
         if entry.id() == self.me {
             self.set_local(entry);
         } else {
-            self.install(Instant::ZERO, entry.id(), Held::Entry(entry));
+            self.install(Instant::ZERO, entry.id(), Stored::Entry(entry));
         }
     }
 
     // --- the replicated state ---------------------------------------------------------------
 
-    /// Takes over our own entry. False if it is not newer than the one we have.
+    /// Replaces this node's own record. Returns false if `entry` is not newer.
     pub(super) fn set_local(&mut self, mut entry: SignedPeerEntry) -> bool {
         entry.hide(self.local.as_ref().and_then(|local| local.hidden()));
         let newer =
@@ -246,7 +246,7 @@ impl Catalog {
         newer
     }
 
-    /// The rank of what is held about a peer, ourselves included.
+    /// Returns the merge rank of what is stored about a peer, which may be this node.
     pub(super) fn rank(&self, peer: &PeerId) -> Option<Rank> {
         if *peer == self.me {
             return self.local.as_ref().map(|entry| (entry.update_version(), false));
@@ -254,7 +254,8 @@ impl Catalog {
         self.records.get(peer).map(Record::rank)
     }
 
-    /// Merges an entry that passed admission; `kept` peers are taken even if the catalog is full.
+    /// Merges a validated peer record. If `kept` is true, it is stored even when the catalog is
+    /// full.
     pub(super) fn merge_entry(
         &mut self,
         now: Instant,
@@ -273,15 +274,15 @@ impl Catalog {
         }
         let merged = match self.signed(&peer) {
             None => Merged::Discovered,
-            Some(old) if old.says_the_same_as(&entry) => Merged::Resigned,
+            Some(old) if old.has_same_content(&entry) => Merged::Resigned,
             Some(_) => Merged::Updated,
         };
-        self.install(now, peer, Held::Entry(entry));
+        self.install(now, peer, Stored::Entry(entry));
         Ok(merged)
     }
 
-    /// Merges a tombstone that passed admission. True if it hid an entry. Tombstones of strangers
-    /// are refused when there is no room: they must not push out those that we need.
+    /// Merges a validated tombstone. Returns true if it replaced a visible record. Tombstones of
+    /// unknown peers are rejected when the catalog is full, so that they cannot evict useful ones.
     pub(super) fn merge_tombstone(
         &mut self,
         now: Instant,
@@ -295,21 +296,21 @@ impl Catalog {
             Some(_) | None => {}
         }
         let gone = self.signed(&peer).is_some();
-        self.install(now, peer, Held::Tombstone(tombstone));
+        self.install(now, peer, Stored::Tombstone(tombstone));
         Ok(gone)
     }
 
-    /// Drops a tombstone whose life is over.
+    /// Drops an expired tombstone.
     pub(super) fn forget_tombstone(&mut self, peer: &PeerId) {
         if self.tombstone(peer).is_some() {
             self.remove(peer);
         }
     }
 
-    // --- what this node knows for itself ----------------------------------------------------
+    // --- local state ------------------------------------------------------------------------
 
-    /// Hides a visible peer that cannot be reached at its present version. True if it did.
-    pub(super) fn give_up(&mut self, now: Instant, peer: PeerId) -> bool {
+    /// Marks a peer as down at its current version. Returns true if it was visible.
+    pub(super) fn mark_down(&mut self, now: Instant, peer: PeerId) -> bool {
         let Some(record) = self.records.get_mut(&peer) else { return false };
         if record.visible().is_none() {
             return false;
@@ -318,38 +319,38 @@ impl Catalog {
         record.down = Some(now);
         let change = record.weight(&peer).wrapping_sub(before);
         self.fingerprint = self.fingerprint.wrapping_add(change);
-        self.fallen.insert((now, peer));
+        self.down_peers.insert((now, peer));
         self.visible -= 1;
         true
     }
 
-    /// Shows a peer again that was given up. True if it did.
+    /// Makes a peer visible again. Returns true if it was marked down.
     pub(super) fn revive(&mut self, peer: &PeerId) -> bool {
         let Some(record) = self.records.get_mut(peer) else { return false };
         let before = record.weight(peer);
         let Some(at) = record.down.take() else { return false };
         let change = record.weight(peer).wrapping_sub(before);
         self.fingerprint = self.fingerprint.wrapping_add(change);
-        self.fallen.remove(&(at, *peer));
+        self.down_peers.remove(&(at, *peer));
         self.visible += 1;
         true
     }
 
-    /// Ends an entry whose version did not advance for too long. True if it was visible.
+    /// Replaces a stale record with just its version. Returns true if the record was visible.
     pub(super) fn purge(&mut self, now: Instant, peer: PeerId) -> bool {
-        let Some(Record { held: Held::Entry(entry), .. }) = self.records.get(&peer) else {
+        let Some(Record { held: Stored::Entry(entry), .. }) = self.records.get(&peer) else {
             return false;
         };
         let version = entry.update_version();
         let gone = self.signed(&peer).is_some();
-        self.install(now, peer, Held::Floor(version));
+        self.install(now, peer, Stored::Floor(version));
         gone
     }
 
     // --- unsigned ---------------------------------------------------------------------------
 
-    /// Remembers an unsigned entry. `Ok(false)` if the peer has a signed one, is ourselves, or is
-    /// in another network.
+    /// Stores an unsigned record. Returns `Ok(false)` if the peer has a signed one, is this node,
+    /// or is in another network.
     pub(super) fn insert_unsigned(&mut self, entry: PeerEntry) -> Result<bool, Refused> {
         let peer = entry.id();
         let ours = peer == self.me || *entry.network_id() != self.network;
@@ -364,54 +365,56 @@ impl Catalog {
         Ok(true)
     }
 
-    /// Forgets an unsigned entry. True if there was one.
+    /// Removes an unsigned record. Returns true if there was one.
     pub(super) fn remove_unsigned(&mut self, peer: &PeerId) -> bool {
         self.unsigned.remove(peer).is_some()
     }
 
-    /// Forgets all unsigned entries and returns them.
+    /// Removes and returns all unsigned records.
     pub(super) fn clear_unsigned(&mut self) -> BTreeMap<PeerId, PeerEntry> {
         core::mem::take(&mut self.unsigned)
     }
 
-    // --- for sync and news ------------------------------------------------------------------
+    // --- for sync and gossip ----------------------------------------------------------------
 
-    /// The item that we send about a peer: our own entry, a visible one, or a tombstone of any age.
+    /// Returns the item to send for a peer: this node's record, a visible record, or a tombstone of
+    /// any age.
     pub(super) fn item(&self, peer: &PeerId) -> Option<Item> {
         if *peer == self.me {
             return self.local.as_ref().map(|entry| Item::Entry(entry.to_unverified()));
         }
         let record = self.records.get(peer)?;
         match &record.held {
-            Held::Tombstone(tombstone) => Some(Item::Tombstone(tombstone.clone())),
-            Held::Entry(_) | Held::Floor(_) => {
+            Stored::Tombstone(tombstone) => Some(Item::Tombstone(tombstone.clone())),
+            Stored::Entry(_) | Stored::Floor(_) => {
                 record.visible().map(|entry| Item::Entry(entry.to_unverified()))
             }
         }
     }
 
-    /// How a peer is listed in a sync, or nothing if it is not (an old tombstone).
+    /// Returns the version and state to list for a peer in a sync. Unknown peers and old tombstones
+    /// are not listed.
     pub(super) fn listed(&self, now: Now, peer: &PeerId) -> Option<(PeerEntryVersion, Listed)> {
         if *peer == self.me {
             return self.local.as_ref().map(|entry| (entry.update_version(), Listed::Entry));
         }
         let record = self.records.get(peer)?;
         let listed = match &record.held {
-            Held::Entry(_) if record.down.is_some() => Listed::Down,
-            Held::Entry(_) => Listed::Entry,
-            Held::Tombstone(tombstone) if is_aged(now, record.since, tombstone) => return None,
-            Held::Tombstone(_) => Listed::Tombstone,
-            Held::Floor(_) => Listed::Floor,
+            Stored::Entry(_) if record.down.is_some() => Listed::Down,
+            Stored::Entry(_) => Listed::Entry,
+            Stored::Tombstone(tombstone) if is_aged(now, record.since, tombstone) => return None,
+            Stored::Tombstone(_) => Listed::Tombstone,
+            Stored::Floor(_) => Listed::Floor,
         };
         Some((record.rank().0, listed))
     }
 
-    /// A fingerprint that is equal for two catalogs that have nothing to tell each other.
+    /// Returns a hash that is equal for two catalogs that are in sync.
     pub(super) const fn fingerprint(&self) -> u128 {
         self.fingerprint
     }
 
-    /// The peers held in a range of ids, ourselves included, in order.
+    /// Returns the stored peer ids in a range, in order, including this node's.
     pub(super) fn range(
         &self,
         after: Option<PeerId>,
@@ -437,29 +440,30 @@ impl Catalog {
 
     // --- bounds -----------------------------------------------------------------------------
 
-    /// True if an entry of this peer could be taken, though it is a stranger (DISC-06).
+    /// Returns true if a record of this peer fits, possibly after an eviction (DISC-06).
     pub(super) fn has_room_for(&self, peer: &PeerId) -> bool {
         self.records.len() < limits::CATALOG_PEERS
             || self.records.contains_key(peer)
-            || !self.fallen.is_empty()
-            || self.graves.len() > limits::CATALOG_PEERS / 2
+            || !self.down_peers.is_empty()
+            || self.ended.len() > limits::CATALOG_PEERS / 2
     }
 
-    /// True if a tombstone of this peer could be taken, though it is a stranger.
+    /// Returns true if a tombstone of this peer fits without an eviction.
     pub(super) fn has_room_for_end_of(&self, peer: &PeerId) -> bool {
         let room = self.records.len() < limits::CATALOG_PEERS
-            && self.graves.len() <= limits::CATALOG_PEERS / 2;
+            && self.ended.len() <= limits::CATALOG_PEERS / 2;
         room || self.records.contains_key(peer)
     }
 
-    /// Makes room for a stranger: the oldest end goes, or the peer that was given up first.
+    /// Makes room for a new peer by evicting the oldest tombstone or the peer that has been down
+    /// longest.
     fn make_room(&mut self) -> Result<(), Refused> {
         if self.records.len() < limits::CATALOG_PEERS {
             return Ok(());
         }
         // One of the two sets has a record that can go, as `has_room_for` promised.
-        let graves = self.graves.len() > limits::CATALOG_PEERS / 2;
-        let oldest = if graves { self.graves.first() } else { self.fallen.first() };
+        let ended = self.ended.len() > limits::CATALOG_PEERS / 2;
+        let oldest = if ended { self.ended.first() } else { self.down_peers.first() };
         let (_, peer) = *oldest.ok_or(Refused::Full)?;
         self.remove(&peer);
         Ok(())
@@ -467,36 +471,36 @@ impl Catalog {
 
     // --- zones ------------------------------------------------------------------------------
 
-    /// Notes what a peer says to members of its zones. True if that is news.
-    pub(super) fn hear_hidden(&mut self, peer: &PeerId, hidden: Hidden) -> bool {
+    /// Stores the zone-only part of a peer's record. Returns true if it changed.
+    pub(super) fn set_hidden(&mut self, peer: &PeerId, hidden: Hidden) -> bool {
         match self.records.get_mut(peer).map(|record| &mut record.held) {
-            Some(Held::Entry(entry)) => entry.hide(Some(Arc::new(hidden))),
-            Some(Held::Tombstone(_) | Held::Floor(_)) | None => false,
+            Some(Stored::Entry(entry)) => entry.hide(Some(Arc::new(hidden))),
+            Some(Stored::Tombstone(_) | Stored::Floor(_)) | None => false,
         }
     }
 
-    /// Notes what we say to members of our zones. True if that is news.
+    /// Stores the zone-only part of this node's record. Returns true if it changed.
     pub(super) fn hide_local(&mut self, hidden: Hidden) -> bool {
         self.local.as_mut().is_some_and(|entry| entry.hide(Some(Arc::new(hidden))))
     }
 
-    /// What a peer told of its zones in this life of its process, if that has not ended.
+    /// Returns the zone-only part of a peer's previous record, if the peer has not restarted since.
     fn still_hidden(&self, entry: &PeerEntry) -> Option<Arc<Hidden>> {
-        let Held::Entry(before) = &self.records.get(&entry.id())?.held else { return None };
+        let Stored::Entry(before) = &self.records.get(&entry.id())?.held else { return None };
         let (before_life, life) = (before.update_version(), entry.update_version());
         before.hidden().filter(|_| before_life.incarnation == life.incarnation)
     }
 
-    fn install(&mut self, now: Instant, peer: PeerId, mut held: Held) {
-        if let Held::Entry(entry) = &mut held {
+    fn install(&mut self, now: Instant, peer: PeerId, mut held: Stored) {
+        if let Stored::Entry(entry) = &mut held {
             let hidden = self.still_hidden(entry);
             entry.hide(hidden);
         }
         self.remove(&peer);
         match &held {
-            Held::Entry(_) => self.visible += 1,
-            Held::Tombstone(_) | Held::Floor(_) => {
-                self.graves.insert((now, peer));
+            Stored::Entry(_) => self.visible += 1,
+            Stored::Tombstone(_) | Stored::Floor(_) => {
+                self.ended.insert((now, peer));
             }
         }
         let record = Record { held, since: now, down: None };
@@ -508,33 +512,33 @@ impl Catalog {
         let Some(record) = self.records.remove(peer) else { return };
         self.fingerprint = self.fingerprint.wrapping_sub(record.weight(peer));
         match (&record.held, record.down) {
-            (Held::Entry(_), None) => self.visible -= 1,
-            (Held::Entry(_), Some(at)) => {
-                self.fallen.remove(&(at, *peer));
+            (Stored::Entry(_), None) => self.visible -= 1,
+            (Stored::Entry(_), Some(at)) => {
+                self.down_peers.remove(&(at, *peer));
             }
-            (Held::Tombstone(_) | Held::Floor(_), _) => {
-                self.graves.remove(&(record.since, *peer));
+            (Stored::Tombstone(_) | Stored::Floor(_), _) => {
+                self.ended.remove(&(record.since, *peer));
             }
         }
     }
 }
 
 impl Default for Catalog {
-    /// An empty catalog of no particular node, for tests of siblings.
+    /// Creates an empty catalog with zero ids, for tests of other cores.
     fn default() -> Self {
         Self::new(NetworkId::zero(), PeerId::from_bytes([0; 32]))
     }
 }
 
-/// True if a tombstone is too old to be passed on: close to the end of its life, here or by the
-/// clock of the peer that left. Otherwise each newcomer would prolong it for ever.
+/// Returns true if a tombstone is too close to expiry to be forwarded, by either the local clock or
+/// its own timestamp. Otherwise each new node would extend its life indefinitely.
 pub(super) fn is_aged(now: Now, since: Instant, tombstone: &Tombstone) -> bool {
     let life = limits::TOMBSTONE_LIFE - limits::TOMBSTONE_LIFE / 24;
     let age = now.wall.ahead_of(tombstone.wall());
     now.mono.since(since) >= life || age >= i64::try_from(life.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The part of one peer in the fingerprint.
+/// Returns one peer's contribution to the catalog's fingerprint.
 fn weight(peer: &PeerId, version: PeerEntryVersion, listed: Listed) -> u128 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(peer.as_bytes());

@@ -1,4 +1,4 @@
-//! Settings of a node's discovery.
+//! The configuration of a node's peer discovery.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -8,22 +8,24 @@ use super::EndpointAddr;
 /// The configuration of the discovery core.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// Peers that are tried from the first moment and never forgotten.
+    /// Seed peers, which are dialled at startup and retried indefinitely.
     pub bootstrap: Vec<EndpointAddr>,
-    /// Re-sign and announce our entry at this period. Default: only when it changes.
+    /// The interval at which this node's record is re-signed and gossiped. By default that happens
+    /// only when it changes.
     pub announce_interval: Option<Duration>,
-    /// The announce period varies evenly by this many millionths of itself, up and down.
+    /// The uniform jitter of `announce_interval` in both directions, in millionths of the interval.
     pub announce_jitter_millionths: u32,
-    /// Entries whose version did not advance for this long leave. Default: liveness decides.
+    /// Purges a peer whose record has not been updated for this long. By default only failure
+    /// detection removes peers.
     pub purge_after: Option<Duration>,
-    /// Look for peers on this host (later: on this network) at once, not when alone for
+    /// Searches for local peers at startup, instead of after being alone for
     /// [`LONELY_AFTER`](crate::limits::LONELY_AFTER).
     pub local_discovery: bool,
-    /// Never look for peers by ourselves.
+    /// Disables the automatic search for peers.
     pub no_automatic_bootstrap: bool,
-    /// Entries dated further ahead than this are refused. Default:
+    /// Records dated further in the future than this are rejected. Defaults to
     /// [`DRIFT_MAX`](crate::limits::DRIFT_MAX).
     pub max_time_drift: Option<Duration>,
-    /// Hide peers whose round-trip time is known to be above this.
+    /// Hides peers whose measured round-trip time exceeds this.
     pub max_rtt: Option<Duration>,
 }

@@ -1,4 +1,4 @@
-//! Entries: what a peer says of itself, with a version and a signature.
+//! Peer records: the versioned, signed description that each node publishes about itself.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use super::{Abilities, EndpointAddr, hidden::Hidden, notes::Functions};
+use super::{Abilities, EndpointAddr, extensions::Functions, zone_only::Hidden};
 use crate::{
     crypto::{SecretKey, Signature},
     ids::{
@@ -24,22 +24,22 @@ use crate::{
 
 const DOMAIN: &str = "mosaik v1 peer entry";
 
-/// Orders the entries of one peer: higher wins.
+/// The version of a peer's record. A higher version replaces a lower one.
 ///
-/// The incarnation is the wall time of the process start in milliseconds, raised above any that
-/// was seen; the counter rises with each change. Time itself orders nothing.
+/// The incarnation is the process start time in milliseconds, raised if a higher one is seen. The
+/// counter increases with each change. Timestamps play no other part in the order.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct PeerEntryVersion {
-    /// Raised at each start of the peer's process.
+    /// Increases each time the peer's process starts.
     pub incarnation: u64,
-    /// Raised at each change within an incarnation.
+    /// Increases with each change within an incarnation.
     pub counter: u64,
 }
 
 impl PeerEntryVersion {
-    /// The version after this one in the same incarnation; the next incarnation at the very end.
+    /// Returns the next version, moving to the next incarnation if the counter overflows.
     #[must_use]
     pub const fn next(self) -> Self {
         match self.counter.checked_add(1) {
@@ -55,7 +55,7 @@ impl fmt::Display for PeerEntryVersion {
     }
 }
 
-/// The content of an entry, in wire order.
+/// The signed fields of a peer record, in wire order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fields {
     pub(super) protocol: u16,
@@ -71,48 +71,52 @@ pub(super) struct Fields {
     pub(super) tickets: BTreeMap<UniqueId, Ticket>,
 }
 
-/// The entry of a peer: what it says of itself, to all and to members of its zones. Cheap to clone; compares by
-/// content.
+/// A peer record: the addresses, tags, streams, functions, groups and tickets that a peer
+/// advertises.
+///
+/// It includes what the peer advertises only within zones shared with this node. Records are cheap
+/// to clone and compare by content.
+#[doc(alias = "peer record")]
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerEntry(pub(super) Arc<Fields>, Option<Arc<Hidden>>);
 
 impl PeerEntry {
-    /// An entry of which only the signed part is known.
+    /// Creates a record from its signed fields, without a zone-only part.
     pub(super) fn public(fields: Fields) -> Self {
         Self(Arc::new(fields), None)
     }
 
-    /// The peer.
+    /// Returns the peer's id.
     #[must_use]
     pub fn id(&self) -> PeerId {
         self.0.address.id
     }
 
-    /// The network that the peer is in.
+    /// Returns the id of the peer's network.
     #[must_use]
     pub fn network_id(&self) -> &NetworkId {
         &self.0.network
     }
 
-    /// The protocol version that the peer speaks.
+    /// Returns the peer's wire protocol version.
     #[must_use]
     pub fn protocol_version(&self) -> u16 {
         self.0.protocol
     }
 
-    /// Where the peer can be reached.
+    /// Returns the peer's id and socket addresses.
     #[must_use]
     pub fn address(&self) -> &EndpointAddr {
         &self.0.address
     }
 
-    /// The labels that the peer gave itself.
+    /// Returns the tags that the peer advertises.
     #[must_use]
     pub fn tags(&self) -> &BTreeSet<Tag> {
         &self.0.tags
     }
 
-    /// True if the peer produces a stream now.
+    /// Returns true if the peer currently produces `stream`.
     #[must_use]
     pub fn produces(&self, stream: &StreamId) -> bool {
         self.0.streams.contains(stream)
@@ -120,46 +124,50 @@ impl PeerEntry {
             || self.hides(stream)
     }
 
-    /// True if the peer produces a stream in a zone, which only the members are told.
+    /// Returns true if the peer produces `stream` in a zone, and so advertises it only to the
+    /// zone's members.
     #[must_use]
     pub fn hides(&self, stream: &StreamId) -> bool {
         self.1.as_ref().is_some_and(|hidden| hidden.streams.contains(stream))
     }
 
-    /// True if the peer is in a group in a zone, which only the members are told.
+    /// Returns true if the peer is a member of `group` in a zone, and so advertises it only to the
+    /// zone's members.
     #[must_use]
     pub fn hides_group(&self, group: &GroupId) -> bool {
         self.1.as_ref().is_some_and(|hidden| hidden.groups.contains(group))
     }
 
-    /// True if the peer serves a function now, be it in a zone of this node.
+    /// Returns true if the peer currently serves `function`, publicly or in a zone shared with this
+    /// node.
     #[must_use]
     pub fn serves(&self, function: &FunctionId) -> bool {
         self.0.functions.served.contains(function) || self.hides_function(function)
     }
 
-    /// True if the peer serves a function in a zone, which only the members are told.
+    /// Returns true if the peer serves `function` in a zone, and so advertises it only to the
+    /// zone's members.
     #[must_use]
     pub fn hides_function(&self, function: &FunctionId) -> bool {
         self.1.as_ref().is_some_and(|hidden| hidden.functions.contains(function))
     }
 
-    /// The functions that the peer serves in zones, as far as this node is told of them.
+    /// Returns the functions that the peer serves in zones shared with this node.
     pub fn hidden_functions(&self) -> impl Iterator<Item = &FunctionId> {
         self.1.iter().flat_map(|hidden| &hidden.functions)
     }
 
-    /// The streams that the peer produces in zones, as far as this node is told of them.
+    /// Returns the streams that the peer produces in zones shared with this node.
     pub fn hidden_streams(&self) -> impl Iterator<Item = &StreamId> {
         self.1.iter().flat_map(|hidden| &hidden.streams)
     }
 
-    /// The groups that the peer is in in zones, as far as this node is told of them.
+    /// Returns the groups that the peer has joined in zones shared with this node.
     pub fn hidden_groups(&self) -> impl Iterator<Item = &GroupId> {
         self.1.iter().flat_map(|hidden| &hidden.groups)
     }
 
-    /// True if the peer is in a group now, in a zone or outside.
+    /// Returns true if the peer is currently a member of `group`, publicly or in a shared zone.
     #[must_use]
     pub fn is_in(&self, group: &GroupId) -> bool {
         self.0.groups.contains(group)
@@ -167,44 +175,45 @@ impl PeerEntry {
             || self.hides_group(group)
     }
 
-    /// True if the peer is in more groups than [`groups`](Self::groups) has room for.
+    /// Returns true if the peer is in more groups than [`groups`](Self::groups) can list.
     #[must_use]
     pub fn has_further_groups(&self) -> bool {
         !self.0.functions.further_groups.is_empty()
     }
 
-    /// True if the peer produces more streams than [`streams`](Self::streams) has room for.
+    /// Returns true if the peer produces more streams than [`streams`](Self::streams) can list.
     #[must_use]
     pub fn has_further_streams(&self) -> bool {
         !self.0.functions.further_streams.is_empty()
     }
 
-    /// The streams that the peer produces now, up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of them;
-    /// [`produces`](Self::produces) knows all, those in zones included.
+    /// Returns up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of the streams that the peer
+    /// produces. Use [`produces`](Self::produces) to test for any stream, including those in zones.
     #[must_use]
     pub fn streams(&self) -> &BTreeSet<StreamId> {
         &self.0.streams
     }
 
-    /// The functions that the peer serves now.
+    /// Returns the functions that the peer serves publicly.
     #[must_use]
     pub fn functions(&self) -> &BTreeSet<FunctionId> {
         &self.0.functions.served
     }
 
-    /// The ways to the peer besides dialling its addresses: its NAT, and its relays.
+    /// Returns the peer's NAT and relay information.
     #[must_use]
     pub fn access(&self) -> super::Access {
         self.0.functions.access()
     }
 
-    /// Abilities of the peer's program beyond the first release of its wire version.
+    /// Returns the optional protocol features that the peer supports.
     #[must_use]
     pub fn abilities(&self) -> Abilities {
         self.0.functions.abilities()
     }
 
-    /// The streams among these that are named by a datum type, with the mark of that type.
+    /// Returns the peer's streams whose id derives from an item type, each with that type's
+    /// fingerprint.
     pub fn stream_types(&self) -> impl Iterator<Item = (StreamId, TypeMark)> {
         self.0.functions.types().filter_map(|(mark, begin)| {
             let mut least = [0; 32];
@@ -214,32 +223,32 @@ impl PeerEntry {
         })
     }
 
-    /// True if the peer is in a group whose key has this trace
-    /// ([`GroupKey::trace`](crate::groups::GroupKey::trace)), whatever its machine.
+    /// Returns true if the peer is in a group whose key has this fingerprint
+    /// ([`GroupKey::trace`](crate::groups::GroupKey::trace)), with any state machine.
     #[must_use]
     pub fn has_group_of(&self, key: &[u8; 11]) -> bool {
         self.0.functions.has_key(key)
     }
 
-    /// The groups that the peer is in now, up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of them;
-    /// [`is_in`](Self::is_in) knows all.
+    /// Returns up to [`ENTRY_LIST`](crate::limits::ENTRY_LIST) of the peer's groups. Use
+    /// [`is_in`](Self::is_in) to test for any group.
     #[must_use]
     pub fn groups(&self) -> &BTreeSet<GroupId> {
         &self.0.groups
     }
 
-    /// The peer's tickets by their id.
+    /// Returns the peer's tickets (signed credentials), keyed by id.
     #[must_use]
     pub fn tickets(&self) -> &BTreeMap<UniqueId, Ticket> {
         &self.0.tickets
     }
 
-    /// The peer's tickets of one class.
+    /// Returns the peer's tickets of one class.
     pub fn tickets_of(&self, class: TicketClass) -> impl Iterator<Item = &Ticket> {
         self.0.tickets.values().filter(move |ticket| ticket.class == class)
     }
 
-    /// The peer's tickets of one class whose data `valid` accepts.
+    /// Returns the peer's tickets of one class whose data `valid` accepts.
     pub fn valid_tickets<'a>(
         &'a self,
         class: TicketClass,
@@ -253,10 +262,10 @@ impl PeerEntry {
         self.tickets_of(class).any(|ticket| valid(&ticket.data))
     }
 
-    /// The latest expiration among the tickets that `validator` accepts.
+    /// Returns the latest expiration among the peer's tickets that `validator` accepts.
     ///
     /// # Errors
-    /// [`InvalidTicket`] if it accepts none.
+    /// Returns [`InvalidTicket`] if it accepts none.
     pub fn validate_ticket(
         &self,
         validator: &dyn TicketValidator,
@@ -267,10 +276,11 @@ impl PeerEntry {
             .ok_or(InvalidTicket)
     }
 
-    /// The earliest of the validators' verdicts at `now`; see [`validate_all`].
+    /// Checks the peer's tickets with every validator at `now`, and returns the earliest
+    /// expiration. See [`validate_all`].
     ///
     /// # Errors
-    /// [`InvalidTicket`] if one of them accepts no ticket.
+    /// Returns [`InvalidTicket`] if any validator accepts no ticket.
     pub fn validate_tickets(
         &self,
         validators: &[Arc<dyn TicketValidator>],
@@ -279,37 +289,37 @@ impl PeerEntry {
         validate_all(validators, self, now)
     }
 
-    /// The version of this entry.
+    /// Returns the version of this record.
     #[must_use]
     pub fn update_version(&self) -> PeerEntryVersion {
         self.0.version
     }
 
-    /// When the peer signed this entry, by its own clock.
+    /// Returns when the peer signed this record, by its own clock.
     #[must_use]
     pub fn updated_at(&self) -> DateTime<Utc> {
         moment(self.0.wall)
     }
 
-    /// When the peer's process started, by its own clock.
+    /// Returns when the peer's process started, by its own clock.
     #[must_use]
     pub fn started_at(&self) -> DateTime<Utc> {
         moment(self.0.started)
     }
 
-    /// When the peer signed this entry, by its own clock, in milliseconds.
+    /// Returns when the peer signed this record, in Unix milliseconds by its own clock.
     #[must_use]
     pub fn wall(&self) -> UnixMillis {
         self.0.wall
     }
 
-    /// The hash of the entry's content.
+    /// Returns the hash of the record's signed fields.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::hash(&wire::encode(&*self.0))
     }
 
-    /// The entry with this in place of what it said to members of zones. True if that is something else.
+    /// Replaces the zone-only part of the record. Returns true if it changed.
     pub(super) fn hide(&mut self, hidden: Option<Arc<Hidden>>) -> bool {
         let hidden = hidden.filter(|hidden| !hidden.is_empty());
         let changed = self.1 != hidden;
@@ -317,13 +327,13 @@ impl PeerEntry {
         changed
     }
 
-    /// What the peer says to members of zones.
+    /// Returns the part of the record that the peer advertises only to members of its zones.
     pub(super) fn hidden(&self) -> Option<Arc<Hidden>> {
         self.1.clone()
     }
 
-    /// True if two entries differ in version and signing time at most.
-    pub(super) fn says_the_same_as(&self, other: &Self) -> bool {
+    /// Returns true if two records are equal except for their version and timestamp.
+    pub(super) fn has_same_content(&self, other: &Self) -> bool {
         let (a, b) = (&*self.0, &*other.0);
         a.protocol == b.protocol
             && a.network == b.network
@@ -336,7 +346,7 @@ impl PeerEntry {
             && a.tickets == b.tickets
     }
 
-    /// True if both are of one peer and this one has the higher version.
+    /// Returns true if both records describe the same peer and this one has the higher version.
     #[must_use]
     pub fn is_newer_than(&self, other: &Self) -> bool {
         self.id() == other.id() && self.update_version() > other.update_version()
@@ -369,8 +379,8 @@ impl From<&PeerEntry> for PeerId {
     }
 }
 
-/// An entry together with the bytes that its peer signed. A value in hand is authentic: there is
-/// no way to make one but to sign it or to verify it.
+/// A peer record together with its signed bytes and signature. Every value is authentic, because it
+/// can only be created by signing or by verifying.
 #[derive(Clone)]
 pub struct SignedPeerEntry {
     entry: PeerEntry,
@@ -386,19 +396,19 @@ impl SignedPeerEntry {
         Self { entry: PeerEntry::public(fields), payload, signature }
     }
 
-    /// The entry without its signature.
+    /// Returns the record without its signature.
     #[must_use]
     pub fn into_unsigned(self) -> PeerEntry {
         self.entry
     }
 
-    /// The entry itself.
+    /// Returns a reference to the record.
     #[must_use]
     pub const fn entry(&self) -> &PeerEntry {
         &self.entry
     }
 
-    /// The wire form.
+    /// Converts the record to the form in which it is sent.
     #[must_use]
     pub fn to_unverified(&self) -> UnverifiedEntry {
         UnverifiedEntry {
@@ -408,13 +418,13 @@ impl SignedPeerEntry {
         }
     }
 
-    /// The number of bytes that were signed.
+    /// Returns the length of the signed payload in bytes.
     #[must_use]
     pub fn payload_len(&self) -> usize {
         self.payload.len()
     }
 
-    /// Changes what is known of the peer's zones; the signature is about the rest.
+    /// Replaces the zone-only part of the record, which the signature does not cover.
     pub(super) fn hide(&mut self, hidden: Option<Arc<Hidden>>) -> bool {
         self.entry.hide(hidden)
     }
@@ -460,8 +470,8 @@ impl From<&SignedPeerEntry> for PeerId {
     }
 }
 
-/// An entry as it was received: readable, so that old versions can be dropped before the signature
-/// costs 40 µs, but not yet believed.
+/// A received peer record whose signature has not been verified. Its fields are readable so that
+/// old versions can be dropped without the signature check, which takes about 40 µs.
 #[derive(Clone, Debug)]
 pub struct UnverifiedEntry {
     entry: PeerEntry,
@@ -470,25 +480,25 @@ pub struct UnverifiedEntry {
 }
 
 impl UnverifiedEntry {
-    /// The peer that the entry claims to be from.
+    /// Returns the peer id that the record claims.
     #[must_use]
     pub fn id(&self) -> PeerId {
         self.entry.id()
     }
 
-    /// The version that the entry claims.
+    /// Returns the version that the record claims.
     #[must_use]
     pub fn version(&self) -> PeerEntryVersion {
         self.entry.update_version()
     }
 
-    /// The claimed content. Not to be believed before [`verify`](Self::verify).
+    /// Returns the claimed content, which must not be trusted before [`verify`](Self::verify).
     #[must_use]
     pub const fn claimed(&self) -> &PeerEntry {
         &self.entry
     }
 
-    /// Checks the signature over the received bytes.
+    /// Verifies the signature over the received bytes. Returns `None` if it is invalid.
     #[must_use]
     pub fn verify(self) -> Option<SignedPeerEntry> {
         let Self { entry, payload, signature } = self;
@@ -496,16 +506,16 @@ impl UnverifiedEntry {
         good.then_some(SignedPeerEntry { entry, payload, signature })
     }
 
-    /// The number of bytes that were signed.
+    /// Returns the length of the signed payload in bytes.
     #[must_use]
     pub fn payload_len(&self) -> usize {
         self.payload.len()
     }
 
-    /// Reads an entry from its received parts.
+    /// Decodes a record from its received payload and signature.
     ///
     /// # Errors
-    /// [`DecodeError`] if the payload is not exactly an entry.
+    /// Returns [`DecodeError`] unless the payload is exactly one encoded record.
     pub fn from_parts(payload: Bytes, signature: Signature) -> Result<Self, DecodeError> {
         let fields: Fields = wire::decode(&payload)?;
         Ok(Self { entry: PeerEntry::public(fields), payload, signature })
@@ -536,7 +546,7 @@ impl<'de> Deserialize<'de> for SignedPeerEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         UnverifiedEntry::deserialize(deserializer)?
             .verify()
-            .ok_or_else(|| D::Error::custom("the signature does not match the entry"))
+            .ok_or_else(|| D::Error::custom("the peer record has an invalid signature"))
     }
 }
 

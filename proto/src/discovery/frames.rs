@@ -1,14 +1,14 @@
-//! The frames of discovery on the control channel: kinds, limits, and how they are cut.
+//! The discovery frames on the control channel: their kinds, size limits and encoding.
 //!
-//! Lists have no length in front: items repeat until the payload ends, so nothing is ever
-//! allocated from a number that a peer announced (DISC-22).
+//! Lists have no length prefix. Items repeat until the payload ends, so no allocation is ever sized
+//! by a number that a peer sent (DISC-22).
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{PeerEntryVersion, Tombstone, UnverifiedEntry, hidden::Hidden};
+use super::{PeerEntryVersion, Tombstone, UnverifiedEntry, zone_only::Hidden};
 use crate::{
     ids::PeerId,
     limits,
@@ -16,29 +16,30 @@ use crate::{
     wire::{self, DecodeError},
 };
 
-/// The versions that the initiator of a sync holds in a range of ids.
+/// Frame kind: the record versions that the initiator of a sync has in a range of peer ids.
 pub const HAVE: u8 = 16;
-/// The ids that the responder of a sync wants.
+/// Frame kind: the peer ids whose records the responder of a sync requests.
 pub const NEED: u8 = 17;
-/// Entries and tombstones.
+/// Frame kind: a batch of peer records and tombstones.
 pub const ITEMS: u8 = 18;
-/// The initiator has sent all that was needed.
+/// Frame kind: the initiator of a sync has sent all requested items.
 pub const DONE: u8 = 19;
-/// The responder has merged all that was sent.
+/// Frame kind: the responder of a sync has merged all items, which completes the sync.
 pub const SYNCED: u8 = 20;
-/// The sender could not reach a peer for too long.
+/// Frame kind: the sender suspects that a peer has failed.
 pub const SUSPECT: u8 = 21;
-/// The fingerprint of all that the initiator of a sync holds, in place of a long list.
+/// Frame kind: a fingerprint of the initiator's catalog, sent instead of a long list of versions.
 pub const PROBE: u8 = 22;
-/// The fingerprints differ: the responder needs the list.
+/// Frame kind: the catalog fingerprints differ, so the responder requests the list of versions.
 pub const LIST: u8 = 23;
-/// The time on the sender's wall clock; only for peers that say they can hear it.
+/// Frame kind: the sender's wall clock time. Sent only to peers that support it.
 pub const CLOCK: u8 = 24;
-/// What the sender says to members of its zones, in place of what it said before; only for peers that say they
-/// can hear it.
+/// Frame kind: replaces what the sender advertises within zones shared with the receiver. Sent only
+/// to peers that support it.
 pub const HIDDEN: u8 = 25;
 
-/// The longest payload of a frame of discovery; `None` for kinds that are not ours.
+/// Returns the maximum payload length of a discovery frame, or `None` if `kind` is not a discovery
+/// frame.
 #[must_use]
 pub const fn limit(kind: u8) -> Option<u32> {
     match kind {
@@ -54,14 +55,14 @@ pub const fn limit(kind: u8) -> Option<u32> {
 /// An item of the replicated state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Item {
-    /// An entry, not yet believed.
+    /// A peer record whose signature has not been verified.
     Entry(UnverifiedEntry),
-    /// A departure, not yet believed.
+    /// A leave message whose signature has not been verified.
     Tombstone(Tombstone),
 }
 
 impl Item {
-    /// The peer that the item claims to be about.
+    /// Returns the id of the peer that the item claims to describe.
     pub(super) fn peer(&self) -> PeerId {
         match self {
             Self::Entry(entry) => entry.id(),
@@ -69,7 +70,7 @@ impl Item {
         }
     }
 
-    /// The version that the item claims, and whether the item ends it.
+    /// Returns the item's claimed version, and whether it is a tombstone.
     pub(super) fn rank(&self) -> (PeerEntryVersion, bool) {
         match self {
             Self::Entry(entry) => (entry.version(), false),
@@ -78,39 +79,39 @@ impl Item {
     }
 }
 
-/// How the sender of a list holds a version.
+/// What the sender of a version list has for one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Listed {
-    /// The sender has the entry.
+    /// The sender has the peer's record.
     Entry,
     /// The sender has the tombstone.
     Tombstone,
-    /// The sender has the entry but could not reach the peer.
+    /// The sender has the record but has marked the peer as down.
     Down,
-    /// The sender neither has nor wants this version.
+    /// The sender has purged this version and does not want it again.
     Floor,
 }
 
-/// The front of a `Have`.
+/// The header of a `Have` frame: the range of peer ids that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Range {
-    /// The id of the round.
+    /// The id of the sync round.
     pub(super) nonce: u64,
-    /// The range begins behind this id.
+    /// The exclusive lower bound of the range.
     pub(super) after: Option<PeerId>,
-    /// The range ends with this id.
+    /// The inclusive upper bound of the range.
     pub(super) upto: Option<PeerId>,
     /// True if no other range follows in this round.
     pub(super) last: bool,
 }
 
-/// One element of a `Have`.
-pub(super) type Holding = (PeerId, PeerEntryVersion, Listed);
+/// One peer's id, version and state in a `Have` frame.
+pub(super) type ListedVersion = (PeerId, PeerEntryVersion, Listed);
 
-/// A frame of discovery.
+/// A decoded discovery frame.
 #[derive(Clone, Debug)]
 pub(super) enum Message {
-    Have { range: Range, holdings: Vec<Holding> },
+    Have { range: Range, versions: Vec<ListedVersion> },
     Need { nonce: u64, last: bool, peers: Vec<PeerId> },
     Items(Vec<Item>),
     Done(u64),
@@ -123,23 +124,23 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// True if the frame has the sender's own farewell.
-    pub(super) fn is_farewell_of(&self, sender: &PeerId) -> bool {
-        let farewell = |item: &Item| match item {
+    /// Returns true if the frame contains the sender's own valid leave message.
+    pub(super) fn is_leave_of(&self, sender: &PeerId) -> bool {
+        let leave_frame = |item: &Item| match item {
             Item::Tombstone(tombstone) => tombstone.peer() == *sender && tombstone.verify(),
             Item::Entry(_) => false,
         };
-        matches!(self, Self::Items(items) if items.iter().any(farewell))
+        matches!(self, Self::Items(items) if items.iter().any(leave_frame))
     }
 
-    /// Reads a frame. Everything in it must be of the layout, up to the last byte (DISC-22).
+    /// Decodes a frame. Trailing or malformed bytes are an error (DISC-22).
     pub(super) fn decode(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
         match kind {
             HAVE => {
                 let (range, rest): (Range, _) = wire::decode_first(payload)?;
-                let holdings: Vec<Holding> = repeated(rest)?;
-                in_order(&range, &holdings)
-                    .then_some(Self::Have { range, holdings })
+                let versions: Vec<ListedVersion> = repeated(rest)?;
+                in_order(&range, &versions)
+                    .then_some(Self::Have { range, versions })
                     .ok_or(DecodeError)
             }
             NEED => {
@@ -161,12 +162,12 @@ impl Message {
     }
 }
 
-/// The payload of a `Suspect`.
+/// Encodes the payload of a `Suspect` frame.
 pub(super) fn suspect(peer: PeerId, version: PeerEntryVersion) -> Bytes {
     wire::encode(&(peer, version))
 }
 
-/// The payload of a `Need`.
+/// Encodes the payload of a `Need` frame.
 pub(super) fn need(nonce: u64, last: bool, peers: &[PeerId]) -> Bytes {
     let mut payload = Vec::with_capacity(16 + peers.len() * 32);
     wire::encode_into(&(nonce, last), &mut payload);
@@ -188,10 +189,10 @@ fn repeated<T: serde::de::DeserializeOwned>(mut rest: &[u8]) -> Result<Vec<T>, D
     Ok(values)
 }
 
-/// True if the ids of a list rise and stay within the range that it claims to cover.
-fn in_order(range: &Range, holdings: &[Holding]) -> bool {
+/// Returns true if the listed ids are strictly ascending and within `range`.
+fn in_order(range: &Range, versions: &[ListedVersion]) -> bool {
     let mut before = range.after;
-    let rising = holdings.iter().all(|(peer, ..)| {
+    let rising = versions.iter().all(|(peer, ..)| {
         let rises = before.is_none_or(|before| before < *peer);
         before = Some(*peer);
         rises
@@ -206,7 +207,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// DISC-22: no payload makes decoding panic, and what is read accounts for every byte.
+        /// DISC-22: decoding never panics, and unknown frame kinds are rejected.
         #[test]
         fn disc_22_any_payload_is_read_or_refused(
             kind in 0u8..=255, payload in proptest::collection::vec(any::<u8>(), 0..300)

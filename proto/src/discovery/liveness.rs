@@ -1,4 +1,5 @@
-//! Liveness of peers: links prove life, silence ends it, and hearsay is only a reason to look.
+//! Failure detection. A connected peer is alive, an unreachable one is marked down, and another
+//! node's suspicion only triggers a local check.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -6,7 +7,7 @@ use alloc::{
 };
 use core::time::Duration;
 
-use super::{Discovery, News, PeerEntryVersion, Step, Timer, wants::Why};
+use super::{Discovery, News, PeerEntryVersion, Step, Timer, connect_reasons::ConnectReason};
 use crate::{
     ids::PeerId,
     limits,
@@ -15,79 +16,79 @@ use crate::{
     wire::CloseCode,
 };
 
-/// A loop later than this is ill itself, and trusts its deadlines less.
-const LATE: Duration = Duration::from_millis(500);
-/// Links lost within this time of each other were perhaps lost for one reason.
+/// A step delayed by more than this indicates a local stall, and extends the failure deadlines.
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
+/// Connections lost within this window may have a common cause.
 const STORM_WINDOW: Duration = Duration::from_secs(5);
-/// How long peers given up after many links were lost are redialled faster.
+/// How long after losing many connections at once peers are redialled faster.
 const STORM_LIFE: Duration = Duration::from_secs(30);
-/// How long a lost peer may be away before others are told of the suspicion.
-const DOUBT: Duration = Duration::from_secs(1);
-/// How often a check of hearsay is prolonged while no dial has come to an end.
+/// How long a peer may be unreachable before the suspicion is gossiped.
+const SUSPECT_DELAY: Duration = Duration::from_secs(1);
+/// How many times the check of a gossiped suspicion is extended while its dial is still pending.
 const CHECK_ROUNDS: u8 = 4;
 
-/// Liveness of peers as this node sees it. Not replicated, and apart from news and state.
+/// This node's failure detector. Its state is local and never replicated.
 #[derive(Debug)]
 pub(super) struct Liveness {
-    /// Peers without a link that are given up unless one comes up in time.
-    silent: BTreeMap<PeerId, Silent>,
-    /// Peers that were given up.
+    /// Suspected peers, which are marked down unless they connect in time.
+    silent: BTreeMap<PeerId, Suspect>,
+    /// Peers that are marked down.
     down: BTreeMap<PeerId, Down>,
-    /// The number of peers in `down` that are being tried again; at most [`limits::REVIVALS`].
+    /// The number of peers in `down` that are being redialled, at most [`limits::REVIVALS`].
     trying: usize,
-    /// Versions that were checked on hearsay a short time ago.
+    /// The record versions recently checked because another node suspected the peer.
     checked: BTreeMap<PeerId, PeerEntryVersion>,
-    /// Checks that could still be started, in millionths, at the time `checks_at`.
+    /// A token bucket for such checks: the tokens available at `checks_at`, in millionths.
     checks: u64,
     checks_at: Instant,
-    /// When links were lost, in the last [`STORM_WINDOW`].
+    /// The times at which connections were lost within the last [`STORM_WINDOW`].
     losses: VecDeque<Instant>,
     storm_until: Instant,
-    /// The sum of all delays of our loop.
+    /// The total time for which this node's event loop has stalled.
     late: Duration,
     seen: Instant,
 }
 
 #[derive(Debug)]
-struct Silent {
+struct Suspect {
     version: PeerEntryVersion,
     since: Instant,
-    /// True once others were told that we suspect the peer.
+    /// True once the suspicion has been gossiped.
     told: bool,
-    /// [`Liveness::late`] when the deadline was set.
+    /// The value of [`Liveness::late`] when the deadline was set.
     late: Duration,
     evidence: Evidence,
-    /// Times that [`limits::SILENCE_MAX`] passed without a result.
+    /// How many times [`limits::SILENCE_MAX`] has passed without a dial result.
     rounds: u8,
 }
 
-/// Evidence of our own about a silent peer, from weak to strong.
+/// The local evidence that a suspected peer has failed, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
-    /// No evidence of our own; others suspect the peer.
-    Hearsay,
-    /// The peer's link was lost. Links may wait before they dial, so this alone takes longer.
+    /// There is no local evidence; only other nodes suspect the peer.
+    Gossip,
+    /// The connection was lost. The redial may be delayed by backoff, so this gets extra time.
     Lost,
-    /// A dial failed, or the peer said that it leaves.
+    /// A dial failed, or the peer closed the connection to shut down.
     Failed,
 }
 
 #[derive(Debug)]
 struct Down {
-    /// The wait before the next attempt.
+    /// The backoff before the next redial.
     wait: Duration,
     trying: bool,
     tried: Instant,
 }
 
-/// The end of a link, by what it says about the peer.
+/// What the reason for a disconnect implies about the peer's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// No sign of death: the peer lives, or we ended the link.
+    /// The peer is alive, or this node closed the connection.
     Harmless,
-    /// The peer leaves; its tombstone will tell.
-    Farewell,
-    /// The peer may be dead.
+    /// The peer is shutting down, and its tombstone should follow.
+    Leave,
+    /// The peer may have failed.
     Loss,
 }
 
@@ -107,10 +108,10 @@ impl Liveness {
         }
     }
 
-    /// Notes how late this step is, given the deadline that was armed (DISC-34).
+    /// Records how much later than its timer `deadline` this step runs (DISC-34).
     pub(super) fn observe(&mut self, now: Now, deadline: Option<Instant>) {
         let late = deadline.map_or(Duration::ZERO, |at| now.mono.since(at.max(self.seen)));
-        if late > LATE {
+        if late > STALL_THRESHOLD {
             self.late += late;
         }
         self.seen = self.seen.max(now.mono);
@@ -128,7 +129,7 @@ impl Liveness {
         self.checked.remove(peer);
     }
 
-    /// Takes one of the checks that [`limits::CHECKS_PER_SECOND`] allows.
+    /// Takes a token for one check. Returns false if [`limits::CHECKS_PER_SECOND`] is exceeded.
     fn take_check(&mut self, now: Instant) -> bool {
         let rate = u64::from(limits::CHECKS_PER_SECOND);
         let micros = u64::try_from(now.since(self.checks_at).as_micros()).unwrap_or(u64::MAX);
@@ -141,7 +142,7 @@ impl Liveness {
         allowed
     }
 
-    /// Notes a lost link. If many are lost at once, the cause is probably on our side.
+    /// Records a lost connection. If many are lost at once, the cause is probably local.
     fn lost(&mut self, now: Instant, links_left: usize) {
         while self.losses.front().is_some_and(|at| now.since(*at) > STORM_WINDOW)
             || self.losses.len() >= limits::LINKS
@@ -157,42 +158,42 @@ impl Liveness {
 }
 
 impl Discovery {
-    /// Ends all doubts about a peer whose link came up.
+    /// Clears any suspicion or down state of a peer that has connected.
     pub(super) fn alive(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.end_silence(peer, step);
+        self.end_suspicion(peer, step);
         self.end_down(peer, step);
         if self.catalog.revive(&peer) {
-            self.standing_changed(peer, true, step);
+            self.overlay_changed(peer, true, step);
             self.show(peer, Some(News::Discovered), step);
             self.relay(peer, None);
         }
     }
 
-    /// Begins to doubt a peer whose last link ended, unless that was harmless.
+    /// Starts suspecting a peer whose connection closed, unless the reason shows that it is alive.
     pub(super) fn link_lost(&mut self, peer: PeerId, reason: DownReason, step: &mut Step<'_>) {
         if self.catalog.signed(&peer).is_none() {
             return;
         }
         match Ending::of(reason) {
             Ending::Harmless => {}
-            Ending::Farewell => self.begin_silence(peer, Evidence::Failed, step),
+            Ending::Leave => self.begin_suspicion(peer, Evidence::Failed, step),
             Ending::Loss => {
                 self.liveness.lost(step.now.mono, self.links.len());
-                self.wants.add(peer, Why::Check, Vec::new(), step.out);
-                self.begin_silence(peer, Evidence::Lost, step);
+                self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
+                self.begin_suspicion(peer, Evidence::Lost, step);
             }
         }
     }
 
-    /// Begins to doubt a peer that could not be dialled.
+    /// Starts suspecting a peer that could not be dialled.
     pub(super) fn dial_failed(&mut self, peer: PeerId, step: &mut Step<'_>) {
         if self.catalog.signed(&peer).is_some() && !self.is_linked(&peer) {
-            self.wants.add(peer, Why::Check, Vec::new(), step.out);
-            self.begin_silence(peer, Evidence::Failed, step);
+            self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
+            self.begin_suspicion(peer, Evidence::Failed, step);
         }
     }
 
-    /// Checks a peer that others hold for dead: hearsay is never believed (DISC-32).
+    /// Dials a peer that another node suspects, instead of trusting the report (DISC-32).
     pub(super) fn suspected(
         &mut self,
         peer: PeerId,
@@ -210,14 +211,15 @@ impl Discovery {
         }
         self.liveness.checked.insert(peer, version);
         self.timers.set(Timer::Checked(peer), Some(step.now.mono + limits::CHECK_MEMORY));
-        self.wants.add(peer, Why::Check, Vec::new(), step.out);
-        self.begin_silence(peer, Evidence::Hearsay, step);
+        self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
+        self.begin_suspicion(peer, Evidence::Gossip, step);
     }
 
-    /// Tries a peer again that we gave up and others hold for alive (DISC-33).
-    pub(super) fn rumoured_alive(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    /// Redials a peer early that is marked down here but that another node considers alive
+    /// (DISC-33).
+    pub(super) fn reported_alive(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let Some(down) = self.liveness.down.get(&peer) else { return };
-        // Rumours bring the next attempt forward, but attempts keep their distance.
+        // The report brings the next attempt forward, but attempts stay rate-limited.
         let soon = step.now.mono.max(down.tried + limits::CHECK_MEMORY);
         let planned = self.timers.at(&Timer::Redial(peer));
         let sooner = planned.is_some_and(|at| soon < at);
@@ -226,27 +228,28 @@ impl Discovery {
         }
     }
 
-    /// REACH-14: tries soon the peers that were given up, because this node is somewhere else now.
+    /// REACH-14: schedules early redials of all peers marked down, because this node's network
+    /// changed.
     pub(crate) fn retry(&mut self, now: Instant) {
         for (peer, down) in self.liveness.down.iter().filter(|(_, down)| !down.trying) {
             self.timers.set(Timer::Redial(*peer), Some(now.max(down.tried + limits::REVIVE_MIN)));
         }
     }
 
-    /// Lifts the verdict on a peer whose version advanced: it was about the old version.
+    /// Clears the down state of a peer whose record has a new version.
     pub(super) fn version_advanced(&mut self, peer: PeerId, step: &mut Step<'_>) {
         self.end_down(peer, step);
     }
 
-    /// Stops watching a peer that left or was purged.
+    /// Stops failure detection for a peer that left or was purged.
     pub(super) fn stop_watching(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.end_silence(peer, step);
+        self.end_suspicion(peer, step);
         self.end_down(peer, step);
     }
 
-    /// Decides about a peer whose silence lasted to its deadline: to wait longer, to tell others,
-    /// or to give it up.
-    pub(super) fn silence_over(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    /// Handles a suspected peer's deadline: extends it, gossips the suspicion, or marks the peer
+    /// down.
+    pub(super) fn on_suspect_timeout(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let late = self.liveness.late;
         let version = self.catalog.signed(&peer).map(|entry| entry.update_version());
         let Some(silent) = self.liveness.silent.get_mut(&peer) else { return };
@@ -257,11 +260,11 @@ impl Discovery {
             Some(wait.min(limits::SILENCE_MAX))
         } else if let Some(version) = version.filter(|version| *version != silent.version) {
             (silent.version, silent.since, silent.told) = (version, step.now.mono, false);
-            Some(DOUBT)
+            Some(SUSPECT_DELAY)
         } else if !silent.told {
             silent.told = true;
             let left = (silent.since + limits::SILENCE_MAX).since(step.now.mono);
-            self.suspect_aloud(peer);
+            self.gossip_suspicion(peer);
             Some(left)
         } else if silent.rounds < evidence.rounds() {
             silent.rounds += 1;
@@ -273,18 +276,17 @@ impl Discovery {
             self.timers.set(Timer::Silence(peer), Some(step.now.mono + wait));
             return;
         }
-        self.end_silence(peer, step);
-        if evidence > Evidence::Hearsay {
-            self.give_up(peer, step);
+        self.end_suspicion(peer, step);
+        if evidence > Evidence::Gossip {
+            self.mark_down(peer, step);
         }
     }
 
-    /// Tries a peer again that was given up, unless too many are being tried.
+    /// Redials a peer that is marked down, unless too many redials are in progress.
     pub(super) fn redial(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let Some(down) = self.liveness.down.get_mut(&peer) else { return };
         if self.liveness.trying >= limits::REVIVALS {
-            // Attempts to reach living peers end within round trips, so it is dead ones that keep
-            // others waiting.
+            // Dials to live peers finish quickly, so the slots are mostly held by dead ones.
             let wait = self.rng.jittered(limits::REVIVE_MIN, 2);
             self.timers.set(Timer::Redial(peer), Some(step.now.mono + wait));
             return;
@@ -294,18 +296,18 @@ impl Discovery {
         down.tried = step.now.mono;
         self.timers.cancel(&Timer::Redial(peer));
         self.timers.set(Timer::Redialled(peer), Some(step.now.mono + limits::ATTEMPT));
-        // The entry is hidden, so links would not find its addresses.
-        self.wants.add(peer, Why::Revive, self.catalog.last_addrs(&peer), step.out);
+        // The record is hidden, so the links core cannot look up its addresses.
+        self.wants.add(peer, ConnectReason::Revive, self.catalog.last_addrs(&peer), step.out);
     }
 
-    /// Ends an attempt that did not help, and plans the next.
+    /// Ends a failed redial and schedules the next one with backoff.
     pub(super) fn redialled(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.wants.release(peer, Why::Revive, step.out);
+        self.wants.release(peer, ConnectReason::Revive, step.out);
         let Some(down) = self.liveness.down.get_mut(&peer) else { return };
         if core::mem::replace(&mut down.trying, false) {
             self.liveness.trying -= 1;
         }
-        // The peer was evicted from the catalog meanwhile: nothing is left that could be revived.
+        // The peer has been evicted from the catalog in the meantime.
         if self.catalog.given_up(&peer).is_none() {
             self.liveness.down.remove(&peer);
             return;
@@ -315,9 +317,9 @@ impl Discovery {
         self.timers.set(Timer::Redial(peer), Some(step.now.mono + wait));
     }
 
-    fn give_up(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    fn mark_down(&mut self, peer: PeerId, step: &mut Step<'_>) {
         debug_assert!(!self.is_linked(&peer));
-        if !self.catalog.give_up(step.now.mono, peer) {
+        if !self.catalog.mark_down(step.now.mono, peer) {
             return;
         }
         let now = step.now.mono;
@@ -328,42 +330,42 @@ impl Discovery {
         self.liveness.down.insert(peer, Down { wait, trying: false, tried: now });
         let wait = self.rng.jittered(wait, 8);
         self.timers.set(Timer::Redial(peer), Some(now + wait));
-        self.standing_changed(peer, false, step);
+        self.overlay_changed(peer, false, step);
         self.hide(peer, step);
     }
 
-    /// Tells others that we suspect a peer, so that they look for themselves.
-    fn suspect_aloud(&mut self, peer: PeerId) {
+    /// Gossips that a peer is suspected, so that other nodes check it themselves.
+    fn gossip_suspicion(&mut self, peer: PeerId) {
         let Some(entry) = self.catalog.signed(&peer) else { return };
         let version = entry.update_version();
-        for (link, outlet) in &mut self.outlets {
-            outlet.suspect(peer, version);
+        for (link, queue) in &mut self.queues {
+            queue.suspect(peer, version);
             self.ready.insert(*link);
         }
     }
 
-    fn begin_silence(&mut self, peer: PeerId, evidence: Evidence, step: &mut Step<'_>) {
+    fn begin_suspicion(&mut self, peer: PeerId, evidence: Evidence, step: &mut Step<'_>) {
         let Some(entry) = self.catalog.signed(&peer) else { return };
         let version = entry.update_version();
         let late = self.liveness.late;
         let now = step.now.mono;
-        let new = Silent { version, since: now, told: false, late, evidence, rounds: 0 };
+        let new = Suspect { version, since: now, told: false, late, evidence, rounds: 0 };
         let silent = self.liveness.silent.entry(peer).or_insert(new);
-        // The check had its time, and now its dial failed: no need to wait for the next round.
+        // The deadline has already passed once and the dial has now failed, so decide immediately.
         let failed = evidence == Evidence::Failed && silent.evidence < evidence;
         let verdict = failed && silent.rounds > 0;
         silent.evidence = silent.evidence.max(evidence);
         if verdict {
             self.timers.set(Timer::Silence(peer), Some(now));
         } else if self.timers.at(&Timer::Silence(peer)).is_none() {
-            self.timers.set(Timer::Silence(peer), Some(now + DOUBT));
+            self.timers.set(Timer::Silence(peer), Some(now + SUSPECT_DELAY));
         }
     }
 
-    fn end_silence(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    fn end_suspicion(&mut self, peer: PeerId, step: &mut Step<'_>) {
         self.liveness.silent.remove(&peer);
         self.timers.cancel(&Timer::Silence(peer));
-        self.wants.release(peer, Why::Check, step.out);
+        self.wants.release(peer, ConnectReason::Check, step.out);
     }
 
     fn end_down(&mut self, peer: PeerId, step: &mut Step<'_>) {
@@ -371,16 +373,16 @@ impl Discovery {
             self.liveness.trying -= usize::from(down.trying);
             self.timers.cancel(&Timer::Redial(peer));
             self.timers.cancel(&Timer::Redialled(peer));
-            self.wants.release(peer, Why::Revive, step.out);
+            self.wants.release(peer, ConnectReason::Revive, step.out);
         }
     }
 }
 
 impl Evidence {
-    /// How often the deadline moves if no dial has come to an end.
+    /// Returns how many times the deadline is extended while no dial has finished.
     const fn rounds(self) -> u8 {
         match self {
-            Self::Hearsay => CHECK_ROUNDS,
+            Self::Gossip => CHECK_ROUNDS,
             Self::Lost => 1,
             Self::Failed => 0,
         }
@@ -396,13 +398,14 @@ impl Ending {
             | DownReason::Local(CloseCode::TIMEOUT) => Self::Loss,
             DownReason::Closed(code) => match code {
                 CloseCode::GRACEFUL_SHUTDOWN | CloseCode::SUCCESS | CloseCode::CANCELLED => {
-                    Self::Farewell
+                    Self::Leave
                 }
                 CloseCode::IDLE
                 | CloseCode::BUSY
                 | CloseCode::NOT_ADMITTED
                 | CloseCode::UNKNOWN_PEER
                 | CloseCode::PROTOCOL_VIOLATION => Self::Harmless,
+                _ if code.is_about_secret() => Self::Harmless,
                 _ => Self::Loss,
             },
             DownReason::Local(_) => Self::Harmless,

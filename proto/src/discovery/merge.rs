@@ -1,14 +1,14 @@
-//! Merging: items pass the gate, change the catalog, and are passed on.
+//! Merging received peer records and tombstones into the catalog, and gossiping them onwards.
 
 use core::time::Duration;
 
 use super::{
     Action, Change, Counter, Discovery, News, PeerEntryVersion, Step, Timer, Tombstone,
-    admit::{Candidate, Gate},
     catalog::Merged,
+    connect_reasons::ConnectReason,
     frames::Item,
-    refused::Refused,
-    wants::Why,
+    rejection::Refused,
+    validate::{Candidate, Validator},
 };
 use crate::{
     ids::{LinkId, PeerId},
@@ -16,21 +16,21 @@ use crate::{
     time::Instant,
 };
 
-/// First wait before our entry is raised again because of another holder of our key.
+/// The initial backoff between version increases caused by another node using our key.
 const RAISE_MIN: Duration = Duration::from_secs(1);
-/// Longest wait before our entry is raised again.
+/// The maximum backoff between version increases caused by another node using our key.
 const RAISE_MAX: Duration = Duration::from_secs(60);
-/// After this time without a clash the waits begin anew.
-const RAISE_CALM: Duration = Duration::from_secs(600);
+/// The backoff is reset after this long without a version conflict.
+const RAISE_RESET: Duration = Duration::from_secs(600);
 
-/// How an entry came in.
+/// The source of a peer record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// In the hello of a link.
+    /// The handshake of this connection.
     Hello(LinkId),
-    /// In a frame, as news or as part of a sync.
+    /// A gossip or sync frame on this connection.
     Frame(LinkId),
-    /// From the application.
+    /// The application.
     Feed,
 }
 
@@ -43,10 +43,10 @@ impl Source {
     }
 }
 
-/// Clashes over our key: versions of our entry that we did not sign, or forgot, and how fast we
-/// jump above them.
+/// Tracks conflicting versions of this node's own record, from a previous run or another process
+/// with the same key, and rate-limits superseding them.
 #[derive(Debug)]
-pub(super) struct Clash {
+pub(super) struct VersionConflict {
     count: u64,
     wait: Duration,
     next: Instant,
@@ -54,27 +54,27 @@ pub(super) struct Clash {
     pending: Option<PeerEntryVersion>,
 }
 
-impl Clash {
+impl VersionConflict {
     pub(super) fn new() -> Self {
         let asked = PeerEntryVersion::default();
         Self { count: 0, wait: RAISE_MIN, next: Instant::ZERO, asked, pending: None }
     }
 
-    /// Distinct versions of ours seen that were not below our own.
+    /// Returns the number of distinct conflicting versions seen.
     pub(super) const fn count(&self) -> u64 {
         self.count
     }
 }
 
 impl Discovery {
-    /// Merges an item of a frame.
+    /// Merges one peer record or tombstone from a frame.
     pub(super) fn merge_item(&mut self, item: Item, link: LinkId, step: &mut Step<'_>) {
-        let Some(outlet) = self.outlets.get_mut(&link).filter(|outlet| !outlet.closed) else {
+        let Some(queue) = self.queues.get_mut(&link).filter(|queue| !queue.closed) else {
             return;
         };
-        // Known items are not worth a signature check, and cost nothing of the budget.
+        // Known items need no signature check, so they do not count towards the rate limit.
         let news = self.catalog.rank(&item.peer()) < Some(item.rank());
-        if news && !outlet.takes_news(step.now.mono) {
+        if news && !queue.take_gossip_token(step.now.mono) {
             self.refused(Refused::Flood, Some(link), step);
             return self.repair_later(link, step);
         }
@@ -95,21 +95,21 @@ impl Discovery {
             }
         };
         if result == Err(Refused::Known) && self.liveness.is_down(&peer) && !rank.1 {
-            self.rumoured_alive(peer, step);
+            self.reported_alive(peer, step);
         }
-        let Some(outlet) = self.outlets.get_mut(&link) else { return };
+        let Some(queue) = self.queues.get_mut(&link) else { return };
         if result.is_err_and(Refused::is_violation) {
             self.violated(link, step);
         } else if self.catalog.rank(&peer) > Some(rank) {
-            // The other end is behind, so it gets what we have.
-            outlet.tell(peer);
+            // The sender's version is outdated, so send it ours.
+            queue.gossip(peer);
             self.ready.insert(link);
         } else {
-            outlet.untell(&peer);
+            queue.cancel_gossip(&peer);
         }
     }
 
-    /// Merges an entry, wherever it comes from: the only way into the catalog (DISC-02).
+    /// Validates and merges a peer record. Records from every source pass through here (DISC-02).
     pub(super) fn merge_entry(
         &mut self,
         candidate: Candidate,
@@ -117,11 +117,11 @@ impl Discovery {
         step: &mut Step<'_>,
     ) -> Result<(), Refused> {
         let peer = candidate.id();
-        let kept = self.is_linked(&peer) || self.wants.has(&peer, Why::Named);
+        let kept = self.is_linked(&peer) || self.wants.has(&peer, ConnectReason::Named);
         let link = source.link();
-        let admitted = self.gate(kept, step).entry(candidate);
+        let admitted = self.validator(kept, step).entry(candidate);
         let entry = admitted.inspect_err(|refused| {
-            self.not_taken(peer, *refused);
+            self.note_rejected(peer, *refused);
             self.refused(*refused, link, step);
         })?;
         self.refused.remove(&peer);
@@ -141,7 +141,7 @@ impl Discovery {
             Merged::Resigned => None,
         };
         if merged == Merged::Discovered {
-            self.standing_changed(peer, true, step);
+            self.overlay_changed(peer, true, step);
         }
         if merged == Merged::Resigned {
             self.publish(peer, None, step);
@@ -155,19 +155,19 @@ impl Discovery {
         Ok(())
     }
 
-    /// The gate with the facts of this moment.
-    fn gate(&self, kept: bool, step: &Step<'_>) -> Gate<'_> {
+    /// Returns a validator for the current catalog and time.
+    fn validator(&self, kept: bool, step: &Step<'_>) -> Validator<'_> {
         let drift = self.config.max_time_drift.unwrap_or(limits::DRIFT_MAX);
         let (now, drift) = (self.clocks.dated(step.now), self.clocks.allowance(drift));
-        Gate { catalog: &self.catalog, now, drift, kept }
+        Validator { catalog: &self.catalog, now, drift, kept }
     }
 
-    /// Tells a linked peer of an entry of its own that came from elsewhere and is of a later life.
-    /// A peer whose clock went back does not know of it, and has to jump above it (DISC-05).
+    /// Sends a connected peer a later incarnation of its own record that came from elsewhere. A
+    /// peer whose clock went back is unaware of that version and has to supersede it (DISC-05).
     fn remind(&mut self, peer: PeerId, from: Option<LinkId>) {
         let Some(link) = self.links.get(&peer).filter(|link| Some(**link) != from) else { return };
-        if let Some(outlet) = self.outlets.get_mut(link) {
-            outlet.tell(peer);
+        if let Some(queue) = self.queues.get_mut(link) {
+            queue.gossip(peer);
             self.ready.insert(*link);
         }
     }
@@ -178,7 +178,7 @@ impl Discovery {
         link: LinkId,
         step: &mut Step<'_>,
     ) -> Result<(), Refused> {
-        let admitted = self.gate(false, step).tombstone(&tombstone);
+        let admitted = self.validator(false, step).tombstone(&tombstone);
         admitted.inspect_err(|refused| self.refused(*refused, Some(link), step))?;
         let peer = tombstone.peer();
         let gone = self.catalog.merge_tombstone(step.now.mono, tombstone)?;
@@ -189,7 +189,7 @@ impl Discovery {
         Ok(())
     }
 
-    /// Ends the entry of a peer whose version did not advance for `purge_after` (DISC-37).
+    /// Purges the record of a peer that has not updated it for `purge_after` (DISC-37).
     pub(super) fn purge(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let gone = self.catalog.purge(step.now.mono, peer);
         self.ended(peer, gone, step);
@@ -199,17 +199,17 @@ impl Discovery {
         self.timers.cancel(&Timer::Purge(peer));
         self.stop_watching(peer, step);
         if gone {
-            self.standing_changed(peer, false, step);
+            self.overlay_changed(peer, false, step);
             self.hide(peer, step);
         }
     }
 
-    /// Notes, and logs once, that a peer stays invisible because its entry is refused.
-    fn not_taken(&mut self, peer: PeerId, refused: Refused) {
+    /// Records, and logs once, that a peer is invisible because its record was rejected.
+    fn note_rejected(&mut self, peer: PeerId, refused: Refused) {
         let hidden = matches!(refused, Refused::Drift | Refused::Limits(_) | Refused::Protocol);
         let told = self.refused.contains_key(&peer) || self.refused.len() >= limits::REFUSALS;
         if hidden && !told {
-            tracing::info!(%peer, "what this peer says of itself is not taken: {refused}");
+            tracing::info!(%peer, "ignoring this peer: {refused}");
             self.refused.insert(peer, refused);
         }
     }
@@ -225,25 +225,25 @@ impl Discovery {
         }
     }
 
-    // --- telling ----------------------------------------------------------------------------
+    // --- notifications ----------------------------------------------------------------------
 
-    /// Tells the application and siblings of a visible entry.
+    /// Notifies the application and the other cores that a peer's record is visible.
     pub(super) fn show(&mut self, peer: PeerId, news: Option<News>, step: &mut Step<'_>) {
         self.publish(peer, news, step);
         step.out.push(Action::Changed(peer));
-        self.judge_member(peer, step);
-        self.company_changed(step);
+        self.check_zone_member(peer, step);
+        self.peers_changed(step);
     }
 
-    /// Tells the application and siblings that a peer is not visible any more.
+    /// Notifies the application and the other cores that a peer is no longer visible.
     pub(super) fn hide(&mut self, peer: PeerId, step: &mut Step<'_>) {
         step.out.push(Action::Publish(Change::Gone { peer, departed: true }));
         step.out.push(Action::Changed(peer));
-        self.judge_member(peer, step);
-        self.company_changed(step);
+        self.check_zone_member(peer, step);
+        self.peers_changed(step);
     }
 
-    /// Tells the host again what is visible of a peer.
+    /// Publishes a peer's current visible state to the driver again.
     pub(super) fn republish(&self, peer: PeerId, step: &mut Step<'_>) {
         if self.catalog.signed(&peer).is_some() {
             self.publish(peer, None, step);
@@ -258,11 +258,11 @@ impl Discovery {
         step.out.push(Action::Publish(Change::Entry { entry, since, news }));
     }
 
-    /// Passes a new item on to all links but the one that it came by (DISC-20).
+    /// Queues a new item for gossip on all connections except the one it came from (DISC-20).
     pub(super) fn relay(&mut self, peer: PeerId, from: Option<LinkId>) {
-        for (link, outlet) in &mut self.outlets {
-            if Some(*link) != from && outlet.peer != peer {
-                outlet.tell(peer);
+        for (link, queue) in &mut self.queues {
+            if Some(*link) != from && queue.peer != peer {
+                queue.gossip(peer);
                 self.ready.insert(*link);
             }
         }
@@ -270,8 +270,8 @@ impl Discovery {
 
     // --- our own key ------------------------------------------------------------------------
 
-    /// Jumps above a version of ours that is not below our own, but not in a race with another
-    /// holder of our key that does the same (DISC-05).
+    /// Supersedes a conflicting version of this node's record. Backs off, to avoid racing another
+    /// process with the same key (DISC-05).
     fn clashed(&mut self, above: PeerEntryVersion, step: &mut Step<'_>) {
         let clash = &mut self.clash;
         if self.departing || above <= clash.asked || Some(above) <= clash.pending {
@@ -288,17 +288,18 @@ impl Discovery {
 
     fn raise_above(&mut self, above: PeerEntryVersion, step: &mut Step<'_>) {
         let clash = &mut self.clash;
-        if step.now.mono.since(clash.next) > RAISE_CALM {
+        if step.now.mono.since(clash.next) > RAISE_RESET {
             clash.wait = RAISE_MIN;
         }
-        tracing::warn!(%above, "another node has this node's key (give each its own), or the clock went back since an earlier start");
+        tracing::warn!(%above, "another node uses this node's secret key (give each its own), or the clock was set back \
+         since the last start");
         clash.asked = above;
         clash.next = step.now.mono + clash.wait;
         clash.wait = (clash.wait * 2).min(RAISE_MAX);
         step.out.push(Action::Raise { above });
     }
 
-    /// Makes the jump that had to wait.
+    /// Performs the version increase that was delayed by the backoff.
     pub(super) fn raise_pending(&mut self, step: &mut Step<'_>) {
         let Some(above) = self.clash.pending.take() else { return };
         let ours = self.catalog.local().map(|entry| entry.update_version());

@@ -1,4 +1,4 @@
-//! Requests of the application that wait for an answer.
+//! The application's requests to discovery, such as `dial` and `sync_with`.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -6,15 +6,15 @@ use alloc::{
 };
 
 use super::{
-    Action, Change, Command, CommandError, Discovery, EndpointAddr, Step, Timer, admit::Candidate,
-    merge::Source, refused::Refused, wants::Why,
+    Action, Change, Command, CommandError, Discovery, EndpointAddr, Step, Timer,
+    connect_reasons::ConnectReason, merge::Source, rejection::Refused, validate::Candidate,
 };
 use crate::{
     ids::{PeerId, RequestId},
     limits,
 };
 
-/// The `sync_with` calls that wait.
+/// The pending `sync_with` calls.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     waiting: BTreeMap<RequestId, Waiting>,
@@ -24,9 +24,9 @@ pub(super) struct Requests {
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     peer: PeerId,
-    /// True while a round that began after the call is under way.
+    /// True while a sync round that started after the call is in progress.
     attached: bool,
-    /// True once a link was lost during such a round.
+    /// True once a connection was lost during such a round.
     lost: bool,
 }
 
@@ -51,12 +51,13 @@ impl Requests {
         self.by_peer.range(range).map(|(_, request)| *request)
     }
 
-    /// True if a request waits for a round with this peer that did not begin yet.
+    /// Returns true if a request is waiting for a new sync round with this peer.
     pub(super) fn waits(&self, peer: PeerId) -> bool {
         self.of(peer).any(|request| !self.waiting[&request].attached)
     }
 
-    /// Attaches all requests that wait for a round with this peer to the one that begins.
+    /// Attaches the requests waiting for `peer` to the sync round that is starting, and returns
+    /// them.
     pub(super) fn attach(&mut self, peer: PeerId) -> BTreeSet<RequestId> {
         let mut attached: BTreeSet<RequestId> = self.of(peer).collect();
         attached.retain(|request| {
@@ -67,7 +68,8 @@ impl Requests {
         attached
     }
 
-    /// Lets a request whose link was lost wait for another round. False the second time.
+    /// Lets a request wait for another sync round after a lost connection. Returns false the second
+    /// time.
     pub(super) fn try_again(&mut self, request: RequestId) -> bool {
         let Some(waiting) = self.waiting.get_mut(&request) else { return true };
         waiting.attached = false;
@@ -76,7 +78,7 @@ impl Requests {
 }
 
 impl Discovery {
-    /// Carries out a command of the application.
+    /// Executes a command from the application.
     pub(super) fn command(&mut self, request: RequestId, command: Command, step: &mut Step<'_>) {
         let result = match command {
             _ if self.departing => Err(CommandError::ShuttingDown),
@@ -88,8 +90,8 @@ impl Discovery {
             }
             Command::SyncWith(peer) => return self.sync_with(request, peer, step),
             Command::Feed(entry) => {
-                // The host shows a fed entry before we see it, so after a refusal it is told what
-                // to show instead. A known entry is no error.
+                // The driver publishes a fed record before it is validated, so a rejection has to
+                // correct that. A known record is not an error.
                 let peer = entry.id();
                 if self.merge_entry(Candidate::Signed(entry), Source::Feed, step).is_err() {
                     self.republish(peer, step);
@@ -125,7 +127,7 @@ impl Discovery {
         step.out.push(Action::Reply { request, result });
     }
 
-    /// Wants links to peers that the application names, from now on.
+    /// Keeps connections to the given peers from now on.
     pub(super) fn dial(
         &mut self,
         peers: Vec<EndpointAddr>,
@@ -135,13 +137,18 @@ impl Discovery {
             if peer.id == self.me {
                 continue;
             }
-            if !self.wants.has(&peer.id, Why::Named) {
+            if !self.wants.has(&peer.id, ConnectReason::Named) {
                 if self.named >= limits::DIALED_PEERS {
                     return Err(CommandError::Busy);
                 }
                 self.named += 1;
             }
-            self.wants.add(peer.id, Why::Named, peer.addrs.into_iter().collect(), step.out);
+            self.wants.add(
+                peer.id,
+                ConnectReason::Named,
+                peer.addrs.into_iter().collect(),
+                step.out,
+            );
         }
         Ok(())
     }
@@ -156,13 +163,13 @@ impl Discovery {
             return step.out.push(Action::Reply { request, result });
         }
         self.timers.set(Timer::Request(request), Some(step.now.mono + limits::SYNC_TIMEOUT));
-        self.wants.add(id, Why::Sync, addrs.into_iter().collect(), step.out);
+        self.wants.add(id, ConnectReason::Sync, addrs.into_iter().collect(), step.out);
         if let Some(link) = self.links.get(&id).copied() {
             self.begin_round(link, step);
         }
     }
 
-    /// Answers a request.
+    /// Completes a request with `result`.
     pub(super) fn finish(
         &mut self,
         request: RequestId,
@@ -174,12 +181,12 @@ impl Discovery {
         }
     }
 
-    /// Drops a request that the application does not wait for any more.
+    /// Drops a request that the application has cancelled.
     pub(super) fn cancel(&mut self, request: RequestId, step: &mut Step<'_>) {
         self.drop_request(request, step);
     }
 
-    /// Answers a request whose time is up.
+    /// Fails a request that has timed out.
     pub(super) fn request_timed_out(&mut self, request: RequestId, step: &mut Step<'_>) {
         if let Some(waiting) = self.drop_request(request, step) {
             let error =
@@ -188,14 +195,15 @@ impl Discovery {
         }
     }
 
-    /// Ends what waits for a peer of another network: nothing is exchanged, and nothing is wrong.
-    pub(super) fn is_foreign(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    /// Completes the requests for a peer that is in a different network. They succeed without
+    /// exchanging anything.
+    pub(super) fn on_foreign_peer(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let requests: Vec<RequestId> = self.requests.of(peer).collect();
         requests.into_iter().for_each(|request| self.finish(request, Ok(()), step));
         self.end_hint(peer, step);
     }
 
-    /// Refuses all requests that wait, because the node shuts down.
+    /// Fails all pending requests, because the node is shutting down.
     pub(super) fn refuse_requests(&mut self, step: &mut Step<'_>) {
         let requests: Vec<RequestId> = self.requests.waiting.keys().copied().collect();
         for request in requests {
@@ -207,7 +215,7 @@ impl Discovery {
         let waiting = self.requests.remove(request)?;
         self.timers.cancel(&Timer::Request(request));
         if self.requests.of(waiting.peer).next().is_none() {
-            self.wants.release(waiting.peer, Why::Sync, step.out);
+            self.wants.release(waiting.peer, ConnectReason::Sync, step.out);
         }
         Some(waiting)
     }

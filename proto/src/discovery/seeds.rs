@@ -11,7 +11,7 @@ use core::net::SocketAddr;
 use super::address::EndpointAddr;
 use crate::ids::PeerId;
 
-/// The seeds of a node.
+/// The configured seed (bootstrap) peers of a node, and which of them it has reached.
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
     by_id: Vec<EndpointAddr>,
@@ -46,8 +46,8 @@ impl Seeds {
         self.contains(peer) && self.known.len() + self.unknown.len() == 1
     }
 
-    /// Returns what is missing, if groups have to wait. `connected`: the node has synced with a
-    /// peer that is still linked.
+    /// Returns the missing seeds, if groups have to wait. `connected` is true if the node has
+    /// synced with a peer that is still connected.
     pub(super) fn review(
         &mut self,
         me: PeerId,
@@ -116,7 +116,7 @@ impl Seeds {
     }
 }
 
-/// What the host has learned about a seed that is configured by host name or address.
+/// What the driver has learned about a seed that is configured by host name or address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NamedSeed {
@@ -135,8 +135,9 @@ impl NamedSeed {
         Self { name, pinned, addrs: None }
     }
 
-    /// One address for each host of this name that has not answered or fails the test. A host may
-    /// have an address in each family and listen on only one, so the families are not added up.
+    /// Returns one address for each host of this name that has not answered or fails `present`. A
+    /// host may have an IPv4 and an IPv6 address and listen on only one, so the families are not
+    /// added up.
     pub fn missing(&self, present: impl Fn(&PeerId) -> bool) -> Vec<&SocketAddr> {
         let peer = |answer: &SeedAnswer| answer.peer().filter(&present);
         let all: BTreeSet<_> = self.answers().filter_map(|(_, it)| peer(it)).collect();
@@ -181,14 +182,15 @@ impl SeedAnswer {
     }
 }
 
-/// The current contact with a seed.
+/// This node's current connection state with a seed.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Contact {
-    /// Linked, and the catalogs are synced.
+    /// The seed is connected, and the catalogs are synced.
     Synced,
-    /// In the catalog and not suspected. Large networks close idle links to seeds.
+    /// The seed is in the catalog and not suspected. Large networks close idle connections to
+    /// seeds.
     Alive,
-    /// Shut down gracefully.
+    /// The seed shut down gracefully.
     Departed,
     None,
 }

@@ -1,11 +1,11 @@
-//! Sync: two catalogs become one in two round trips.
+//! Anti-entropy sync, which merges two catalogs in two round trips.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
     CommandError, Discovery, PeerEntryVersion, Step, Timer,
-    frames::{Holding, Listed, Message, Range},
-    outlet::Mark,
+    frames::{Listed, ListedVersion, Message, Range},
+    send_queue::SyncFrame,
 };
 use crate::{
     ids::{LinkId, PeerId, RequestId},
@@ -13,31 +13,31 @@ use crate::{
     wire::CloseCode,
 };
 
-/// A round that we began on a link.
+/// A sync round that this node started on a connection.
 #[derive(Debug)]
 pub(super) struct Round {
     nonce: u64,
     /// True while only the fingerprint was sent.
     probed: bool,
-    /// The requests that wait for the end of the round.
+    /// The requests that complete with this round.
     pub(super) requests: BTreeSet<RequestId>,
 }
 
-/// The verdict on one peer of a list.
+/// The result of comparing our version of one peer's record with the remote list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Same,
     Send,
     Need,
-    /// We gave the peer up, the sender of the list did not.
+    /// The peer is marked down here, but not by the sender of the list.
     Alive,
 }
 
 impl Discovery {
-    /// Handles a frame of the peer at the other end of a link.
+    /// Handles a discovery frame received on `link`.
     pub(super) fn received(&mut self, link: LinkId, message: Message, step: &mut Step<'_>) {
         match message {
-            Message::Have { range, holdings } => self.answer_have(link, range, &holdings, step),
+            Message::Have { range, versions } => self.answer_have(link, range, &versions, step),
             Message::Need { nonce, last, peers } => {
                 self.answer_need(link, nonce, last, peers, step)
             }
@@ -51,54 +51,54 @@ impl Discovery {
                 if equal {
                     self.synced(link);
                 }
-                let mark = if equal { Mark::Synced(nonce) } else { Mark::List(nonce) };
+                let mark = if equal { SyncFrame::Synced(nonce) } else { SyncFrame::List(nonce) };
                 self.mark(link, mark, step);
             }
             Message::List(nonce) => self.answer_list(link, nonce),
             Message::Done(nonce) => {
                 self.synced(link);
-                self.mark(link, Mark::Synced(nonce), step);
+                self.mark(link, SyncFrame::Synced(nonce), step);
             }
             Message::Synced(nonce) => self.round_over(link, nonce, step),
             Message::Suspect { peer, version } => self.suspected(peer, version, step),
-            Message::Clock(wall) => self.clock_told(link, wall, step),
-            Message::Hidden(hidden) => self.hidden_told(link, hidden, step),
+            Message::Clock(wall) => self.on_clock(link, wall, step),
+            Message::Hidden(hidden) => self.on_hidden(link, hidden, step),
         }
     }
 
-    /// Begins a round, unless one is under way: then the next begins at its end.
+    /// Starts a sync round, unless one is in progress. Waiting requests then start another when it
+    /// ends.
     pub(super) fn begin_round(&mut self, link: LinkId, step: &mut Step<'_>) {
-        let Some(outlet) = self.outlets.get_mut(&link) else { return };
+        let Some(queue) = self.queues.get_mut(&link) else { return };
         if self.rounds.contains_key(&link) {
             return;
         }
         let nonce = self.rng.next_u64();
-        let requests = self.requests.attach(outlet.peer);
-        // If nobody waits and the list is long, a fingerprint goes first: mostly the other end
-        // knows the same.
+        let requests = self.requests.attach(queue.peer);
+        // For a large catalog without waiting requests, send a fingerprint first, since the
+        // catalogs usually match.
         let probe = requests.is_empty() && self.catalog.held_count() > limits::SYNC_PROBE;
-        outlet.begin(nonce, probe);
+        queue.begin(nonce, probe);
         self.ready.insert(link);
         self.rounds.insert(link, Round { nonce, requests, probed: probe });
         self.timers.set(Timer::Round(link), Some(step.now.mono + limits::SYNC_TIMEOUT));
     }
 
-    /// Begins a round in place of one that was not answered in time. Requests have deadlines of
-    /// their own.
+    /// Restarts a sync round that timed out. Requests have their own deadlines.
     pub(super) fn round_timed_out(&mut self, link: LinkId, step: &mut Step<'_>) {
         if self.rounds.remove(&link).is_some() {
             self.begin_round(link, step);
         }
     }
 
-    /// Plans a round with a link whose news was not taken, for when there is room again.
+    /// Schedules a sync to recover the updates that were dropped by the gossip rate limit.
     pub(super) fn repair_later(&mut self, link: LinkId, step: &mut Step<'_>) {
         if self.timers.at(&Timer::Repair(link)).is_none() {
             self.timers.set(Timer::Repair(link), Some(step.now.mono + limits::SYNC_TIMEOUT));
         }
     }
 
-    /// Ends the round of a link that ended. Each request gets a second try (DISC-13).
+    /// Abandons the sync round of a closed connection. Each request is retried once (DISC-13).
     pub(super) fn abandon_round(&mut self, link: LinkId, step: &mut Step<'_>) {
         self.timers.cancel(&Timer::Round(link));
         self.timers.cancel(&Timer::Repair(link));
@@ -120,26 +120,26 @@ impl Discovery {
         for request in round.requests {
             self.finish(request, Ok(()), step);
         }
-        let peer = self.outlets.get(&link).map(|outlet| outlet.peer);
+        let peer = self.queues.get(&link).map(|queue| queue.peer);
         if peer.is_some_and(|peer| self.requests.waits(peer)) {
             self.begin_round(link, step);
         }
     }
 
-    /// Answers a list as the responder: promises what is missing or older in it, and asks for what
-    /// is newer.
+    /// Responds to a version list: queues the items that the peer lacks, and requests those that
+    /// are newer there.
     fn answer_have(
         &mut self,
         link: LinkId,
         range: Range,
-        holdings: &[Holding],
+        versions: &[ListedVersion],
         step: &mut Step<'_>,
     ) {
         let mut send = Vec::new();
         let mut need = Vec::new();
         let mut alive = Vec::new();
-        let mut theirs = holdings.iter().peekable();
-        let mut walked = holdings.len() as u64;
+        let mut theirs = versions.iter().peekable();
+        let mut walked = versions.len() as u64;
         let mut unknown_to_them = false;
         for peer in self.catalog.range(range.after, range.upto) {
             walked += 1;
@@ -160,17 +160,17 @@ impl Discovery {
         if unknown_to_them {
             self.refuses_us(link, step);
         }
-        let Some(outlet) = self.outlets.get_mut(&link) else { return };
-        if !outlet.charge(step.now.mono, walked) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
+        if !queue.charge(step.now.mono, walked) {
             return self.close(link, CloseCode::BUSY, step);
         }
-        send.into_iter().for_each(|peer| outlet.promise(peer));
+        send.into_iter().for_each(|peer| queue.promise(peer));
         self.ready.insert(link);
         if range.last || !need.is_empty() {
-            let mark = Mark::Need { nonce: range.nonce, last: range.last, peers: need };
+            let mark = SyncFrame::Need { nonce: range.nonce, last: range.last, peers: need };
             self.mark(link, mark, step);
         }
-        alive.into_iter().for_each(|peer| self.rumoured_alive(peer, step));
+        alive.into_iter().for_each(|peer| self.reported_alive(peer, step));
     }
 
     fn compare(
@@ -201,17 +201,17 @@ impl Discovery {
         }
     }
 
-    /// Sends the list as the initiator after all, because the fingerprints differ.
+    /// Sends the full version list after the peer reported that the fingerprints differ.
     fn answer_list(&mut self, link: LinkId, nonce: u64) {
         let round = self.rounds.get_mut(&link).filter(|round| round.nonce == nonce);
         let asked = round.is_some_and(|round| core::mem::replace(&mut round.probed, false));
-        if let (true, Some(outlet)) = (asked, self.outlets.get_mut(&link)) {
-            outlet.begin(nonce, false);
+        if let (true, Some(queue)) = (asked, self.queues.get_mut(&link)) {
+            queue.begin(nonce, false);
             self.ready.insert(link);
         }
     }
 
-    /// Promises, as the initiator, what the responder wants, and marks the end of it.
+    /// Queues the items that the responder requested, followed by `Done` after the last request.
     fn answer_need(
         &mut self,
         link: LinkId,
@@ -226,24 +226,24 @@ impl Discovery {
         if peers.contains(&self.me) {
             self.refuses_us(link, step);
         }
-        let Some(outlet) = self.outlets.get_mut(&link) else { return };
-        if !outlet.charge(step.now.mono, peers.len() as u64) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
+        if !queue.charge(step.now.mono, peers.len() as u64) {
             return self.close(link, CloseCode::BUSY, step);
         }
         for peer in peers {
             if self.catalog.rank(&peer).is_some() {
-                outlet.promise(peer);
+                queue.promise(peer);
             }
         }
         self.ready.insert(link);
         if last {
-            self.mark(link, Mark::Done(nonce), step);
+            self.mark(link, SyncFrame::Done(nonce), step);
         }
     }
 
-    fn mark(&mut self, link: LinkId, mark: Mark, step: &mut Step<'_>) {
-        let Some(outlet) = self.outlets.get_mut(&link) else { return };
-        if outlet.mark(mark) {
+    fn mark(&mut self, link: LinkId, mark: SyncFrame, step: &mut Step<'_>) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
+        if queue.mark(mark) {
             self.ready.insert(link);
         } else {
             self.close(link, CloseCode::BUSY, step);
@@ -251,8 +251,8 @@ impl Discovery {
     }
 }
 
-/// A listed peer that is unknown here, if the sender of the list can give its item.
-const fn wanted((peer, _, listed): &Holding) -> Option<PeerId> {
+/// Returns the id of a listed peer that is unknown here, if the sender can provide its item.
+const fn wanted((peer, _, listed): &ListedVersion) -> Option<PeerId> {
     match listed {
         Listed::Entry | Listed::Tombstone => Some(*peer),
         Listed::Down | Listed::Floor => None,

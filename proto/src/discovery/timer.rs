@@ -1,4 +1,4 @@
-//! The deadlines of discovery, all in one queue.
+//! The timers of discovery, which share one queue.
 
 use super::{Discovery, Step};
 use crate::{
@@ -6,53 +6,53 @@ use crate::{
     limits,
 };
 
-/// The purpose of a deadline.
+/// Identifies a discovery timer by what happens when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// The first step, so that a node without events begins too.
+    /// Triggers the first step, even if no event arrives.
     Start,
-    /// Re-sign and announce our entry.
+    /// Re-sign and gossip this node's record.
     Announce,
-    /// Jump above a version of ours that somebody else signed.
+    /// Supersede a conflicting version of this node's record.
     Raise,
-    /// Compare clocks and draw conclusions.
+    /// Recompute the common time from the peers' clocks.
     Clocks,
-    /// We were alone for long enough.
+    /// Search for peers, because this node has been alone for too long.
     Seek,
     /// The search stops waiting for peers.
     Search,
-    /// Choose the standing links anew.
-    Standing,
-    /// Farewells had their time.
-    Farewell,
-    /// A `sync_with` had its time.
+    /// Recompute the neighbours in the gossip overlay.
+    Overlay,
+    /// Stop waiting for the leave message to be delivered.
+    Leave,
+    /// A `sync_with` request timed out.
     Request(RequestId),
-    /// A round had its time.
+    /// A sync round timed out.
     Round(LinkId),
-    /// A link brought more news than we took: ask it again.
+    /// Sync with a connection whose gossip was dropped by the rate limit.
     Repair(LinkId),
-    /// A chosen peer with a smaller id had its time to dial us.
-    Courtesy(PeerId),
-    /// A peer without a link is given up.
+    /// Dial a neighbour with a smaller id that has not dialled this node.
+    DelayedDial(PeerId),
+    /// The deadline of a suspected peer has passed.
     Silence(PeerId),
-    /// A check of hearsay is forgotten.
+    /// Allow another check of a gossiped suspicion about this peer.
     Checked(PeerId),
-    /// Try a peer again that was given up.
+    /// Redial a peer that is marked down.
     Redial(PeerId),
-    /// An attempt to reach such a peer had its time.
+    /// The redial of a peer that is marked down timed out.
     Redialled(PeerId),
-    /// A peer named by an address book had its time.
+    /// The dial of a peer from an address source timed out.
     Hint(PeerId),
-    /// An entry's version did not advance for `purge_after`.
+    /// A peer's record has not been updated for `purge_after`.
     Purge(PeerId),
-    /// A tombstone's life is over.
+    /// A peer's tombstone has expired.
     Tombstone(PeerId),
-    /// Tickets for our zones may have become good.
+    /// Recheck a peer's zone tickets, which may have become valid.
     Member(PeerId),
 }
 
 impl Discovery {
-    /// Serves the deadlines that are due, up to a bound; the others are due in the next step.
+    /// Fires the timers that are due, up to a limit. The rest fire in the next step.
     pub(super) fn expire(&mut self, step: &mut Step<'_>) {
         for _ in 0..limits::TIMERS_PER_STEP {
             let Some(timer) = self.timers.pop_due(step.now.mono) else { return };
@@ -63,20 +63,20 @@ impl Discovery {
                 Timer::Clocks => self.settle_clocks(step),
                 Timer::Seek => self.seek(step),
                 Timer::Search => self.search.stale = true,
-                Timer::Standing => self.choose_standing(step),
-                Timer::Farewell => self.departed(step),
+                Timer::Overlay => self.choose_neighbours(step),
+                Timer::Leave => self.departed(step),
                 Timer::Request(request) => self.request_timed_out(request, step),
                 Timer::Round(link) => self.round_timed_out(link, step),
                 Timer::Repair(link) => self.begin_round(link, step),
-                Timer::Courtesy(peer) => self.want_standing(peer, step),
-                Timer::Silence(peer) => self.silence_over(peer, step),
+                Timer::DelayedDial(peer) => self.want_neighbour(peer, step),
+                Timer::Silence(peer) => self.on_suspect_timeout(peer, step),
                 Timer::Checked(peer) => self.liveness.forget_check(&peer),
                 Timer::Redial(peer) => self.redial(peer, step),
                 Timer::Redialled(peer) => self.redialled(peer, step),
                 Timer::Hint(peer) => self.end_hint(peer, step),
                 Timer::Purge(peer) => self.purge(peer, step),
                 Timer::Tombstone(peer) => self.catalog.forget_tombstone(&peer),
-                Timer::Member(peer) => self.judge_member(peer, step),
+                Timer::Member(peer) => self.check_zone_member(peer, step),
             }
         }
     }

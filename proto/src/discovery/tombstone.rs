@@ -1,4 +1,4 @@
-//! A departure that nobody can take back.
+//! Tombstones: the signed, irrevocable leave messages of peers.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +12,10 @@ use crate::{
 
 const DOMAIN: &str = "mosaik v1 peer departure";
 
-/// A peer's signed statement that it left: all its versions up to this one are over.
+/// A peer's signed leave message, which supersedes all versions of its record up to this one.
 ///
-/// A tombstone outlives every copy of the entry, so no sync can bring the dead back.
+/// A tombstone outlives every copy of the record, so a sync cannot resurrect the peer.
+#[doc(alias = "leave message")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
     network: NetworkId,
@@ -48,7 +49,7 @@ impl Tombstone {
         &self.network
     }
 
-    /// The last version that is over.
+    /// Returns the last record version that the tombstone supersedes.
     #[must_use]
     pub const fn version(&self) -> PeerEntryVersion {
         self.version
@@ -60,8 +61,8 @@ impl Tombstone {
         self.wall
     }
 
-    /// True if the peer itself signed this. All fields are of fixed meaning and size, so here the
-    /// re-encoding *is* canonical.
+    /// Returns true if the peer's signature is valid. The fields have a canonical encoding, so they
+    /// can be re-encoded for the check.
     #[must_use]
     pub fn verify(&self) -> bool {
         let message = wire::encode(&(self.network, self.peer, self.version, self.wall));

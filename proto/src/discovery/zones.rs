@@ -1,52 +1,56 @@
-//! Zones: who is told what others must not learn of (TKT-10).
+//! Zones: advertising streams, groups and functions only to peers with valid tickets (TKT-10).
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 
-use super::{Abilities, Action, Discovery, Env, Step, Timer, hidden::Hidden, wants::Why};
+use super::{
+    Abilities, Action, Discovery, Env, Step, Timer, connect_reasons::ConnectReason,
+    zone_only::Hidden,
+};
 use crate::{
     core::Outbox,
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
     limits,
-    tickets::{Leases, Zone},
+    tickets::{TicketDeadlines, Zone},
 };
 
-/// A zone that this node takes part in, and what it says to the members.
+/// A zone that this node has joined, and what it advertises to the zone's members.
 #[derive(Clone, Debug)]
 pub struct Presence {
-    /// The zone.
+    /// The zone's name and ticket validators.
     pub zone: Zone,
-    /// The streams that this node produces there.
+    /// The streams that this node produces in the zone.
     pub streams: BTreeSet<StreamId>,
-    /// The groups that this node is in there.
+    /// The groups that this node has joined in the zone.
     pub groups: BTreeSet<GroupId>,
-    /// The functions that this node serves there.
+    /// The functions that this node serves in the zone.
     pub functions: BTreeSet<FunctionId>,
 }
 
-/// The zones of this node, and what each linked peer was told last.
+/// This node's zones, and the zone-only advertisement last sent on each connection.
 #[derive(Debug, Default)]
 pub(super) struct Zones {
     ours: Vec<Presence>,
     told: BTreeMap<LinkId, Hidden>,
-    /// Peers that know something hidden, on whichever link they heard it: they have to hear when it is over.
+    /// Peers that received a zone-only advertisement on any connection, and must be told when it is
+    /// withdrawn.
     knowing: BTreeSet<PeerId>,
-    /// Members that we want links with, because nobody else may introduce us.
+    /// Zone members to stay connected to, because zone-only advertisements are never forwarded.
     members: BTreeSet<PeerId>,
-    leases: Leases,
+    ticket_deadlines: TicketDeadlines,
 }
 
 impl Zones {
-    /// Forgets a link that ended.
+    /// Forgets what was sent on a closed connection.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.told.remove(&link);
     }
 }
 
 impl Discovery {
-    /// Takes the zones that this node is in now, in place of those before.
+    /// Replaces the set of zones that this node has joined.
     pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Action>) {
         let mut step = Step { now: env.now, out };
         let all = ours.iter().fold(Hidden::default(), join);
@@ -59,14 +63,14 @@ impl Discovery {
         }
         let peers = self.catalog.signed_peers().map(|entry| entry.id());
         for peer in peers.collect::<Vec<_>>() {
-            self.judge_member(peer, &mut step);
+            self.check_zone_member(peer, &mut step);
         }
         self.flush(&mut step);
     }
 
-    /// Looks whether a peer is a member of zones of ours: it is told what is hidden from others, and we want a
-    /// link with it.
-    pub(super) fn judge_member(&mut self, peer: PeerId, step: &mut Step<'_>) {
+    /// Checks a peer's tickets for this node's zones. A member gets a connection and the zone-only
+    /// advertisements.
+    pub(super) fn check_zone_member(&mut self, peer: PeerId, step: &mut Step<'_>) {
         let Zones { ours, told, knowing, .. } = &self.zones;
         if ours.is_empty() && told.is_empty() && knowing.is_empty() {
             return;
@@ -75,7 +79,8 @@ impl Discovery {
         let (mut member, mut again) = (false, None);
         if let Some(entry) = self.catalog.signed(&peer) {
             for ours in &self.zones.ours {
-                match self.zones.leases.judge(ours.zone.validators(), entry, step.now) {
+                match self.zones.ticket_deadlines.validate(ours.zone.validators(), entry, step.now)
+                {
                     Ok(_) => {
                         member = true;
                         hidden = join(hidden, ours);
@@ -91,9 +96,9 @@ impl Discovery {
         self.timers.set(Timer::Member(peer), again.map(|wait| step.now.mono + wait));
         let room = self.zones.members.len() < limits::ZONE_MEMBERS;
         if member && room && self.zones.members.insert(peer) {
-            self.wants.add(peer, Why::Zone, Vec::new(), step.out);
+            self.wants.add(peer, ConnectReason::Zone, Vec::new(), step.out);
         } else if !member && self.zones.members.remove(&peer) {
-            self.wants.release(peer, Why::Zone, step.out);
+            self.wants.release(peer, ConnectReason::Zone, step.out);
         }
         let Some(link) = self.links.get(&peer) else { return };
         let told = self.zones.told.get(link);
@@ -101,23 +106,23 @@ impl Discovery {
         if told.map_or(nothing, |told| *told == hidden) {
             return;
         }
-        if let Some(outlet) = self.outlets.get_mut(link) {
+        if let Some(queue) = self.queues.get_mut(link) {
             if hidden.is_empty() {
                 self.zones.knowing.remove(&peer);
             } else {
                 self.zones.knowing.insert(peer);
             }
-            outlet.hidden = Some(hidden.encode());
+            queue.hidden = Some(hidden.encode());
             self.zones.told.insert(*link, hidden);
             self.ready.insert(*link);
         }
     }
 
-    /// Takes what a linked peer says to members of its zones.
-    pub(super) fn hidden_told(&mut self, link: LinkId, hidden: Hidden, step: &mut Step<'_>) {
-        let Some(outlet) = self.outlets.get(&link) else { return };
-        let peer = outlet.peer;
-        if self.catalog.hear_hidden(&peer, hidden) {
+    /// Stores the zone-only advertisement received from a connected peer.
+    pub(super) fn on_hidden(&mut self, link: LinkId, hidden: Hidden, step: &mut Step<'_>) {
+        let Some(queue) = self.queues.get(&link) else { return };
+        let peer = queue.peer;
+        if self.catalog.set_hidden(&peer, hidden) {
             self.show(peer, None, step);
         }
     }

@@ -9,14 +9,15 @@ use crate::{
 };
 
 /// The only handler that a call may go to, if there is one.
-pub(super) type Pin = Option<PeerId>;
+pub(super) type PinnedHandler = Option<PeerId>;
 
-/// FIFO queues, one per pin, so that calls for one full handler do not block the others. Bounded by [`limits::CALLS`].
+/// The calls that wait for a free handler, at most [`limits::CALLS`]. Calls pinned to one handler
+/// have their own FIFO queue, so that they do not block the others.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// No queue is empty.
-    queues: BTreeMap<Pin, BTreeSet<CallId>>,
-    /// Probes since the backlog was last found empty.
+    /// The waiting calls by pinned handler. Empty queues are removed.
+    queues: BTreeMap<PinnedHandler, BTreeSet<CallId>>,
+    /// The number of times that full handlers were probed since the backlog was last empty.
     probes: u32,
 }
 
@@ -29,7 +30,7 @@ impl Backlog {
         self.queues.values().map(BTreeSet::len).sum()
     }
 
-    pub(super) fn has_queue(&self, pin: Pin) -> bool {
+    pub(super) fn has_queue(&self, pin: PinnedHandler) -> bool {
         self.queues.contains_key(&pin)
     }
 
@@ -37,8 +38,8 @@ impl Backlog {
         self.queues.values().any(|queue| queue.contains(&call))
     }
 
-    /// Queues a call. Ids rise, so a call that comes back regains its position.
-    pub(super) fn push(&mut self, pin: Pin, call: CallId) {
+    /// Queues a call. Queues are ordered by call id, so a requeued call regains its position.
+    pub(super) fn push(&mut self, pin: PinnedHandler, call: CallId) {
         self.queues.entry(pin).or_default().insert(call);
     }
 
@@ -48,13 +49,17 @@ impl Backlog {
         }
     }
 
-    /// The oldest call outside the `blocked` queues.
-    pub(super) fn oldest(&self, blocked: &BTreeSet<Pin>) -> Option<(CallId, Pin)> {
+    /// Returns the oldest waiting call that is not in one of the `blocked` queues.
+    pub(super) fn oldest(
+        &self,
+        blocked: &BTreeSet<PinnedHandler>,
+    ) -> Option<(CallId, PinnedHandler)> {
         let open = self.queues.iter().filter(|(pin, _)| !blocked.contains(pin));
         open.filter_map(|(pin, queue)| Some((*queue.first()?, *pin))).min()
     }
 
-    /// The delay of the next probe: exponential backoff, with jitter between the callers of a node.
+    /// Returns the delay before full handlers are probed again. It grows exponentially, with a
+    /// different jitter for each caller.
     pub(super) fn next_probe(&mut self, caller: CallerId) -> Option<Duration> {
         if self.is_empty() {
             self.probes = 0;

@@ -1,4 +1,4 @@
-//! What callers and handlers share within a step: lines, timers, reports.
+//! The state that callers and handlers share within a step: RPC channels, timers and reports.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -8,30 +8,31 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Action, Demands, Env, Report, frames, line::Line};
+use super::{Action, Demands, Env, Report, frames, rpc_channel::RpcChannel};
 use crate::{
+    budget::Budget,
     core::Outbox,
     discovery::{Abilities, PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     limits,
     refusals::{By, Refusals},
-    tickets::Leases,
+    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader, Head, Protocol, header},
 };
 
-/// The purpose of a deadline.
+/// The timers of the functions core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A call had its time.
+    /// A call's timeout expires.
     Deadline(CallId),
-    /// Ask again those who refused a call.
-    Again(CallId),
-    /// Ask a second handler as well.
+    /// Retry a call on the handlers that refused it.
+    Retry(CallId),
+    /// Send a hedged copy of a call to a second handler.
     Hedge(CallId),
-    /// Tickets of a handler are to be looked at.
+    /// Re-validate a handler's tickets.
     Tickets(PeerId),
-    /// A line had no call for a while.
+    /// Close an RPC channel if it has been idle.
     Idle(ChannelId),
     /// A caller with a backlog tries its full handlers again.
     Probe(CallerId),
@@ -41,51 +42,54 @@ pub(super) enum Timer {
     Keyed(InvocationId),
 }
 
-/// Which end of calls this node is.
+/// Whether this node is the caller or the handler of a function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Way {
+pub(super) enum Direction {
     /// The peer serves the function.
     Called,
-    /// This node does.
+    /// This node serves the function.
     Served,
 }
 
-/// Ids of our channels for calls begin here, within those for streams.
+/// The first id of outgoing RPC channels, within the id range of the stream protocol.
 const FIRST: u64 = 1 << 40;
 
-/// The calling and the serving end of the line on which a node calls itself. No transport sees these ids.
+/// Returns the caller's and the handler's end of the loopback channel for local calls. The
+/// transport never sees these ids.
 pub(super) fn loopback() -> [ChannelId; 2] {
     [FIRST - 2, FIRST - 1].map(|n| Protocol::Stream.channel(n))
 }
 
-/// True for a channel that this node opened for calls.
-pub(crate) fn is_line(channel: ChannelId) -> bool {
+/// Returns `true` if this is an RPC channel that this node opened.
+pub(crate) fn is_rpc_channel(channel: ChannelId) -> bool {
     channel.0.is_multiple_of(2) && channel >= Protocol::Stream.channel(FIRST)
 }
 
-/// All lines, and what else both sides use.
+/// The RPC channels, timers and other state that callers and handlers share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) lines: BTreeMap<ChannelId, Line>,
-    /// The lines on which we call, by peer.
+    pub(super) channels: BTreeMap<ChannelId, RpcChannel>,
+    /// The outgoing RPC channel to each peer.
     pub(super) ours: BTreeMap<PeerId, ChannelId>,
     opened: u64,
-    pub(super) leases: Leases,
-    /// The last refusal between the two ends of a function.
-    pub(super) refusals: Refusals<(Way, FunctionId, PeerId)>,
+    pub(super) budget: Budget,
+    pub(super) ticket_deadlines: TicketDeadlines,
+    /// The most recent refusal for each function and peer, in either direction.
+    pub(super) refusals: Refusals<(Direction, FunctionId, PeerId)>,
     pub(super) timers: TimerQueue<Timer>,
     pub(super) reports: VecDeque<Report>,
-    /// True if the loopback line may have frames to deliver.
+    /// True if the loopback channel may have frames to deliver.
     pub(super) loopback_ready: bool,
 }
 
 impl Shared {
     pub(super) const fn new() -> Self {
         Self {
-            lines: BTreeMap::new(),
+            channels: BTreeMap::new(),
             ours: BTreeMap::new(),
             opened: 0,
-            leases: Leases::new(),
+            budget: Budget::NONE,
+            ticket_deadlines: TicketDeadlines::new(),
             refusals: Refusals::new(),
             timers: TimerQueue::new(),
             reports: VecDeque::new(),
@@ -94,7 +98,7 @@ impl Shared {
     }
 }
 
-/// A step: the facts, the shared state, and the outbox.
+/// The context of one step: the read-only environment, the shared state and the outbox.
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) shared: &'a mut Shared,
@@ -106,14 +110,14 @@ impl<'a> Cx<'a> {
         *peer == self.env.catalog.local_id()
     }
 
-    /// The entry of a peer, or of this node.
+    /// Returns the peer record of another peer or of this node.
     pub(super) fn entry(&self, peer: &PeerId) -> Option<&'a PeerEntry> {
         let catalog = self.env.catalog;
         let own = || catalog.local().filter(|_| self.is_me(peer)).map(|signed| signed.entry());
         catalog.get(peer).or_else(own)
     }
 
-    /// The round-trip time to a peer that can be called now.
+    /// Returns the round-trip time to a peer, or `None` if it is not connected.
     pub(super) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.env.paths.rtt(peer).or_else(|| self.is_me(peer).then_some(Duration::ZERO))
     }
@@ -122,8 +126,8 @@ impl<'a> Cx<'a> {
         self.env.paths.get(peer).map(|path| path.link)
     }
 
-    /// True if a peer advertises an ability.
-    pub(super) fn is_able(&self, peer: &PeerId, ability: Abilities) -> bool {
+    /// Returns `true` if a peer advertises this protocol feature.
+    pub(super) fn has_ability(&self, peer: &PeerId, ability: Abilities) -> bool {
         self.entry(peer).is_some_and(|entry| entry.abilities().has(ability))
     }
 
@@ -135,26 +139,27 @@ impl<'a> Cx<'a> {
         self.shared.reports.push_back(report);
     }
 
-    /// Notes that one end refused a call. Logged once.
-    pub(super) fn refused(&mut self, of: (Way, FunctionId, PeerId), code: CloseCode) {
-        let (way, function, peer) = of;
-        let by = if way == Way::Served { By::Us } else { By::Them };
+    /// Records that this node or the peer refused a call, and logs it once.
+    pub(super) fn refused(&mut self, of: (Direction, FunctionId, PeerId), code: CloseCode) {
+        let (direction, function, peer) = of;
+        let by = if direction == Direction::Served { By::Us } else { By::Them };
         if let Some(refusal) = self.shared.refusals.note(of, by, code) {
-            tracing::info!(%peer, %function, "a call does not run: {refusal}");
+            tracing::info!(%peer, %function, "a call was rejected: {refusal}");
         }
     }
 
-    /// The line on which we call a peer, opened if there is none. `None` without a link.
-    pub(super) fn line_to(&mut self, peer: PeerId) -> Option<ChannelId> {
+    /// Returns the outgoing RPC channel to a peer, opening it if needed. `None` if the peer is not
+    /// connected.
+    pub(super) fn channel_to(&mut self, peer: PeerId) -> Option<ChannelId> {
         if let Some(channel) = self.shared.ours.get(&peer) {
             return Some(*channel);
         }
         if self.is_me(&peer) {
-            let [calling, serving] = loopback();
-            self.shared.ours.insert(peer, calling);
-            self.shared.lines.insert(calling, Line::new(peer, true, FrameReader::new()));
-            self.shared.lines.insert(serving, Line::new(peer, false, FrameReader::new()));
-            return Some(calling);
+            let [client, server] = loopback();
+            self.shared.ours.insert(peer, client);
+            self.shared.channels.insert(client, RpcChannel::new(peer, true, FrameReader::new()));
+            self.shared.channels.insert(server, RpcChannel::new(peer, false, FrameReader::new()));
+            return Some(client);
         }
         let link = self.link(&peer)?;
         let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
@@ -163,55 +168,69 @@ impl<'a> Cx<'a> {
         let head = Head::new().with(&header(frames::CALLS, 0));
         self.out.push(Action::Write { channel, head, body: Bytes::new() });
         self.shared.ours.insert(peer, channel);
-        self.shared.lines.insert(channel, Line::new(peer, true, FrameReader::new()));
+        self.shared.channels.insert(channel, RpcChannel::new(peer, true, FrameReader::new()));
         Some(channel)
     }
 
-    /// Sends what waits on a line, as far as there is room.
+    /// Writes the queued frames of an RPC channel, as far as flow control allows.
     pub(super) fn flush(&mut self, channel: ChannelId) {
-        let Some(line) = self.shared.lines.get_mut(&channel) else { return };
+        let Some(rpc) = self.shared.channels.get_mut(&channel) else { return };
         if loopback().contains(&channel) {
             self.shared.loopback_ready = true;
             return;
         }
-        while let Some((head, body)) = line.next() {
+        while let Some((head, body)) = rpc.next() {
             self.out.push(Action::Write { channel, head, body });
         }
     }
 
-    /// Does something with the line of a call, if there is one, and sends what comes of it.
-    pub(super) fn with_line(
+    /// Calls `act` with a call's RPC channel, if it exists, and then flushes the channel.
+    pub(super) fn with_channel(
         &mut self,
         end: Option<(ChannelId, u64)>,
-        act: impl FnOnce(&mut Line, u64),
+        act: impl FnOnce(&mut RpcChannel, u64),
     ) {
         let Some((channel, number)) = end else { return };
-        if let Some(line) = self.shared.lines.get_mut(&channel) {
-            act(line, number);
+        if let Some(rpc) = self.shared.channels.get_mut(&channel) {
+            act(rpc, number);
         }
         self.flush(channel);
     }
 
-    /// Ends a line, and forgets it.
-    pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) -> Option<Line> {
-        let line = self.forget(channel)?;
-        self.out.push(Action::Close { channel, code });
-        Some(line)
+    /// Records that the application took bytes of a call's stream, and grants more credit if that is due.
+    pub(super) fn took(&mut self, end: Option<(ChannelId, u64)>, bytes: u64) {
+        let Some((channel, number)) = end else { return };
+        if let Some(rpc) = self.shared.channels.get_mut(&channel) {
+            let rtt = self.env.paths.long_rtt(&rpc.peer);
+            rpc.taken(number, bytes, (rtt, self.env.now.mono), &self.shared.budget);
+        }
+        self.flush(channel);
     }
 
-    /// Forgets a line that ended.
-    pub(super) fn forget(&mut self, channel: ChannelId) -> Option<Line> {
-        let line = self.shared.lines.remove(&channel)?;
-        if line.ours {
-            self.shared.ours.remove(&line.peer);
+    /// Closes an RPC channel and removes its state.
+    pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) -> Option<RpcChannel> {
+        let rpc = self.forget(channel)?;
+        self.out.push(Action::Close { channel, code });
+        Some(rpc)
+    }
+
+    /// Removes the state of a closed RPC channel.
+    pub(super) fn forget(&mut self, channel: ChannelId) -> Option<RpcChannel> {
+        let rpc = self.shared.channels.remove(&channel)?;
+        if rpc.ours {
+            self.shared.ours.remove(&rpc.peer);
         }
         self.shared.timers.cancel(&Timer::Idle(channel));
-        Some(line)
+        Some(rpc)
     }
 
-    /// Whether one end accepts the other; else the code to refuse it with. Sets the time of the next look at its
-    /// tickets.
-    pub(super) fn judge(&mut self, demands: &Demands, entry: &PeerEntry) -> Result<(), CloseCode> {
+    /// Checks a peer against the predicate and ticket requirements, and schedules the next ticket
+    /// check. The error is the code to refuse it with.
+    pub(super) fn check_peer(
+        &mut self,
+        demands: &Demands,
+        entry: &PeerEntry,
+    ) -> Result<(), CloseCode> {
         let peer = entry.id();
         if !demands.require.accepts(&self.info(entry)) {
             return Err(CloseCode::FUNCTION_NOT_ALLOWED);
@@ -219,9 +238,10 @@ impl<'a> Cx<'a> {
         if demands.validators.is_empty() {
             return Ok(());
         }
-        let verdict = self.shared.leases.judge(&demands.validators, entry, self.env.now);
+        let verdict =
+            self.shared.ticket_deadlines.validate(&demands.validators, entry, self.env.now);
         let next = match verdict {
-            Ok(verdict) => Leases::next_look(verdict, self.env.now),
+            Ok(verdict) => TicketDeadlines::next_check(verdict, self.env.now),
             Err(refusal) => refusal.may_pass().then(|| self.now() + limits::TICKET_LOOK),
         };
         let timer = Timer::Tickets(peer);
@@ -230,13 +250,13 @@ impl<'a> Cx<'a> {
         verdict.map(drop).map_err(|why| why.code_for(entry, CloseCode::FUNCTION_NOT_ALLOWED))
     }
 
-    /// The entry of a peer with the round-trip time to it.
+    /// Combines a peer's record with the round-trip time to that peer.
     pub(super) fn info(&self, entry: &PeerEntry) -> PeerInfo {
         PeerInfo::new(entry.clone(), self.rtt(&entry.id()))
     }
 
-    /// The calls on a line of which nothing was sent.
-    pub(super) fn unsent(line: &Line) -> Vec<u64> {
-        line.unsent().collect()
+    /// Returns the numbers of the calls on a channel that have not been sent at all.
+    pub(super) fn unsent(rpc: &RpcChannel) -> Vec<u64> {
+        rpc.unsent().collect()
     }
 }

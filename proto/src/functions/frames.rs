@@ -5,7 +5,7 @@
 //! | 32 `CALLS` | caller | nothing: calls follow, in place of a subscription |
 //! | 33 `CALL` | caller | number, function, time left in ms, key, size of the argument; then its first bytes |
 //! | 34 `PART` | both | number (u64), further bytes |
-//! | 35 `CANCEL` | caller | number: nobody waits any more |
+//! | 35 `CANCEL` | caller | number: the call is cancelled |
 //! | 36 `ANSWER` | handler | number, whether it is the function's own error, size; then the first bytes |
 //! | 37 `REFUSED` | handler | number, code |
 //! | 38 `STREAM` | caller | as `CALL`, then what is a stream, and the bytes that the handler may send |
@@ -37,21 +37,22 @@ pub(super) const GRANT: u8 = 40;
 pub(super) const SPAN: u8 = 41;
 pub(super) const OPTIONS: u8 = 42;
 
-/// The number in a `REFUSED` that refuses all unanswered calls of its line (FUN-13). No call has it.
+/// The reserved call number in a `REFUSED` frame that refuses all pending calls of the channel
+/// (FUN-13).
 pub(super) const ALL_CALLS: u64 = 0;
 
-/// Bytes of a number in front of a `PART` or a `FLOW`.
-pub(super) const NUMBER: usize = 8;
-/// The most bytes in front of the first part of a message.
-const FRONT: usize = 80;
+/// The size in bytes of the call number that starts a `PART` or `FLOW` frame.
+pub(super) const NUMBER_BYTES: usize = 8;
+/// The maximum size in bytes of a message header.
+const HEADER_MAX: usize = 80;
 
-/// The longest payload of each frame (WIRE-03).
+/// Returns the maximum payload size for a frame kind (WIRE-03).
 pub(super) const fn limit(kind: u8) -> Option<u32> {
     match kind {
-        CALL | ANSWER => Some((FRONT + limits::CALL_PART) as u32),
-        STREAM => Some((FRONT + 12 + limits::CALL_PART) as u32),
-        OPTIONS => Some((FRONT + 12 + 24 + limits::CALL_PART) as u32),
-        PART | FLOW => Some((NUMBER + limits::CALL_PART) as u32),
+        CALL | ANSWER => Some((HEADER_MAX + limits::CALL_PART) as u32),
+        STREAM => Some((HEADER_MAX + 12 + limits::CALL_PART) as u32),
+        OPTIONS => Some((HEADER_MAX + 12 + 24 + limits::CALL_PART) as u32),
+        PART | FLOW => Some((NUMBER_BYTES + limits::CALL_PART) as u32),
         CANCEL => Some(10),
         REFUSED => Some(15),
         GRANT => Some(20),
@@ -60,7 +61,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
     }
 }
 
-/// The front of a `CALL`.
+/// The header of a `CALL` frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) number: u64,
@@ -69,10 +70,10 @@ pub(super) struct Call {
     pub(super) left: u32,
     pub(super) key: Option<[u8; 16]>,
     pub(super) size: u32,
-    /// The span of a trace, which travels in a frame of its own.
+    /// The call's tracing span, which is sent in a separate `SPAN` frame.
     #[serde(skip)]
     pub(super) span: Option<SpanContext>,
-    /// Sent in an `OPTIONS` frame around the call, unless they are the default.
+    /// The call's options. Unless they are the defaults, the call is wrapped in an `OPTIONS` frame.
     #[serde(skip)]
     pub(super) options: Options,
 }
@@ -80,7 +81,7 @@ pub(super) struct Call {
 /// The parts of a call that only handlers with the ability `CALL_OPTIONS` read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Options {
-    /// The second half of the key.
+    /// The last 16 bytes of the idempotency key.
     pub(super) tail: Option<[u8; 16]>,
     /// The whole timeout of a keyed call in milliseconds.
     pub(super) timeout: u32,
@@ -88,25 +89,25 @@ pub(super) struct Options {
     pub(super) queue: bool,
 }
 
-/// The front of a `STREAM`.
+/// The header of a `STREAM` frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Streamed {
     pub(super) call: Call,
     pub(super) form: Form,
-    /// Bytes that the handler may send at first.
+    /// The initial credit in bytes for the handler's response stream.
     pub(super) window: u64,
 }
 
-/// The front of an `ANSWER`.
+/// The header of an `ANSWER` frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Answer {
     pub(super) number: u64,
-    /// True for the function's own error.
+    /// True if the payload is an application error.
     pub(super) failed: bool,
     pub(super) size: u32,
 }
 
-/// A frame that arrived.
+/// A decoded frame of an RPC channel.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Message {
     Call(Call, Bytes),
@@ -147,9 +148,9 @@ impl Message {
                 }
                 Ok(message)
             }
-            FLOW if payload.len() >= NUMBER => Ok(Self::Flow(payload.get_u64(), payload)),
+            FLOW if payload.len() >= NUMBER_BYTES => Ok(Self::Flow(payload.get_u64(), payload)),
             GRANT => wire::decode(&payload).map(|(number, bytes)| Self::Grant(number, bytes)),
-            PART if payload.len() > NUMBER => Ok(Self::Part(payload.get_u64(), payload)),
+            PART if payload.len() > NUMBER_BYTES => Ok(Self::Part(payload.get_u64(), payload)),
             SPAN => wire::decode(&payload).map(|(number, span)| Self::Span(number, span)),
             CANCEL => wire::decode(&payload).map(Self::Cancel),
             REFUSED => wire::decode(&payload).map(|(number, code)| Self::Refused(number, code)),
@@ -158,6 +159,6 @@ impl Message {
     }
 }
 
-/// The peer broke the protocol.
+/// The error returned when the peer violates the protocol.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Violation;

@@ -20,61 +20,66 @@ use crate::{
     time::Instant,
 };
 
-/// How much of a measurement a new one replaces: one part of this many.
-const SMOOTH: u32 = 4;
-/// Time after which a handler's last measurement counts half: who was slow once gets another try.
+/// The smoothing factor of response times: each sample has a weight of one over this.
+const SMOOTHING: u32 = 4;
+/// The half-life of a handler's measured latency, so that a handler that was slow is eventually
+/// tried again.
 const HALF_LIFE: Duration = Duration::from_secs(2);
 /// A handler is unresponsive after a silence of this many response times, but at least [`SILENCE_MIN`].
-const SILENCE: u32 = 4;
+const SILENCE_FACTOR: u32 = 4;
 const SILENCE_MIN: Duration = Duration::from_secs(1);
-/// After two unanswered calls in a row, a handler is unresponsive for this many times the wait for the last one.
-const MISSED: u32 = 10;
+/// After two unanswered calls in a row, a handler counts as unresponsive for this multiple of the
+/// time spent waiting for the second.
+const MISSED_FACTOR: u32 = 10;
 
-/// A caller: a function, and who serves it.
+/// The state of one caller: its function, its known handlers and its waiting calls.
 #[derive(Debug)]
 pub(super) struct Caller {
     pub(super) function: FunctionId,
     pub(super) demands: Demands,
     pub(super) ranking: Ranking,
     pub(super) handlers: BTreeMap<PeerId, Handler>,
-    /// Calls that found nobody to go to.
+    /// Calls that are waiting for a handler to become available.
     pub(super) waiting: BTreeSet<CallId>,
     pub(super) backlog: Backlog,
-    /// True if a handler on this node counts.
+    /// True if the caller may use a handler on this node.
     pub(super) own: bool,
-    /// Attempts sent so far.
+    /// The number of attempts that this caller has sent.
     attempts: u64,
 }
 
-/// Where a call can go.
+/// The result of choosing a handler for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Handler(PeerId),
     /// There are suitable handlers, but none is free.
     Full,
-    Nobody,
+    NoHandler,
 }
 
 /// A peer that serves the function.
 #[derive(Clone, Debug)]
 pub(super) struct Handler {
     pub(super) entry: PeerEntry,
-    /// Handlers of a lower rank go first.
+    /// The caller's preference for this handler. Lower ranks are called first.
     pub(super) rank: u32,
-    /// Calls under way to it.
+    /// The number of calls in flight to this handler.
     pending: u32,
-    /// The last answer, or the first call that waits for one.
-    heard: Instant,
-    /// The smoothed time of its answers, and when the last one came.
-    answers: Option<(Duration, Instant)>,
-    /// True once it has begun a stream. Those may stay open for any time, so its silence means nothing.
+    /// The time of the last response, or of the first call since the handler was idle.
+    last_response: Instant,
+    /// The smoothed response time, and the time of the last sample.
+    response_time: Option<(Duration, Instant)>,
+    /// True once the handler has started a streaming call. Those can stay open indefinitely, so
+    /// silence does not indicate a failure.
     pub(super) streams: bool,
     health: Health,
-    /// Set by a call that got no response, until the next response: when the handler counts as responsive again.
+    /// The time at which the handler counts as responsive again. Set when a call gets no response,
+    /// and cleared by the next response.
     missed: Option<Instant>,
-    /// The calls in flight at which the backlog stops sending to it (FUN-11).
+    /// The concurrency window: the backlog sends no more calls to this handler once this many are
+    /// in flight (FUN-11).
     window: u32,
-    /// The last increase of the window since a refusal.
+    /// The most recent increase of `window`; zero after the handler refused a call.
     growth: u32,
 }
 
@@ -84,8 +89,8 @@ impl Handler {
             entry,
             rank,
             pending: 0,
-            heard: Instant::ZERO,
-            answers: None,
+            last_response: Instant::ZERO,
+            response_time: None,
             streams: false,
             health: Health::default(),
             missed: None,
@@ -99,9 +104,10 @@ impl Handler {
         self.pending = self.pending.saturating_sub(1);
         self.health.record(outcome);
         if outcome != Outcome::Cancelled {
-            (self.heard, self.missed) = (now, None);
+            (self.last_response, self.missed) = (now, None);
         } else if let Some(took) = took {
-            self.missed = Some(self.missed.map_or(now, |_| now + took.saturating_mul(MISSED)));
+            self.missed =
+                Some(self.missed.map_or(now, |_| now + took.saturating_mul(MISSED_FACTOR)));
         }
         match (outcome, took) {
             (Outcome::Full, _) => (self.window, self.growth) = (self.pending, 0),
@@ -114,10 +120,10 @@ impl Handler {
         }
     }
 
-    /// False if calls hang there. Such a handler returns no errors, but is no better than one that does.
+    /// Returns `false` if calls to this handler hang without a response.
     fn is_responsive(&self, now: Instant) -> bool {
-        let usual = self.answers.unwrap_or_default().0.saturating_mul(SILENCE);
-        let silent = self.pending > 0 && now.since(self.heard) > usual.max(SILENCE_MIN);
+        let usual = self.response_time.unwrap_or_default().0.saturating_mul(SILENCE_FACTOR);
+        let silent = self.pending > 0 && now.since(self.last_response) > usual.max(SILENCE_MIN);
         self.streams || !silent && self.missed.is_none_or(|until| until <= now)
     }
 
@@ -125,7 +131,8 @@ impl Handler {
         self.pending < self.window
     }
 
-    /// Widens a full window, twice as much each time until the handler refuses again.
+    /// Grows a full concurrency window. The increase doubles each time, until the handler refuses a
+    /// call.
     pub(super) fn widen(&mut self) {
         if !self.has_room() {
             self.growth = self.growth.saturating_mul(2).max(1);
@@ -135,27 +142,31 @@ impl Handler {
 
     /// The smoothed response time, which decays while there is no new sample.
     pub(super) fn latency(&self, now: Instant) -> Option<Duration> {
-        let (took, at) = self.answers?;
+        let (took, at) = self.response_time?;
         let halves = (now.since(at).as_millis() / HALF_LIFE.as_millis()).min(16) as u32;
         Some(took / (1 << halves))
     }
 
-    /// Notes how long an answer took, or how long it has been missing.
+    /// Adds a response-time sample to the smoothed latency.
     fn measured(&mut self, took: Duration, now: Instant) {
-        let smoothed = match self.answers {
-            Some((before, _)) => (before * (SMOOTH - 1) + took) / SMOOTH,
+        let smoothed = match self.response_time {
+            Some((before, _)) => (before * (SMOOTHING - 1) + took) / SMOOTHING,
             None => took,
         };
-        self.answers = Some((smoothed, now));
+        self.response_time = Some((smoothed, now));
     }
 
-    /// The time that one more call is expected to take: the last answers, but not less than the way there and back, nor
-    /// than its silence while calls wait, for each call that is under way and this one. So one that died gets no more of
-    /// them long before its link ends.
+    /// Estimates the latency of one more call: the maximum of the smoothed latency, the round-trip
+    /// time and the current silence, times the calls in flight plus one. A dead handler therefore
+    /// stops getting calls long before its connection times out.
     fn cost(&self, rtt: Duration, now: Instant) -> Duration {
-        let answers = self.latency(now).unwrap_or(rtt);
-        let silence = if self.pending > 0 { now.since(self.heard) } else { Duration::ZERO };
-        answers.max(rtt).max(silence).max(Duration::from_nanos(1)).saturating_mul(self.pending + 1)
+        let response_time = self.latency(now).unwrap_or(rtt);
+        let silence = if self.pending > 0 { now.since(self.last_response) } else { Duration::ZERO };
+        response_time
+            .max(rtt)
+            .max(silence)
+            .max(Duration::from_nanos(1))
+            .saturating_mul(self.pending + 1)
     }
 }
 
@@ -165,8 +176,9 @@ impl Caller {
         Self { function, demands, ranking, handlers, waiting, backlog, own: false, attempts: 0 }
     }
 
-    /// The best `free` handler among those that `may` be asked, which yields their round-trip times. An outlier is
-    /// skipped even if the healthy handlers are full: it would fail the whole backlog.
+    /// Returns the best `free` handler among the eligible ones, for which `may` returns a
+    /// round-trip time. An outlier is skipped even if the healthy handlers are full, because it
+    /// would fail the whole backlog.
     pub(super) fn best(
         &self,
         now: Instant,
@@ -185,7 +197,7 @@ impl Caller {
         match usable.map(|(id, it, rtt)| (it.rank, it.cost(rtt, now), *id)).min() {
             Some((.., peer)) => Choice::Handler(peer),
             None if candidates().next().is_some() => Choice::Full,
-            None => Choice::Nobody,
+            None => Choice::NoHandler,
         }
     }
 
@@ -193,7 +205,7 @@ impl Caller {
     pub(super) fn begin(&mut self, peer: &PeerId, now: Instant) -> Option<&Handler> {
         let handler = self.handlers.get_mut(peer)?;
         if handler.pending == 0 {
-            handler.heard = now;
+            handler.last_response = now;
         }
         handler.pending += 1;
         self.attempts += 1;
@@ -206,7 +218,7 @@ impl Caller {
         topic.backlog += (self.waiting.len() + self.backlog.len()) as u64;
         for (peer, handler) in self.handlers.iter().filter(|(peer, _)| paths.get(peer).is_some()) {
             let lag = u64::from(handler.pending);
-            let wait_us = handler.answers.map_or(0, |(took, _)| took.as_micros() as u64);
+            let wait_us = handler.response_time.map_or(0, |(took, _)| took.as_micros() as u64);
             topic.backlog += lag;
             if topic.partners.len() < limits::FINDINGS {
                 topic.partners.push(Partner { lag, wait_us, ..Partner::new(*peer) });
@@ -223,15 +235,14 @@ impl Caller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{crypto::SecretKey, discovery::LocalEntry, ids::NetworkId, time::UnixMillis};
+    use crate::fixtures::local_entry;
 
     /// FUN-05: the near handler gets the calls, until it slows down; then the other one does, and later the near one
     /// is tried again.
     #[test]
-    fn fun_05_the_quickest_gets_the_calls() {
+    fn fun_05_the_fastest_handler_gets_the_calls() {
         let handlers = [1, 2].map(|n| {
-            let key = SecretKey::from([n; 32]);
-            let entry = LocalEntry::new(NetworkId::zero(), key, UnixMillis(1));
+            let entry = local_entry(n);
             (entry.id(), Handler::new(entry.signed().entry().clone(), 0))
         });
         let [near, far] = [handlers[0].0, handlers[1].0];
@@ -255,17 +266,17 @@ mod tests {
         assert!(now.since(slow) < ms(2_000), "{:?}", now.since(slow));
         assert_eq!(serve(&mut caller, &mut now, |near| if near { 500 } else { 51 }), far);
         now = now + HALF_LIFE * 10;
-        assert_eq!(serve(&mut caller, &mut now, |_| 6), near, "it gets another try");
+        assert_eq!(serve(&mut caller, &mut now, |_| 6), near, "the near handler is tried again");
         // Many calls at once are shared.
         caller.handlers.get_mut(&near).expect("known").pending = 20;
         assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(far));
-        // Who falls silent gets no more calls, though it was the quickest.
+        // A handler that stops responding gets no more calls, even if it was the fastest.
         for handler in caller.handlers.values_mut() {
-            (handler.pending, handler.heard, handler.answers) = (1, now, None);
+            (handler.pending, handler.last_response, handler.response_time) = (1, now, None);
         }
         assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(near));
         now = now + ms(200);
-        caller.handlers.get_mut(&far).expect("known").heard = now;
+        caller.handlers.get_mut(&far).expect("known").last_response = now;
         assert_eq!(caller.best(now, rtt, |_, _| true), Choice::Handler(far));
         // A preference goes before everything else.
         caller.handlers.get_mut(&far).expect("known").rank = 1;

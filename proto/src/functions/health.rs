@@ -3,11 +3,12 @@
 use crate::{limits, time::Instant};
 
 /// A failure rate of 100 %.
-const ALWAYS: u32 = 1 << 16;
-/// Each outcome replaces this fraction of a rate.
-const SMOOTH: u32 = 16;
-/// How far a rate must exceed another handler's. Errors of the workload raise all rates alike.
-const MARGIN: u32 = ALWAYS / 4;
+const RATE_ONE: u32 = 1 << 16;
+/// The smoothing factor of failure rates: each outcome has a weight of one over this.
+const SMOOTHING: u32 = 16;
+/// The margin by which a handler's failure rate must exceed another's to make it an outlier. Errors
+/// caused by the workload raise all rates equally.
+const MARGIN: u32 = RATE_ONE / 4;
 /// A panic counts this many times, because it is rarely part of the workload.
 const PANIC_WEIGHT: u32 = 3;
 
@@ -20,7 +21,7 @@ pub(super) enum Outcome {
     Panic,
     /// The handler had no capacity.
     Full,
-    /// A response or a lost line that says nothing about the handler's health.
+    /// A response or a closed channel that says nothing about the handler's health.
     Neutral,
     /// The caller stopped waiting.
     Cancelled,
@@ -50,7 +51,8 @@ impl Health {
             Outcome::Full | Outcome::Neutral | Outcome::Cancelled => return,
         };
         for (rate, weight) in [(&mut self.errors, error), (&mut self.panics, panic)] {
-            *rate = (*rate - rate.div_ceil(SMOOTH) + weight * (ALWAYS / SMOOTH)).min(ALWAYS);
+            *rate =
+                (*rate - rate.div_ceil(SMOOTHING) + weight * (RATE_ONE / SMOOTHING)).min(RATE_ONE);
         }
         self.last_failed = error > 0;
     }

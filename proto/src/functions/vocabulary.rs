@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channels::{Forwarded, News, Opened},
+    channels::{ChannelEvent, Forwarded, Opened},
     discovery::{PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     streams::Predicate,
@@ -18,12 +18,12 @@ use crate::{
 
 pub use crate::streams::Env;
 
-/// Whom one end of a function accepts at the other.
+/// The requirements that a caller or handler has for its peers.
 #[derive(Clone)]
 pub struct Demands {
-    /// A test of the other end.
+    /// The predicate that a peer must satisfy.
     pub require: Predicate,
-    /// Validators of the tickets that the other end needs.
+    /// The validators that must accept the peer's tickets.
     pub validators: Vec<Arc<dyn TicketValidator>>,
 }
 
@@ -39,17 +39,18 @@ impl fmt::Debug for Demands {
     }
 }
 
-/// An order of handlers: those with the lowest number are called first.
+/// A function that ranks handlers. Those with the lowest rank are called first.
 #[derive(Clone)]
 pub struct Ranking(Arc<dyn Fn(&PeerInfo) -> u32 + Send + Sync>);
 
 impl Ranking {
-    /// An order by this function. Called inside a step; must be quick and must not block.
+    /// Creates a ranking from a function, which runs inside a step and so must be fast and must not
+    /// block.
     pub fn new(rank: impl Fn(&PeerInfo) -> u32 + Send + Sync + 'static) -> Self {
         Self(Arc::new(rank))
     }
 
-    /// The rank of one handler.
+    /// Returns the rank of one handler.
     #[must_use]
     pub fn of(&self, peer: &PeerInfo) -> u32 {
         (self.0)(peer)
@@ -57,7 +58,7 @@ impl Ranking {
 }
 
 impl Default for Ranking {
-    /// All handlers are equal.
+    /// Returns a ranking that gives every handler the same rank.
     fn default() -> Self {
         Self::new(|_| 0)
     }
@@ -73,28 +74,28 @@ impl fmt::Debug for Ranking {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Target {
-    /// The best one, and others if it fails.
+    /// The best available handler, with failover to others.
     #[default]
     Best,
-    /// This peer and nobody else.
+    /// Only this peer, without failover.
     Peer(PeerId),
 }
 
-/// What of a call is a stream. Both ends of a function have to say the same.
+/// Whether the request and the response of a call are streams. Caller and handler must agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Form {
-    /// The argument is a stream.
+    /// True if the request is a stream (an upload).
     pub fed: bool,
-    /// The answer is a stream.
+    /// True if the response is a stream.
     pub streamed: bool,
 }
 
 impl Form {
-    /// One argument, one answer.
+    /// A unary call: one request and one response.
     pub const PLAIN: Self = Self { fed: false, streamed: false };
 }
 
-/// One end of a call with streams: bytes for the other end go in, and its bytes come out.
+/// Identifies the caller's or the handler's end of a streaming call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flow {
     /// The caller's end.
@@ -103,89 +104,90 @@ pub enum Flow {
     Invocation(InvocationId),
 }
 
-/// The terms of one call.
+/// The options of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms {
-    /// What of it is a stream.
+    /// Whether the request and the response are streams.
     pub form: Form,
-    /// Time for all of it; with streams, for a handler to begin.
+    /// The timeout for the whole call or, for a streaming call, until a handler starts it.
     pub timeout: Duration,
-    /// Which handlers it may go to.
+    /// The handlers that the call may be sent to.
     pub target: Target,
     /// A 16-byte idempotency key. [`Request::CallOnce`] takes one of 32 bytes.
     pub key: Option<[u8; 16]>,
-    /// Time after which a second handler is asked as well; the first answer counts.
+    /// The delay after which the call is also sent to a second handler; the first response wins.
     pub hedge: Option<Duration>,
     /// The span of the call, if it is traced.
     pub span: Option<SpanContext>,
 }
 
-/// A request of the host.
+/// A request from the host (the driver) to this core.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Request {
     /// Serve a function; calls come as [`Report::Invoke`].
     Serve {
-        /// The function.
+        /// The id of the function to serve.
         function: FunctionId,
-        /// What of its calls is a stream.
+        /// Whether its requests and responses are streams.
         form: Form,
-        /// Who may call it.
+        /// The requirements for its callers.
         demands: Demands,
-        /// Calls that may run at once.
+        /// The maximum number of concurrent calls.
         max_concurrent: usize,
     },
-    /// Serve a function no more: calls that run are given back to their callers.
+    /// Stop serving a function. Running calls are refused, so that their callers retry elsewhere.
     Withdraw(FunctionId),
-    /// Look for handlers of a function.
+    /// Create a caller, which tracks the handlers of a function.
     OpenCaller {
         /// The caller's id, allocated by the host and never reused.
         caller: CallerId,
-        /// The function.
+        /// The id of the function to call.
         function: FunctionId,
-        /// Which handlers will do.
+        /// The requirements for its handlers.
         demands: Demands,
-        /// Which of them are called first.
+        /// The order of preference among its handlers.
         ranking: Ranking,
     },
-    /// A caller's handle is gone; its calls end without an answer.
+    /// Remove a caller whose handle was dropped. Its calls are cancelled without a report.
     CloseCaller(CallerId),
     /// Call a function; answered by one [`Report::Answered`].
     Call {
         /// The call's id, allocated by the host and never reused.
         call: CallId,
-        /// The caller.
+        /// The caller that makes the call.
         caller: CallerId,
         /// The encoded argument.
         argument: Bytes,
-        /// The terms.
+        /// The options of the call.
         terms: Terms,
     },
-    /// The host does not wait for this answer any more: its handler is told to stop.
+    /// Cancel a call, and tell its handler to stop.
     GiveUp(CallId),
-    /// What came of an invocation.
+    /// Send the result of an invocation to its caller.
     Answer {
-        /// The invocation.
+        /// The invocation that has finished.
         invocation: InvocationId,
-        /// What the function returned, encoded, or why it returned nothing. Goes out behind its stream.
+        /// The encoded result, or the code for why there is none. It is sent after the response
+        /// stream.
         outcome: Result<Returned, CloseCode>,
     },
-    /// Send bytes on a stream. To be given once [`Report::Room`] allows more than was given before, in chunks of any size:
-    /// what is above waits here. None end a streamed argument.
+    /// Send bytes on a call's stream, in chunks of any size, once [`Report::Room`] allows more than
+    /// was sent so far. Bytes beyond the credit are queued. An empty chunk ends a request stream.
     Send(Flow, Bytes),
-    /// The application took so many bytes of a stream: the other end may send more.
+    /// The application consumed this many bytes of a stream, so the peer can get more credit.
     Took(Flow, u64),
     /// As [`Call`](Self::Call), with a 32-byte idempotency key in place of [`Terms::key`].
     CallOnce {
         /// The call's id, allocated by the host and never reused.
         call: CallId,
-        /// The caller.
+        /// The caller that makes the call.
         caller: CallerId,
         /// The encoded argument.
         argument: Bytes,
-        /// The terms.
+        /// The options of the call.
         terms: Terms,
-        /// The key.
+        /// The idempotency key.
         key: Digest,
     },
     /// Let an open caller use the handler on this node too.
@@ -196,53 +198,54 @@ pub enum Request {
     Drain,
 }
 
-/// What a function returned, encoded.
+/// The encoded return value of a function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Returned {
-    /// Its result.
+    /// The successful response.
     Ok(Bytes),
-    /// Its own error.
+    /// The application error.
     Err(Bytes),
 }
 
-/// A report to the host.
+/// A report from this core to its host (the driver).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Report {
-    /// Run a function, and say what came of it with [`Request::Answer`].
+    /// Run a function, and return its result with [`Request::Answer`].
     Invoke {
-        /// The invocation.
+        /// The id of the new invocation.
         invocation: InvocationId,
-        /// The function.
+        /// The function to run.
         function: FunctionId,
-        /// Who calls.
+        /// The entry of the calling peer.
         peer: PeerEntry,
         /// The encoded argument.
         argument: Bytes,
-        /// Time that the caller will wait.
+        /// The caller's remaining timeout.
         left: Duration,
         /// The caller's span, if the call is traced.
         span: Option<SpanContext>,
     },
-    /// Bytes of a stream came; none at the end of a streamed argument. The end of a streamed answer is
-    /// [`Answered`](Self::Answered).
+    /// Bytes of a call's stream arrived. An empty chunk ends a request stream; a response stream
+    /// ends with [`Answered`](Self::Answered).
     Came(Flow, Bytes),
-    /// So many bytes in all may be sent on a stream. The first such report of a call says that a handler has begun.
+    /// The total bytes that may be sent on a call's stream. The first such report also means that a
+    /// handler has started the call.
     Room(Flow, u64),
-    /// Nobody waits for this invocation any more. It needs no answer.
+    /// The invocation was cancelled and needs no answer.
     Abandoned(InvocationId),
     /// A call has ended.
     Answered {
-        /// The call.
+        /// The call that has ended.
         call: CallId,
-        /// What the function returned, or what went wrong.
+        /// The function's return value, or the reason why the call failed.
         result: Result<Returned, Failure>,
-        /// The time since the call.
+        /// The duration of the call.
         took: Duration,
     },
-    /// The handlers that a caller can call are others than before.
+    /// The set of handlers available to a caller has changed.
     Handlers {
-        /// The caller.
+        /// The caller whose handlers changed.
         caller: CallerId,
         /// The handlers, in the order of their ids.
         peers: Vec<PeerEntry>,
@@ -251,40 +254,42 @@ pub enum Report {
     Drained,
 }
 
-/// Why a call has no answer.
+/// Why a call failed without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Nobody served the function in time. It did not run.
+    /// No handler was available before the timeout. The function did not run.
     Unavailable,
-    /// Every handler refused; this was the last reason. It did not run.
+    /// Every handler refused the call, the last one with this code. The function did not run.
     Rejected(CloseCode),
-    /// A handler had the call and did not answer in time. It may have run, or still run.
+    /// A handler received the call but did not respond in time. The function may have run, or may
+    /// still be running.
     Timeout,
-    /// The handler was lost, and the call must not run twice. It may have run.
+    /// The handler disconnected, and the call cannot be retried safely. The function may have run.
     Lost,
-    /// Too many calls wait on this node already. It did not run.
+    /// This node has too many pending calls. The function did not run.
     Busy,
-    /// The call ended for this reason after a handler had begun it, or an earlier call with its key. It may have run.
+    /// The call failed with this code after a handler had started it, or had started an earlier
+    /// call with the same key. The function may have run.
     Aborted(CloseCode),
 }
 
-/// An event for functions.
+/// An input event for the functions core.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A deadline may have passed.
     Timeout,
-    /// A link with a peer was admitted.
+    /// A connection to a peer was established and admitted.
     Connected(PeerId),
-    /// The visible entry of a peer changed, appeared or went.
+    /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
     /// A peer opened a channel for calls.
     Opened(Opened),
-    /// News of a channel for calls.
-    Channel(ChannelId, News),
-    /// A request of the host.
+    /// An event of an RPC channel.
+    Channel(ChannelId, ChannelEvent),
+    /// A request from the host (the driver) to this core.
     Request(Request),
-    /// The node ends.
+    /// The node is shutting down.
     Shutdown,
 }
 
@@ -292,12 +297,12 @@ impl From<Forwarded> for Event {
     fn from(event: Forwarded) -> Self {
         match event {
             Forwarded::Opened(opened) => Self::Opened(opened),
-            Forwarded::Channel(channel, news) => Self::Channel(channel, news),
+            Forwarded::Channel(channel, event) => Self::Channel(channel, event),
         }
     }
 }
 
-/// A request to links.
+/// A request from the functions core to the connection layer.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
     /// Keep a link to this peer.

@@ -1,24 +1,25 @@
-//! The packets of PCP (RFC 6887) and NAT-PMP (RFC 6886) that map one UDP port over IPv4.
+//! Encodes and decodes the PCP (RFC 6887) and NAT-PMP (RFC 6886) packets that map a UDP port over
+//! IPv4.
 
 use alloc::vec::Vec;
 use core::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
 use bytes::{Buf as _, BufMut as _};
 
-use super::vocabulary::{Failure, Mapping};
+use super::events::{Failure, Mapping};
 
 const PCP: u8 = 2;
 const PMP: u8 = 0;
-/// The opcode that maps a port; in NAT-PMP, one of UDP.
+/// The opcode for mapping a port in PCP, and for mapping a UDP port in NAT-PMP.
 const MAP: u8 = 1;
 const ADDRESS: u8 = 0;
 const RESPONSE: u8 = 0x80;
 const UDP: u8 = 17;
 
-/// The secret by which a PCP server knows the owner of a mapping.
+/// The random value by which a PCP server recognises the owner of a mapping.
 pub(super) type Nonce = [u8; 12];
 
-/// NAT-PMP's question for the outer address.
+/// The NAT-PMP request for the gateway's external address.
 pub(super) const PMP_ADDRESS: [u8; 2] = [PMP, ADDRESS];
 
 pub(super) fn pcp_map(mapping: Mapping, nonce: &Nonce) -> Vec<u8> {
@@ -75,7 +76,14 @@ pub(super) fn read_pmp_map(
     Ok(Mapping { inner, outer: SocketAddrV4::new(outer, rest.get_u16()), seconds: rest.get_u32() })
 }
 
-/// The bytes behind the result code of a successful response that has at least `length` bytes.
+/// Returns the epoch of a PCP or NAT-PMP response: the seconds since the gateway last lost its state.
+pub(super) fn epoch(packet: &[u8]) -> Option<u32> {
+    let at = if packet.first() == Some(&PCP) { 8 } else { 4 };
+    packet.get(at..at + 4).map(|mut bytes| bytes.get_u32())
+}
+
+/// Checks that a response is successful and at least `length` bytes long, and returns the bytes
+/// after its result code.
 fn body(packet: &[u8], [version, opcode]: [u8; 2], length: usize) -> Result<&[u8], Failure> {
     match packet.strip_prefix(&[version, RESPONSE | opcode]) {
         Some([_, 0, rest @ ..]) if packet.len() >= length => Ok(rest),

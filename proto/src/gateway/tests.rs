@@ -14,7 +14,7 @@ struct Host {
 }
 
 impl Host {
-    /// A node on port 0x1130 that peers found closed, behind a NAT.
+    /// Creates a node on port 0x1130 that is behind a NAT and not publicly reachable.
     fn closed(config: Config) -> Self {
         let interfaces = [(ROUTE.local, 0x1130).into()].into();
         let reach =
@@ -22,7 +22,7 @@ impl Host {
         Self { mapper: Mapper::new(config, Rng::new([0; 32])), reach, now: Instant::from_millis(0) }
     }
 
-    /// A node that got a mapping by PCP and is open by it.
+    /// Creates a node that is reachable through a PCP mapping.
     fn mapped() -> Self {
         let mut host = Self::closed(Config::default());
         let request = host.begin();
@@ -42,13 +42,13 @@ impl Host {
         self.step(Event::Packet(Some(packet.into())))
     }
 
-    /// The first packet of a round that is due.
+    /// Starts an attempt that is due and returns its first packet.
     fn begin(&mut self) -> Vec<u8> {
         assert_eq!(self.step(Event::Changed), [Operation::FindRoute]);
         sent(&self.step(Event::Route(Some(ROUTE))))
     }
 
-    /// Leaves all tries of PCP and NAT-PMP unanswered.
+    /// Lets all PCP and NAT-PMP requests time out.
     fn silence(&mut self) -> Vec<Operation> {
         for _ in 1..2 * TRIES {
             sent(&self.step(Event::Packet(None)));
@@ -56,7 +56,7 @@ impl Host {
         self.step(Event::Packet(None))
     }
 
-    /// Goes to the next deadline, and returns its second.
+    /// Advances to the next deadline and returns it in seconds.
     fn wait(&mut self) -> u64 {
         self.now = self.mapper.deadline().expect("a deadline");
         self.now.as_millis() / 1_000
@@ -68,7 +68,7 @@ fn sent(actions: &[Operation]) -> Vec<u8> {
     packet.clone()
 }
 
-/// PCP's answer, which grants `OUTER` for ten minutes.
+/// Builds a PCP response that grants `OUTER` for ten minutes.
 fn granted(request: &[u8]) -> Vec<u8> {
     [
         &[2, 0x81, 0, 0, 0, 0, 2, 88][..],
@@ -81,7 +81,7 @@ fn granted(request: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn reach_24_only_a_closed_node_behind_a_nat_asks() {
+fn reach_24_only_an_unreachable_node_behind_a_nat_requests_a_mapping() {
     let asks = |eager, change: fn(&mut Reachability)| {
         let mut host = Host::closed(Config { eager, upnp: true });
         change(&mut host.reach);
@@ -99,18 +99,18 @@ fn reach_24_only_a_closed_node_behind_a_nat_asks() {
 }
 
 #[test]
-fn reach_24_a_lease_is_renewed_at_half_and_ends_unanswered() {
+fn reach_24_a_lease_is_renewed_every_minute_until_it_expires() {
     let mut host = Host::mapped();
-    assert_eq!(host.wait(), 300);
+    assert_eq!(host.wait(), 60);
     let request = host.begin();
     assert_eq!(request[42..44], [0x12, 0x34], "the same port again");
     assert_eq!(host.hear(&granted(&request)), []);
-    for second in [600, 615, 645, 705, 825] {
+    for second in [120, 135, 165, 225, 285, 345, 405, 465, 525, 585, 645] {
         assert_eq!(host.wait(), second);
         host.begin();
         assert_eq!(host.silence(), []);
     }
-    assert_eq!((host.wait(), host.step(Event::Changed)), (900, vec![Operation::Mapped(None)]));
+    assert_eq!((host.wait(), host.step(Event::Changed)), (660, vec![Operation::Mapped(None)]));
 }
 
 #[test]
@@ -133,12 +133,13 @@ fn reach_24_an_older_gateway_is_asked_by_nat_pmp() {
     let request = sent(&host.hear(&[0, 0x80, 0, 0, 0, 0, 0, 9, 198, 18, 0, 1]));
     assert_eq!(request, [0, 1, 0, 0, 0x11, 0x30, 0x11, 0x30, 0, 0, 0x1c, 0x20]);
     let for_ever = [0, 0x81, 0, 0, 0, 0, 0, 9, 0x11, 0x30, 0x12, 0x34, 255, 255, 255, 255];
-    assert_eq!((host.hear(&for_ever), host.wait()), (vec![Operation::Mapped(Some(OUTER))], 3_600));
+    assert_eq!(packets::epoch(&for_ever), Some(9));
+    assert_eq!((host.hear(&for_ever), host.wait()), (vec![Operation::Mapped(Some(OUTER))], 60));
     assert_eq!(sent(&host.step(Event::Shutdown)), [0, 1, 0, 0, 0x11, 0x30, 0, 0, 0, 0, 0, 0]);
 }
 
 #[test]
-fn reach_24_upnp_yields_to_what_the_gateway_can_do() {
+fn reach_24_upnp_retries_with_another_port_and_a_permanent_lease() {
     let mut host = Host::closed(Config { eager: false, upnp: true });
     host.begin();
     assert!(matches!(host.silence()[..], [Operation::UpnpAdd(..)]));
@@ -150,11 +151,12 @@ fn reach_24_upnp_yields_to_what_the_gateway_can_do() {
     };
     assert!(asked.seconds == 0 && asked.outer.port() != 0x1130);
     host.step(Event::Upnp(Ok(*OUTER.ip())));
+    assert_eq!(host.wait(), 120);
     assert_eq!(host.step(Event::Shutdown), [Operation::UpnpDelete(ROUTE, asked.outer.port())]);
 }
 
 #[test]
-fn an_answer_that_is_cut_off_or_foreign_maps_nothing() {
+fn a_truncated_or_mismatched_response_is_ignored() {
     let good = granted(&Host::closed(Config::default()).begin());
     let changed = [0, 1, 3, 24, 36, 40, 54].map(|at| {
         let mut packet = good.clone();
@@ -166,4 +168,20 @@ fn an_answer_that_is_cut_off_or_foreign_maps_nothing() {
         host.begin();
         assert_eq!(sent(&host.hear(&packet)), packets::PMP_ADDRESS);
     }
+}
+
+#[test]
+fn reach_24_an_open_network_maps_a_port_only_on_request() {
+    let [open, private] = [true, false].map(|open| Event::Admission { open });
+    let mut host = Host::closed(Config::default());
+    assert!(host.step(open.clone()).is_empty() && host.step(Event::Changed).is_empty());
+    assert_eq!(host.step(private), [Operation::FindRoute]);
+    let mut eager = Host::closed(Config { eager: true, upnp: false });
+    assert_eq!(eager.step(open.clone()), [Operation::FindRoute]);
+
+    let mut opened = Host::mapped();
+    let actions = opened.step(open);
+    assert_eq!(actions[0], Operation::Mapped(None));
+    assert_eq!(sent(&actions[1..])[4..8], [0; 4], "a lifetime of zero deletes the mapping");
+    assert!(opened.step(Event::Packet(None)).is_empty() && opened.mapper.deadline().is_none());
 }

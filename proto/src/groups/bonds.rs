@@ -1,14 +1,14 @@
-//! Bonds with other members: finding them, proof, announcements, channels.
+//! Bonds, the authenticated sessions between group members: handshake, announcements and channels.
 
+mod admission;
 mod bond;
 pub(super) mod frames;
-mod further;
-mod gate;
 pub(super) mod key;
-mod presence;
+mod liveness;
+mod peers;
 mod proof;
+mod request_channels;
 mod retry;
-mod roster;
 pub(super) mod schemas;
 
 use alloc::{
@@ -20,11 +20,11 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use self::{
-    bond::{Bond, Lane, Phase, Which},
-    frames::{Announcement, Class, Frame, Heard, Open, Signal},
-    gate::Gate,
+    admission::Admission,
+    bond::{Bond, Channel, ChannelKey, Phase},
+    frames::{Announcement, Class, Decoded, Frame, Open, Signal},
     key::{End, Prover},
-    presence::Silence,
+    liveness::ProbeSeries,
     proof::{seal, verify},
     retry::Retry,
     schemas::Versioned,
@@ -42,69 +42,69 @@ use crate::{
     wire::{self, CloseCode, FrameReader},
 };
 
-/// News from the bonds of a group. One call makes few of them, and the group takes them before the
-/// next: so [`Bonds::get`] still has the announcement that was in force when a frame was sent.
+/// An event on one of a group's bonds. The group drains these after every call, so [`Bonds::get`]
+/// still returns the announcement that was current when a frame was sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BondEvent {
-    /// A bond is up; the member's announcement can be had.
+    /// The handshake with a member completed, and its announcement is available.
     Up(PeerId),
     /// A member's announcement changed.
     Changed(PeerId),
-    /// A bond ended. What was under way to the member may be lost.
+    /// A bond closed. Frames in flight to the member may be lost.
     Down(PeerId),
     /// A member sent a frame.
     Frame { peer: PeerId, frame: Frame },
-    /// Bytes of an unfinished frame came: the member is alive, however long the frame takes.
+    /// Part of a frame arrived, which shows that the member is alive during a long transfer.
     Progress { peer: PeerId, class: Class },
-    /// The transport took bytes: there may be room again.
+    /// The transport accepted queued bytes, so the channel may have room again.
     Drained { peer: PeerId, class: Class },
-    /// A further channel ended, and what was under way on it is lost. The end that opened it opens
-    /// another when it has something to say.
+    /// A request channel closed, and its frames in flight are lost. The requesting side reopens it
+    /// on demand.
     Closed { peer: PeerId, class: Class, accepted: bool },
 }
 
-/// A peer that is or may be a member.
+/// The connection state of a member or potential member.
 #[derive(Debug, Default)]
 struct Peer {
     bond: Option<Bond>,
     retry: Retry,
 }
 
-/// The bonds of one group.
+/// The authenticated sessions with the other members of one group.
 #[derive(Debug)]
 pub(super) struct Bonds {
     group: GroupId,
-    /// A prover for each id of the group: today's first, then those of earlier versions.
+    /// One prover per group id: the current id first, then the legacy ids.
     provers: Vec<Prover>,
     versioned: Option<Versioned>,
-    gate: Gate,
+    admission: Admission,
     /// The heartbeat interval of this member when it leads.
     heartbeat: Duration,
-    /// Our own announcement; without one there are no bonds.
+    /// This member's announcement. No bond is opened or accepted until it is set.
     mine: Option<Announcement>,
     peers: BTreeMap<PeerId, Peer>,
     /// Voters that are dialled whether or not the catalog has them.
     pinned: BTreeSet<PeerId>,
-    /// Peers that a bootstrap waits for, and since when.
+    /// Peers that the bootstrap waits for, with the time at which each wait began.
     awaited: BTreeMap<PeerId, Instant>,
     /// Writers that are being probed.
-    probed: BTreeMap<PeerId, Silence>,
+    probed: BTreeMap<PeerId, ProbeSeries>,
     /// The number of bonds that are up.
     up: usize,
     events: VecDeque<BondEvent>,
 }
 
-/// The reason why a bond cannot begin or go on.
+/// The close code with which a bond is refused or terminated.
 type Refusal = CloseCode;
 
 impl Bonds {
-    /// A group without bonds; they begin with the first [`announce`](Self::announce).
+    /// Creates an empty set. Bonding starts with the first [`announce`](Self::announce).
     pub(super) fn new(config: &GroupConfig) -> Self {
         Self {
             group: config.id,
             provers: alloc::vec![Prover::new(config.id, &config.secret)],
             versioned: None,
-            gate: Gate::new(config),
+            admission: Admission::new(config),
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
             peers: BTreeMap::new(),
@@ -118,12 +118,12 @@ impl Bonds {
 
     // --- for the group ---------------------------------------------------------------------
 
-    /// The next event, in order.
+    /// Removes and returns the oldest pending event.
     pub(super) fn next_event(&mut self) -> Option<BondEvent> {
         self.events.pop_front()
     }
 
-    /// The bonded members with what they announced, in the order of their ids.
+    /// Returns the connected members and their announcements, ordered by peer id.
     pub(super) fn peers(&self) -> impl Iterator<Item = (PeerId, &Announcement)> {
         self.peers.iter().filter_map(|(id, peer)| {
             let bond = peer.bond.as_ref().filter(|bond| bond.is_up())?;
@@ -131,76 +131,82 @@ impl Bonds {
         })
     }
 
-    /// The last announcement of a bonded member.
+    /// Returns the latest announcement of a connected member.
     pub(super) fn get(&self, peer: &PeerId) -> Option<&Announcement> {
         self.bond(peer)?.theirs.as_ref()
     }
 
-    /// The heartbeat interval of a bonded member when it leads, if it told that.
+    /// Returns the heartbeat interval that a connected member uses as leader, if it has sent one.
     pub(super) fn heartbeat(&self, peer: &PeerId) -> Option<Duration> {
         self.bond(peer)?.heartbeat
     }
 
-    /// GRP-22, GRP-62: true if a bonded member may write.
+    /// GRP-22, GRP-62: returns true if a connected member may write.
     pub(super) fn may_write(&self, peer: &PeerId) -> bool {
         self.bond(peer).is_some_and(|bond| {
-            bond.writes || bond.theirs.as_ref().is_some_and(|said| said.can_vote)
+            bond.writes || bond.theirs.as_ref().is_some_and(|announced| announced.can_vote)
         })
     }
 
-    /// Notes that a bonded member writes without a vote.
+    /// Records that a connected member may write although it cannot vote.
     pub(super) fn allow_writes(&mut self, peer: &PeerId) {
         if let Some(bond) = self.bond_mut(peer) {
             bond.writes = true;
         }
     }
 
-    /// Sends a signal to a bonded member. False if there is no bond, or its version cannot read signals.
+    /// Sends a signal to a member. Returns false if it is not connected or cannot decode signals.
     pub(super) fn signal(&mut self, to: &PeerId, signal: Signal, cx: &mut Cx<'_>) -> bool {
         !cx.is_legacy(to) && self.send(to, &Frame::Signal(signal), cx)
     }
 
-    /// Our last announcement.
+    /// Returns this member's latest announcement.
     pub(super) const fn mine(&self) -> Option<&Announcement> {
         self.mine.as_ref()
     }
 
-    /// Bytes written to a member and not yet drained, on its channels of a class.
-    pub(super) fn debt(&self, peer: &PeerId, class: Class) -> u64 {
+    /// Returns the bytes queued for a member on the channels of `class` that the transport has not
+    /// yet accepted.
+    pub(super) fn undrained(&self, peer: &PeerId, class: Class) -> u64 {
         let Some(bond) = self.bond(peer) else { return 0 };
         if class == Class::Bond {
-            return bond.main.debt;
+            return bond.main.undrained;
         }
-        let debt = |accepted| bond.lane(Which { class, accepted }).map_or(0, |lane| lane.debt);
-        debt(false) + debt(true)
+        let undrained = |accepted| {
+            bond.channel_state(ChannelKey { class, accepted })
+                .map_or(0, |channel_state| channel_state.undrained)
+        };
+        undrained(false) + undrained(true)
     }
 
-    /// Announces our state to all bonded members, and to every later one. What is sent afterwards
-    /// is said in this lineage and by this seat (GRP-05), so the announcement comes first.
+    /// Announces this member's state to all current and future bonds. Later frames implicitly use
+    /// the announced lineage and replica id (GRP-05), so announce before sending them.
     pub(super) fn announce(&mut self, announcement: Announcement, cx: &mut Cx<'_>) {
         if self.mine.as_ref() == Some(&announcement) {
             return;
         }
         let before = self.mine.replace(announcement);
-        let Some(before) = before else { return self.look_around(cx) };
+        let Some(before) = before else { return self.check_all_peers(cx) };
         let Some(mine) = &self.mine else { return };
         let moved = (before.lineage, before.seat) != (mine.lineage, mine.seat);
         let bytes = wire::encode(mine);
         for bond in self.peers.values_mut().filter_map(|peer| peer.bond.as_mut()) {
             let sealed = seal(&bond.prover, bond, cx.me, &bytes);
             bond.main.put_announce(&sealed, cx);
-            bond.count.said += 1;
+            bond.count.announced += 1;
             if moved {
-                bond.count.moved = bond.count.said;
+                bond.count.moved = bond.count.announced;
             }
         }
-        self.end_deaf(cx);
+        self.close_stalled(cx);
     }
 
-    /// GRP-09: ends the bonds with members that do not read.
-    fn end_deaf(&mut self, cx: &mut Cx<'_>) {
-        let deaf =
-            |peer: &Peer| peer.bond.as_ref().is_some_and(|bond| bond.main.debt > limits::BOND_DEBT);
+    /// GRP-09: closes the bonds whose send queue exceeds its limit because the member does not
+    /// read.
+    fn close_stalled(&mut self, cx: &mut Cx<'_>) {
+        let deaf = |peer: &Peer| {
+            peer.bond.as_ref().is_some_and(|bond| bond.main.undrained > limits::BOND_DEBT)
+        };
         for peer in
             self.peers.iter().filter(|(_, peer)| deaf(peer)).map(|(id, _)| *id).collect::<Vec<_>>()
         {
@@ -208,8 +214,9 @@ impl Bonds {
         }
     }
 
-    /// Sends a frame to a bonded member. False if there is no bond, if the member is not of that
-    /// lineage or seat (Raft), or if [`limits::CHANNEL_DEBT`] is reached (commands, snapshots).
+    /// Sends a frame to a connected member. Returns false if there is no bond, if a Raft frame
+    /// names the wrong lineage or replica id, or if a request channel has reached
+    /// [`limits::CHANNEL_DEBT`].
     pub(super) fn send(&mut self, to: &PeerId, frame: &Frame, cx: &mut Cx<'_>) -> bool {
         let mine = self.mine.as_ref().and_then(|mine| mine.lineage);
         let Some(bond) = self.bond_mut(to) else {
@@ -223,7 +230,7 @@ impl Bonds {
         {
             return false;
         }
-        let which = Which { class: frame.class(), accepted: frame.is_answer() };
+        let which = ChannelKey { class: frame.class(), accepted: frame.is_answer() };
         if which.class != Class::Bond && !self.has_room(to, which, cx) {
             return false;
         }
@@ -231,20 +238,21 @@ impl Bonds {
             return false;
         };
         let heard = bond.count.heard;
-        let Some(lane) = bond.lane_mut(which) else { return false };
-        let before = lane.debt;
-        lane.put_frame(frame, heard, cx);
-        let (bytes, debt) = (lane.debt - before, lane.debt);
+        let Some(channel_state) = bond.channel_state_mut(which) else { return false };
+        let before = channel_state.undrained;
+        channel_state.put_frame(frame, heard, cx);
+        let (bytes, undrained) = (channel_state.undrained - before, channel_state.undrained);
         cx.count(Counter::Sent(self.group, bytes as u32));
-        if which.class == Class::Bond && debt > limits::BOND_DEBT {
-            // GRP-09: a member that does not read is not waited for.
+        if which.class == Class::Bond && undrained > limits::BOND_DEBT {
+            // GRP-09: disconnect a member that does not read instead of buffering without limit.
             self.end(to, CloseCode::GROUP_TIMEOUT, cx);
             return false;
         }
         true
     }
 
-    /// Ends the bond with a member, and tells it why. Another bond is tried after a while.
+    /// Closes the bond with a member, sending `code` as the reason. The bond is retried after a
+    /// backoff.
     pub(super) fn refuse(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
         if self.peers.get(peer).is_some_and(|peer| peer.bond.is_some()) {
             cx.count(Counter::BondRefused(self.group, code));
@@ -253,7 +261,7 @@ impl Bonds {
         }
     }
 
-    /// Ends all bonds, for good.
+    /// Closes all bonds permanently.
     pub(super) fn close_all(&mut self, code: CloseCode, cx: &mut Cx<'_>) {
         self.mine = None;
         self.pin(BTreeSet::new(), cx);
@@ -265,7 +273,7 @@ impl Bonds {
 
     // --- the handshake ---------------------------------------------------------------------
 
-    /// Opens a bond, if we have the smaller id.
+    /// Starts the handshake with a peer if this node has the smaller id.
     fn attempt(&mut self, peer: &PeerId, prover: Prover, cx: &mut Cx<'_>) {
         let Some(mine) = self.mine.as_ref().filter(|_| cx.me < *peer) else { return };
         let Some(kept) = self.peers.get_mut(peer).filter(|kept| kept.bond.is_none()) else {
@@ -274,10 +282,11 @@ impl Bonds {
         let Some(link) = cx.shared.links.get(peer).copied() else { return };
         let channel = cx.open(link.link, (self.group, *peer));
         let serial = cx.next_serial();
-        let lane = Lane::new(channel, FrameReader::new());
-        let mut bond = Bond::new(Phase::Opening, serial, prover, link.binding, lane, cx.now());
+        let channel_state = Channel::new(channel, FrameReader::new());
+        let mut bond =
+            Bond::new(Phase::Opening, serial, prover, link.binding, channel_state, cx.now());
         let sealed = seal(&prover, &bond, cx.me, &wire::encode(mine));
-        bond.count.said = 1;
+        bond.count.announced = 1;
         bond.count.moved = 1;
         let open = Open { group: prover.group, class: Class::Bond, serial };
         bond.main.put_open(&open, &sealed, cx);
@@ -285,7 +294,7 @@ impl Bonds {
         cx.set_timer(Timer::Bond(self.group, *peer), Some(cx.now() + limits::BOND_TIMEOUT));
     }
 
-    /// Takes a channel that a peer opened, or says why not.
+    /// Accepts a channel that a peer opened, or returns the code to close it with.
     pub(super) fn on_opened(
         &mut self,
         peer: PeerId,
@@ -295,7 +304,7 @@ impl Bonds {
         cx: &mut Cx<'_>,
     ) -> Result<(), Refusal> {
         if open.class != Class::Bond {
-            return self.on_further(peer, (channel, reader), open.class, cx);
+            return self.on_request_channel(peer, (channel, reader), open.class, cx);
         }
         let (Some(mine), Some(link)) = (&self.mine, cx.shared.links.get(&peer).copied()) else {
             return Err(CloseCode::GROUP_NOT_FOUND);
@@ -303,29 +312,29 @@ impl Bonds {
         let mine = wire::encode(mine);
         let prover = self.provers.iter().find(|prover| prover.group == open.group).copied();
         let prover = prover.ok_or(CloseCode::GROUP_NOT_FOUND)?;
-        // The proof comes first: nobody else is to learn that this node is in the group.
+        // Check the proof first, so that outsiders cannot learn that this node is in the group.
         let theirs = verify(&prover, &link.binding, &peer, End::Opener, sealed)?;
         if cx.me < peer {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
         let entry = cx.env.catalog.get(&peer).ok_or(CloseCode::UNKNOWN_PEER)?;
-        self.gate.judge(entry, cx)?;
+        self.admission.check(entry, cx)?;
         let before = self.peers.get(&peer).and_then(|kept| kept.bond.as_ref());
         if before.is_some_and(|before| before.serial >= open.serial) {
             return Err(CloseCode::GROUP_ALREADY_BONDED);
         }
-        // The opener gave its earlier bond up.
+        // The peer has abandoned its previous bond.
         self.end(&peer, CloseCode::GROUP_ALREADY_BONDED, cx);
         if !self.peers.contains_key(&peer) && !self.admit(&peer, cx) {
             return Err(CloseCode::BUSY);
         }
-        let lane = Lane::new(channel, reader);
+        let channel_state = Channel::new(channel, reader);
         let (phase, binding) = (Phase::Answered, link.binding);
-        let mut bond = Bond::new(phase, open.serial, prover, binding, lane, cx.now());
+        let mut bond = Bond::new(phase, open.serial, prover, binding, channel_state, cx.now());
         bond.theirs = Some(theirs);
         bond.count.heard = 1;
         let sealed = seal(&prover, &bond, cx.me, &mine);
-        bond.count.said = 1;
+        bond.count.announced = 1;
         bond.count.moved = 1;
         cx.shared.channels.assign(channel, (self.group, peer));
         self.peers.entry(peer).or_default().bond = Some(bond);
@@ -337,8 +346,8 @@ impl Bonds {
         Ok(())
     }
 
-    /// Notes that a bond is up, if it was not yet.
-    fn raise(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    /// Marks a bond as up, unless it already is.
+    fn mark_up(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let Some(bond) = self.bond_mut(&peer) else {
             return;
         };
@@ -347,7 +356,7 @@ impl Bonds {
             bond.since = cx.now();
             self.up += 1;
             self.awaited.remove(&peer);
-            self.tell_heartbeat(&peer, cx);
+            self.send_heartbeat(&peer, cx);
             cx.set_timer(Timer::Bond(self.group, peer), None);
             cx.count(Counter::Bonds(self.group, self.up));
             cx.shared.refusals.forget(&(self.group, peer));
@@ -355,8 +364,9 @@ impl Bonds {
         }
     }
 
-    /// RAFT-21: tells a member our heartbeat interval, unless it is too old to read that.
-    fn tell_heartbeat(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+    /// RAFT-21: sends our heartbeat interval to a member, unless its version cannot parse the
+    /// frame.
+    fn send_heartbeat(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let entry = cx.env.catalog.get(peer);
         let reads = entry.is_some_and(|entry| entry.abilities().has(Abilities::HEARTBEATS));
         let heartbeat = self.heartbeat;
@@ -367,8 +377,8 @@ impl Bonds {
 
     // --- channels --------------------------------------------------------------------------
 
-    /// Reads the next frame from the front of `chunk`. False if there is none: the chunk is used up,
-    /// or the channel is closed.
+    /// Reads the next frame from the front of `chunk`. Returns false if the chunk holds no further
+    /// complete frame or the channel is closed.
     pub(super) fn on_data(
         &mut self,
         peer: &PeerId,
@@ -381,16 +391,16 @@ impl Bonds {
         };
         bond.last_data = cx.now();
         let Some(which) = bond.which(channel) else { return false };
-        let Some(lane) = bond.lane_mut(which) else { return false };
+        let Some(channel_state) = bond.channel_state_mut(which) else { return false };
         let limit = |kind| frames::limit(which.class, which.accepted, kind);
-        let result = match lane.reader.read(chunk, limit) {
+        let result = match channel_state.reader.read(chunk, limit) {
             Ok(Some(frame)) => {
                 let bytes = wire::HEADER_LEN + frame.payload.len();
                 cx.count(Counter::Received(self.group, bytes as u32));
                 self.on_frame(peer, which, frame.kind, &frame.payload, cx)
             }
             Ok(None) => {
-                if lane.reader.held() > 0 && bond.is_up() {
+                if channel_state.reader.held() > 0 && bond.is_up() {
                     self.events.push_back(BondEvent::Progress { peer: *peer, class: which.class });
                 }
                 return false;
@@ -409,7 +419,7 @@ impl Bonds {
     fn on_frame(
         &mut self,
         peer: &PeerId,
-        which: Which,
+        which: ChannelKey,
         kind: u8,
         payload: &Bytes,
         cx: &mut Cx<'_>,
@@ -422,10 +432,10 @@ impl Bonds {
             (Class::Bond, frames::ANNOUNCE, _) => return self.on_announce(peer, payload, cx),
             (Class::Bond, frames::SCHEMA, _) => return self.on_schema(peer, payload),
             (Class::Bond, frames::READY, Phase::Answered) => {
-                self.raise(*peer, cx);
+                self.mark_up(*peer, cx);
                 return Ok(());
             }
-            // A further channel overtook this frame, and the bond is up already.
+            // A request channel overtook this frame, so the bond is already up.
             (Class::Bond, frames::READY, _) if bond.end == End::Acceptor => return Ok(()),
             (Class::Bond, frames::HEARTBEAT, Phase::Up) => {
                 let heartbeat = frames::read_heartbeat(payload).map_err(|_| VIOLATION)?;
@@ -440,14 +450,14 @@ impl Bonds {
         }
         let theirs = bond.theirs.as_ref().ok_or(VIOLATION)?;
         let frame = match frames::read(kind, payload).map_err(|_| VIOLATION)? {
-            Heard::Frame(frame) => frame,
-            Heard::Raft { heard, message } => {
-                if heard > bond.count.said {
+            Decoded::Frame(frame) => frame,
+            Decoded::Raft { heard, message } => {
+                if heard > bond.count.announced {
                     return Err(VIOLATION);
                 }
                 let mine = self.mine.as_ref().and_then(|mine| mine.lineage);
                 if heard < bond.count.moved {
-                    // GRP-06: the message was meant for our former lineage or seat.
+                    // GRP-06: the message was meant for our previous lineage or replica id.
                     return Ok(());
                 }
                 let lineage = theirs.lineage.filter(|_| mine == theirs.lineage).ok_or(VIOLATION)?;
@@ -476,11 +486,12 @@ impl Bonds {
             return Ok(());
         };
         bond.count.heard += 1;
-        bond.could_vote |= bond.theirs.replace(announcement).is_some_and(|said| said.can_vote);
+        bond.could_vote |=
+            bond.theirs.replace(announcement).is_some_and(|announced| announced.can_vote);
         match bond.phase {
             Phase::Opening => {
                 bond.main.put_ready(cx);
-                self.raise(*peer, cx);
+                self.mark_up(*peer, cx);
             }
             Phase::Answered => {}
             Phase::Up => self.events.push_back(BondEvent::Changed(*peer)),
@@ -488,14 +499,14 @@ impl Bonds {
         Ok(())
     }
 
-    /// Notes that the transport took bytes of ours.
+    /// Records that the transport accepted `bytes` from a channel's send queue.
     pub(super) fn on_drained(&mut self, peer: &PeerId, channel: ChannelId, bytes: u32) {
         let Some(bond) = self.bond_mut(peer) else {
             return;
         };
         let Some(which) = bond.which(channel) else { return };
-        if let Some(lane) = bond.lane_mut(which) {
-            lane.debt = lane.debt.saturating_sub(u64::from(bytes));
+        if let Some(channel_state) = bond.channel_state_mut(which) {
+            channel_state.undrained = channel_state.undrained.saturating_sub(u64::from(bytes));
             if which.class != Class::Bond {
                 let (peer, class) = (*peer, which.class);
                 self.events.push_back(BondEvent::Drained { peer, class });
@@ -503,24 +514,39 @@ impl Bonds {
         }
     }
 
-    /// Notes that the other end closed a channel. Without its main channel a bond is over; a
-    /// further one is opened again when it is needed.
+    /// WIN-12: records that `bytes` were drained, and returns how many bytes of appends the channel
+    /// takes now. Returns `None` unless it is the main channel of a bond.
+    pub(super) fn append_room(
+        &mut self,
+        peer: &PeerId,
+        channel: ChannelId,
+        bytes: u32,
+        now: Instant,
+    ) -> Option<usize> {
+        let bond = self.bond_mut(peer).filter(|bond| bond.main.channel == channel)?;
+        let rate = bond.drain_rate.record(bytes.into(), limits::BOND_QUEUE_TIME, now);
+        let limit = rate.clamp(limits::BOND_QUEUE_MIN, limits::APPEND_WINDOW as u64);
+        Some(limit.saturating_sub(bond.main.undrained) as usize)
+    }
+
+    /// Handles a channel closed by the peer. Closing the main channel ends the bond; a request
+    /// channel is reopened on demand.
     pub(super) fn on_channel_down(&mut self, peer: &PeerId, channel: ChannelId, cx: &mut Cx<'_>) {
         let Some(bond) = self.bond_mut(peer) else {
             return;
         };
         match bond.which(channel) {
-            Some(Which { class: Class::Bond, .. }) => self.end(peer, CloseCode::CANCELLED, cx),
-            Some(which) => self.forget_further(peer, which),
+            Some(ChannelKey { class: Class::Bond, .. }) => self.end(peer, CloseCode::CANCELLED, cx),
+            Some(which) => self.forget_request_channel(peer, which),
             None => {}
         }
     }
 
-    /// Ends a bond, if there is one, with all its channels. Another is tried later.
+    /// Closes the bond with `peer`, if any, and all its channels, and schedules a retry.
     fn end(&mut self, peer: &PeerId, code: CloseCode, cx: &mut Cx<'_>) {
         let Some(kept) = self.peers.get_mut(peer) else { return };
         let Some(mut bond) = kept.bond.take() else { return };
-        let said = bond.theirs.take();
+        let announced = bond.theirs.take();
         let was_up = bond.is_up();
         if was_up && cx.now().since(bond.since) >= limits::BOND_RETRY_MAX {
             kept.retry = Retry::default();
@@ -529,9 +555,9 @@ impl Bonds {
         let declined = !was_up && code == CloseCode::CANCELLED;
         let wait = cx.shared.rng.jittered(kept.retry.after(declined), 4);
         cx.set_timer(Timer::Bond(self.group, *peer), Some(cx.now() + wait));
-        if was_up && let Some(said) = said {
+        if was_up && let Some(announced) = announced {
             self.up -= 1;
-            self.on_lost(*peer, &said, cx.now());
+            self.on_lost(*peer, &announced, cx.now());
             cx.count(Counter::Bonds(self.group, self.up));
             self.events.push_back(BondEvent::Down(*peer));
         }

@@ -1,22 +1,22 @@
-//! Commands and reads of one group at one member, and their way to the machine.
+//! The write and read paths of one group member.
 //!
 //! ```text
-//!  execute ─► client ──ask──► intake (of the leader, here or there) ──► log ──► sessions ─► machine
-//!               ▲                                                                   │
-//!               └──────────────────────── outcome, behind the Apply ────────────────┘
+//!  execute ─► client ─propose─► leader's deduplication ─append─► log ─commit─► sessions ─apply─► state machine
+//!               ▲                                                                 │
+//!               └──────────────────── outcome, after the Apply ───────────────────┘
 //! ```
 //!
-//! [`Calls`] knows what is to be done with each command; this part asks the leader for it, answers those
-//! that ask this member, and hands over what is committed.
+//! [`Pipeline`] tracks the state of each command. This module sends proposals to the leader, responds
+//! to the proposals of other members, and passes committed commands to the state machine.
 
-mod applying;
+mod apply_queue;
 mod batch;
-mod calls;
 mod client;
 pub(super) mod control;
-mod intake;
-mod places;
+mod deduplication;
+mod pipeline;
 mod reads;
+mod sequence_ranges;
 mod sessions;
 mod spans;
 
@@ -24,17 +24,20 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::{applying::Handing, calls::Calls, client::Ask, control::Control, spans::CommandSpans};
+use self::{
+    apply_queue::ApplyQueue, client::Request, control::Control, pipeline::Pipeline,
+    spans::CommandSpans,
+};
 use super::{
     bonds::{
         BondEvent,
-        frames::{Class, Frame, Why},
+        frames::{Class, Frame, RefusalReason},
     },
     config::ConsensusConfig,
+    events::{Applying, Output, Rejection},
     index::Index,
-    stance::{Decision, Stance},
-    step::Step,
-    vocabulary::{Applying, Output, Rejection},
+    split_brain::{Decision, SplitBrainState},
+    step_context::Step,
 };
 use crate::{
     ids::PeerId,
@@ -45,46 +48,47 @@ use crate::{
 };
 
 pub(super) use self::{
-    calls::{Proposal, Verdict},
-    intake::Asked,
+    deduplication::ProposalHeader,
+    pipeline::{Admission, PendingAppend},
 };
 
-/// An answer to commands: the place of the first, if it is known.
-pub(super) type Answer = Result<Option<Index>, Why>;
+/// The leader's response to a proposal: the index of its first command, if known, or the reason for
+/// refusing it.
+pub(super) type Response = Result<Option<Index>, RefusalReason>;
 
-/// Something that a member wants in the log of this leader.
+/// A member's request that the leader append entries to the log.
 #[derive(Debug)]
-pub(super) enum Wish {
-    /// The opening of a session.
+pub(super) enum Proposal {
+    /// Opens a client session.
     Open { peer: PeerId, nonce: u64, attempt: u64 },
-    /// Commands, or, without data, an entry that uses up their numbers.
-    Write(Asked, Bytes),
+    /// Appends commands. Without data, appends an entry that skips their sequence numbers.
+    Write(ProposalHeader, Bytes),
 }
 
-impl Wish {
-    /// The name of a wish, to which an answer refers.
-    const fn asked(&self) -> Asked {
+impl Proposal {
+    /// Returns the header that identifies this proposal in the response.
+    const fn header(&self) -> ProposalHeader {
         match *self {
-            Self::Open { peer, attempt, .. } => Asked::session(peer, attempt),
-            Self::Write(asked, _) => asked,
+            Self::Open { peer, attempt, .. } => ProposalHeader::session(peer, attempt),
+            Self::Write(header, _) => header,
         }
     }
 }
 
-/// Commands and reads of one group at one member. See the module's documentation.
+/// The commands and reads of one group member. See the module documentation.
 #[derive(Debug)]
 pub(super) struct Commands {
-    calls: Calls,
-    handing: Handing,
+    calls: Pipeline,
+    apply_queue: ApplyQueue,
     pub(super) spans: CommandSpans,
 }
 
 impl Commands {
-    /// No calls yet. `nonce` is random.
+    /// Creates the state with no pending commands. `nonce` must be random.
     pub(super) fn new(me: PeerId, nonce: u64, timing: &ConsensusConfig) -> Self {
         Self {
-            calls: Calls::new(me, nonce, timing),
-            handing: Handing::default(),
+            calls: Pipeline::new(me, nonce, timing),
+            apply_queue: ApplyQueue::default(),
             spans: CommandSpans::default(),
         }
     }
@@ -94,19 +98,20 @@ impl Commands {
         self.calls.deadline()
     }
 
-    /// Serves the deadlines that have passed.
+    /// Handles the deadlines that have passed.
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.calls.on_timeout(now);
     }
 
-    // --- the host --------------------------------------------------------------------------
+    // --- requests from the driver ----------------------------------------------------------
 
-    /// Takes commands of this node.
+    /// Queues commands submitted on this node.
     pub(super) fn execute(&mut self, first: u64, count: u32, data: Bytes, now: Instant) {
         self.calls.client.execute(first, count, data, now, &mut self.calls.out);
     }
 
-    /// Takes a linearizable read of this node. It fails at once where the machine `serves` nobody.
+    /// Queues a linearizable read. It fails at once if `serves` is false because this member cannot
+    /// serve requests.
     pub(super) fn read(&mut self, id: u64, serves: bool, now: Instant) {
         self.calls.reads.read(id, now, &mut self.calls.out);
         if !serves {
@@ -114,37 +119,38 @@ impl Commands {
         }
     }
 
-    /// Rejects new commands from now on, or accepts them again.
+    /// Rejects new commands with `rejection`, or accepts them again if it is `None`.
     pub(super) fn refuse(&mut self, rejection: Option<Rejection>) {
         self.calls.client.refuse(rejection);
     }
 
-    /// Ends all calls, because nothing more is applied here.
+    /// Ends all pending commands and reads, because this member applies no more entries.
     pub(super) fn end(&mut self, rejection: Rejection, step: &mut Step<'_, '_>) {
         self.calls.client.close(rejection, &mut self.calls.out);
         self.calls.reads.fail_all(&mut self.calls.out);
-        self.say(step);
+        self.flush(step);
     }
 
-    /// True if no command of this node waits for its outcome.
+    /// Returns true if no local command is waiting for its outcome.
     pub(super) fn is_idle(&self) -> bool {
         self.calls.client.is_idle()
     }
 
-    /// Tells the host what is known by the end of a step.
+    /// Emits the ready reads, the send window and the outcomes at the end of a step.
     pub(super) fn settle(&mut self, step: &mut Step<'_, '_>) {
-        self.calls.reads.serve(self.handing.handed(), &mut self.calls.out);
+        self.calls.reads.serve(self.apply_queue.dispatched(), &mut self.calls.out);
+        self.calls.client.tune(|| step.commit_rtt(), step.now());
         self.calls.client.open_window(&mut self.calls.out);
-        self.say(step);
+        self.flush(step);
     }
 
-    fn say(&mut self, step: &mut Step<'_, '_>) {
+    fn flush(&mut self, step: &mut Step<'_, '_>) {
         self.calls.out.drain().for_each(|output| step.output(output));
     }
 
-    // --- asking ----------------------------------------------------------------------------
+    // --- proposing -------------------------------------------------------------------------
 
-    /// Notes that the way to the leader was cut, or that bytes moved on it.
+    /// Tells the client when the channel to the leader closes or makes progress.
     pub(super) fn on_bond(&mut self, event: &BondEvent, step: &Step<'_, '_>) {
         let Some(leader) = step.leader() else { return };
         match *event {
@@ -155,91 +161,92 @@ impl Commands {
             | BondEvent::Down(peer)
                 if peer == leader =>
             {
-                self.calls.client.on_cut(step.now());
+                self.calls.client.on_channel_lost(step.now());
             }
             _ => {}
         }
     }
 
-    /// The next question to Raft, for the reads that wait.
+    /// Returns the id of the next read-index request to Raft, if reads are waiting for one.
     pub(super) fn next_read(&mut self) -> Option<u64> {
         self.calls.reads.next()
     }
 
-    /// Takes Raft's answer for a read: everything up to `index` has to be applied.
+    /// Handles Raft's read index: the reads are served once the log is applied up to `index`.
     pub(super) fn on_read_ready(&mut self, id: u64, index: LogIndex) {
         self.calls.reads.on_answer(id, index);
     }
 
-    /// Notes that Raft did not take the question.
+    /// Fails the reads whose read-index request Raft refused.
     pub(super) fn on_read_refused(&mut self) {
         self.calls.reads.on_refused(&mut self.calls.out);
     }
 
-    fn next_ask(&mut self, now: Instant) -> Option<Ask> {
-        let ask = self.calls.client.next(now)?;
-        if let Ask::Commands { session, number, count, .. } = ask {
+    fn next_request(&mut self, now: Instant) -> Option<Request> {
+        let request = self.calls.client.next(now)?;
+        if let Request::Commands { session, number, count, .. } = request {
             self.spans.on_numbered(
                 self.calls.client.last_sent(),
                 count,
                 Origin { session, number },
             );
         }
-        Some(ask)
+        Some(request)
     }
 
-    /// The next wish of this node itself, which leads.
-    pub(super) fn next_wish(&mut self, me: PeerId, now: Instant) -> Option<Wish> {
-        Some(match self.next_ask(now)? {
-            Ask::Open { nonce, attempt } => Wish::Open { peer: me, nonce, attempt },
-            Ask::Commands { session, number, count, attempt, data } => {
-                Wish::Write(Asked { peer: me, session, number, count, attempt }, data)
+    /// Returns the next local proposal while this node is the leader.
+    pub(super) fn next_proposal(&mut self, me: PeerId, now: Instant) -> Option<Proposal> {
+        Some(match self.next_request(now)? {
+            Request::Open { nonce, attempt } => Proposal::Open { peer: me, nonce, attempt },
+            Request::Commands { session, number, count, attempt, data } => {
+                Proposal::Write(ProposalHeader { peer: me, session, number, count, attempt }, data)
             }
         })
     }
 
-    /// Sends the commands that wait to another member, which leads.
-    pub(super) fn ask(&mut self, leader: PeerId, lineage: Lineage, step: &mut Step<'_, '_>) {
+    /// Forwards the queued commands to a remote leader.
+    pub(super) fn forward(&mut self, leader: PeerId, lineage: Lineage, step: &mut Step<'_, '_>) {
         let now = step.now();
-        while step.bonds.debt(&leader, Class::Commands) < limits::CHANNEL_DEBT
-            && let Some(ask) = self.next_ask(now)
+        while step.bonds.undrained(&leader, Class::Commands) < limits::CHANNEL_DEBT
+            && let Some(request) = self.next_request(now)
         {
-            let frame = match ask {
-                Ask::Open { nonce, attempt } => Frame::OpenSession { lineage, nonce, attempt },
-                Ask::Commands { session, number, count, attempt, data } => {
+            let frame = match request {
+                Request::Open { nonce, attempt } => Frame::OpenSession { lineage, nonce, attempt },
+                Request::Commands { session, number, count, attempt, data } => {
                     let commands = (Origin { session, number }, count);
                     self.spans.send(commands, (&leader, Class::Commands), step);
                     Frame::Commands { lineage, session, number, count, attempt, data }
                 }
             };
             if !step.bonds.send(&leader, &frame, step.cx) {
-                self.calls.client.on_cut(now);
+                self.calls.client.on_channel_lost(now);
             }
         }
     }
 
-    // --- answering -------------------------------------------------------------------------
+    // --- responding ------------------------------------------------------------------------
 
-    /// Reads a frame of a channel for commands. Returns what the member wants, if it may.
+    /// Handles a frame from a command channel. Returns the member's proposal if it is valid and the
+    /// member may write.
     pub(super) fn on_frame(
         &mut self,
         peer: PeerId,
         frame: Frame,
         step: &mut Step<'_, '_>,
-    ) -> Option<Wish> {
+    ) -> Option<Proposal> {
         let (mine, led) = (step.lineage()?, step.leader() == Some(peer));
-        let wish = match frame {
+        let proposal = match frame {
             Frame::Commands { lineage, session, number, count, attempt, data }
                 if lineage == mine =>
             {
-                if !calls::is_sound(&data, count) {
+                if !pipeline::is_valid(&data, count) {
                     step.bonds.refuse(&peer, CloseCode::PROTOCOL_VIOLATION, step.cx);
                     return None;
                 }
-                Wish::Write(Asked { peer, session, number, count, attempt }, data)
+                Proposal::Write(ProposalHeader { peer, session, number, count, attempt }, data)
             }
             Frame::OpenSession { lineage, nonce, attempt } if lineage == mine => {
-                Wish::Open { peer, nonce, attempt }
+                Proposal::Open { peer, nonce, attempt }
             }
             Frame::Taken { lineage, number, attempt, index } if lineage == mine && led => {
                 self.on_taken(attempt, number, index, step.now());
@@ -249,21 +256,26 @@ impl Commands {
                 self.on_refused(attempt, number, why, step.now());
                 return None;
             }
-            // The sender speaks of another lineage, and will hear that this one differs.
+            // The frame belongs to another lineage. Our announcement will tell the sender so.
             _ => return None,
         };
         // GRP-22: the leader checks that the member may write.
         let writes = step.bonds.may_write(&peer);
         if writes {
-            return Some(wish);
+            return Some(proposal);
         }
-        self.answer(&wish.asked(), Err(Why::ReadOnly), step);
+        self.answer(&proposal.header(), Err(RefusalReason::ReadOnly), step);
         None
     }
 
-    /// Answers the member that asked, or this node itself.
-    pub(super) fn answer(&mut self, asked: &Asked, answer: Answer, step: &mut Step<'_, '_>) {
-        let Asked { peer, number, attempt, .. } = *asked;
+    /// Sends the response to a proposal to its sender, which may be this node.
+    pub(super) fn answer(
+        &mut self,
+        header: &ProposalHeader,
+        answer: Response,
+        step: &mut Step<'_, '_>,
+    ) {
+        let ProposalHeader { peer, number, attempt, .. } = *header;
         if peer == step.cx.me {
             return match answer {
                 Ok(index) => self.on_taken(attempt, number, index, step.now()),
@@ -272,14 +284,14 @@ impl Commands {
         }
         let Some(lineage) = step.lineage() else { return };
         let frame = match answer {
-            // The member does not know this reason, and asks again until its deadline.
-            Err(Why::Conflict) if !step.cx.reads_decisions(&peer) => {
-                Frame::Refused { lineage, number, attempt, why: Why::NotLeader }
+            // Older versions cannot decode this reason. They retry until their deadline.
+            Err(RefusalReason::Conflict) if !step.cx.supports_split_brain_decisions(&peer) => {
+                Frame::Refused { lineage, number, attempt, why: RefusalReason::NotLeader }
             }
             Ok(index) => Frame::Taken { lineage, number, attempt, index },
             Err(why) => Frame::Refused { lineage, number, attempt, why },
         };
-        // A lost answer does no harm: the member asks again.
+        // A lost response is harmless because the member retries.
         step.bonds.send(&peer, &frame, step.cx);
     }
 
@@ -287,101 +299,112 @@ impl Commands {
         self.calls.client.on_taken(attempt, number, index, now, &mut self.calls.out);
     }
 
-    fn on_refused(&mut self, attempt: u64, number: u64, why: Why, now: Instant) {
-        self.calls.on_refused(attempt, number, why, self.handing.handed(), now);
+    fn on_refused(&mut self, attempt: u64, number: u64, why: RefusalReason, now: Instant) {
+        self.calls.on_refused(attempt, number, why, self.apply_queue.dispatched(), now);
     }
 
     // --- leading ---------------------------------------------------------------------------
 
-    /// Judges commands that a member wants in the log of this leader.
-    pub(super) fn admit(&mut self, asked: &Asked, data: Bytes) -> Result<Verdict, Why> {
-        let verdict = self.calls.admit(asked, data, self.handing.handed())?;
-        let writes = matches!(&verdict, Verdict::Propose(it, _) if it.kind == Kind::Commands);
-        if writes && self.logged_stance().is_stopped() { Err(Why::Conflict) } else { Ok(verdict) }
+    /// Decides, as leader, whether proposed commands are appended, duplicates or refused.
+    pub(super) fn admit(
+        &mut self,
+        header: &ProposalHeader,
+        data: Bytes,
+    ) -> Result<Admission, RefusalReason> {
+        let verdict = self.calls.admit(header, data, self.apply_queue.dispatched())?;
+        let writes = matches!(&verdict, Admission::Propose(it, _) if it.kind == Kind::Commands);
+        if writes && self.logged_split_brain().is_stopped() {
+            Err(RefusalReason::Conflict)
+        } else {
+            Ok(verdict)
+        }
     }
 
-    /// Notes that admitted commands are in the log. Returns the place of the first.
-    pub(super) fn appended(&mut self, proposal: &Proposal, commands: u64) -> Option<Index> {
-        self.calls.appended(proposal, commands)
+    /// Records that admitted commands were appended. Returns the index of the first.
+    pub(super) fn appended(&mut self, append: &PendingAppend, commands: u64) -> Option<Index> {
+        self.calls.appended(append, commands)
     }
 
-    /// The entry that opens a session, if one is to be appended.
+    /// Returns the log entry that opens a session, unless it is a duplicate or over the limit.
     pub(super) fn admit_opening(&self, peer: PeerId, nonce: u64) -> Option<Control> {
-        let opens = self.calls.intake.admit_opening(&self.calls.sessions, &peer, nonce);
+        let opens = self.calls.dedup.admit_opening(&self.calls.sessions, &peer, nonce);
         opens.then_some(Control::OpenSession { peer, nonce })
     }
 
-    /// Notes that the entry that opens a session is in the log.
+    /// Records that the entry opening a session was appended at `at`.
     pub(super) fn opening(&mut self, at: LogIndex, peer: PeerId, nonce: u64) {
-        self.calls.intake.opening(at, peer, nonce);
+        self.calls.dedup.opening(at, peer, nonce);
     }
 
-    /// The stance towards other histories, by the entries that are applied.
-    pub(super) const fn stance(&self) -> Stance {
-        self.calls.sessions.stance
+    /// Returns the split-brain state according to the applied entries.
+    pub(super) const fn split_brain(&self) -> SplitBrainState {
+        self.calls.sessions.split_brain
     }
 
-    /// The stance towards other histories, by the whole log of this leader.
-    pub(super) const fn logged_stance(&self) -> Stance {
-        self.calls.intake.stance
+    /// Returns the split-brain state according to this leader's whole log.
+    pub(super) const fn logged_split_brain(&self) -> SplitBrainState {
+        self.calls.dedup.split_brain
     }
 
-    /// Notes that a decision about other histories is in the log.
+    /// Records that a split-brain decision was appended.
     pub(super) fn decided(&mut self, decision: Decision) {
-        self.calls.intake.stance.apply(decision);
+        self.calls.dedup.split_brain.apply(decision);
     }
 
-    // --- the history -----------------------------------------------------------------------
+    // --- leader and lineage changes --------------------------------------------------------
 
-    /// Takes in another role, term or leader.
+    /// Handles a change of role, term or leader.
     pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, raft: &Raft) {
         let leader = leader.map(|leader| (leader.peer, raft.term()));
-        let (handed, commands) = (self.handing.handed(), self.handing.index());
-        self.calls.on_leader(leader, role == Role::Leader, raft.log(), handed, commands);
+        let (dispatched, commands) = (self.apply_queue.dispatched(), self.apply_queue.index());
+        self.calls.on_leader(leader, role == Role::Leader, raft.log(), dispatched, commands);
     }
 
-    /// Leaves the history. `superseded` says that nothing in its log can live on elsewhere.
+    /// Resets the state on leaving a lineage. `superseded` means that no other member can have its
+    /// log.
     pub(super) fn on_lineage_left(&mut self, superseded: bool) {
         self.calls.on_lineage_left(superseded);
         self.spans.on_lineage_left();
-        self.handing = Handing::default();
+        self.apply_queue = ApplyQueue::default();
     }
 
-    /// Goes on with the same log in another lineage.
+    /// Continues with the same log under a new lineage.
     pub(super) fn on_fork(&mut self) {
         self.calls.on_fork();
     }
 
-    /// Goes on behind a snapshot, which the machine has.
-    pub(super) fn begin_behind(&mut self, snapshot: &Snapshot) {
-        self.handing = Handing::behind(snapshot);
+    /// Continues after a snapshot that the state machine has been restored from.
+    pub(super) fn start_after(&mut self, snapshot: &Snapshot) {
+        self.apply_queue = ApplyQueue::behind(snapshot);
     }
 
-    /// The sessions behind an entry, as a snapshot holds them.
+    /// Encodes the session table as of log index `at`, for a snapshot.
     pub(super) fn encoded_sessions(&self, at: LogIndex) -> Bytes {
         self.calls.sessions.encode(at)
     }
 
-    /// Takes over the sessions of a snapshot up to `at`. False if the bytes are none.
+    /// Restores the session table from a snapshot at `at`. Returns false if the bytes are
+    /// malformed.
     pub(super) fn restore_sessions(&mut self, sessions: &[u8], at: LogIndex) -> bool {
         self.calls.install(sessions, at)
     }
 
-    // --- the machine -----------------------------------------------------------------------
+    // --- applying --------------------------------------------------------------------------
 
-    /// The last entry that was handed over.
-    pub(super) const fn handed(&self) -> LogIndex {
-        self.handing.handed()
+    /// Returns the log index of the last entry dispatched to the state machine.
+    pub(super) const fn dispatched(&self) -> LogIndex {
+        self.apply_queue.dispatched()
     }
 
-    /// The last command that was handed over.
+    /// Returns the index of the last command dispatched to the state machine.
     pub(super) const fn index(&self) -> Index {
-        self.handing.index()
+        self.apply_queue.index()
     }
 
-    /// GRP-20: the committed entries that the machine has room for. False if there are none.
+    /// GRP-20: collects the committed entries that fit the apply queue. Returns false if there are
+    /// none.
     pub(super) fn next_runs(&self, raft: &Raft, runs: &mut Vec<Run>) -> bool {
-        let (from, to, room) = (self.handed().next(), raft.commit(), self.handing.room());
+        let (from, to, room) = (self.dispatched().next(), raft.commit(), self.apply_queue.room());
         let due = from <= to && room > 0;
         if due {
             raft.log().visit(from, to, room, |run| runs.push(run));
@@ -389,35 +412,36 @@ impl Commands {
         due
     }
 
-    /// Passes a committed entry without commands. Returns it if it is the group's own.
+    /// Processes a committed entry that has no commands. Returns its content if it is a control
+    /// entry.
     pub(super) fn pass(&mut self, run: &Run) -> Option<Control> {
-        self.handing.hand(run);
+        self.apply_queue.dispatch(run);
         let control = (run.kind == Kind::Control).then(|| Control::decode(&run.data)).flatten()?;
-        self.calls.hand_control(run, &control);
+        self.calls.apply_control(run, &control);
         Some(control)
     }
 
-    /// Hands committed commands to the machine, and the outcomes that they bring to the host.
-    pub(super) fn hand(&mut self, run: Run, step: &mut Step<'_, '_>) {
-        self.handing.hand(&run);
+    /// Dispatches committed commands to the state machine and reports their outcomes to the driver.
+    pub(super) fn dispatch(&mut self, run: Run, step: &mut Step<'_, '_>) {
+        self.apply_queue.dispatch(&run);
         let first = Index(self.index().0 + 1 - u64::from(run.count));
-        let void = !self.calls.hand(&run, first);
+        let void = !self.calls.dispatch(&run, first);
         self.spans.report(&run, first, step);
         let Run { term, first: entry, count, data, .. } = run;
         let data = if void { Bytes::new() } else { data };
         step.output(Output::Apply(Applying { term, entry, first, count, data, void }));
-        self.say(step);
+        self.flush(step);
     }
 
-    /// Notes that the machine applied everything up to here.
+    /// Records that the state machine has applied the log up to `through`.
     pub(super) fn on_applied(&mut self, through: LogIndex) {
-        self.handing.on_applied(through);
+        self.apply_queue.on_applied(through);
     }
 }
 
 /// The sessions of a snapshot at `at`, without its split-brain decisions; `None` if they are malformed.
-pub(super) fn without_stance(encoded: &[u8], at: LogIndex) -> Option<Bytes> {
+pub(super) fn without_split_brain(encoded: &[u8], at: LogIndex) -> Option<Bytes> {
     let mut sessions = sessions::Sessions::decode(encoded)?;
-    sessions.stance = Stance::default();
+    sessions.split_brain = SplitBrainState::default();
     Some(sessions.encode(at))
 }

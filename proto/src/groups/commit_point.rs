@@ -1,9 +1,9 @@
 //! Rate-limited reports of a member's commit point (GRP-64).
 
-use super::{CommitPoint, history::Part};
+use super::{CommitPoint, cluster::Replica};
 use crate::{limits, raft::Position, time::Instant};
 
-/// Decides when the host gets a new commit point to store.
+/// Decides when the driver gets a new commit point to store.
 #[derive(Debug, Default)]
 pub(super) struct CommitReports {
     last: Option<CommitPoint>,
@@ -21,13 +21,13 @@ impl CommitReports {
     /// The point to report now, if any. `flush` ignores the rate limit.
     pub(super) fn poll(
         &mut self,
-        part: Option<&Part>,
+        replica: Option<&Replica>,
         flush: bool,
         now: Instant,
     ) -> Option<CommitPoint> {
         self.pending = false;
-        let part = part?;
-        let (raft, lineage) = (part.raft(), part.lineage());
+        let replica = replica?;
+        let (raft, lineage) = (replica.raft(), replica.lineage());
         let index = raft.commit().min(raft.durable());
         if index.0 == 0
             || self.last.is_some_and(|last| last.lineage == lineage && last.position.index >= index)
@@ -39,7 +39,7 @@ impl CommitReports {
             return None;
         }
         // The first write is reported at once, so that a crash does not leave the replica looking empty.
-        if part.committed() > 0 {
+        if replica.committed() > 0 {
             self.next = now + limits::COMMIT_REPORT;
         }
         let position = Position { term: raft.log().term_at(index)?, index };

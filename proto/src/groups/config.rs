@@ -1,4 +1,4 @@
-//! Settings of a group, and of one member's part in it.
+//! The configuration of a group and of this node's membership in it.
 
 use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, time::Duration};
@@ -7,34 +7,37 @@ use crate::{
     Digest, ids::GroupId, limits, raft::Founders, streams::Predicate, tickets::TicketValidator,
 };
 
-/// The timing of a group. Each member may have its own: a leader tells its heartbeat to the others.
+/// The timeouts and intervals of a group. Members may use different values, because the leader
+/// sends its heartbeat interval to the followers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsensusConfig {
     /// Time between two heartbeats of an idle leader.
     pub heartbeat_interval: Duration,
-    /// Not used: kept because the first release made a group's id of it ([`GroupKey::group_id`]).
+    /// Unused. Kept because it is part of the legacy group id ([`GroupKey::group_id`]).
     ///
     /// [`GroupKey::group_id`]: super::GroupKey::group_id
     pub heartbeat_jitter: Duration,
-    /// Not used, and kept for the same reason as `heartbeat_jitter`.
+    /// Unused. Kept because it is part of the legacy group id, like `heartbeat_jitter`.
     pub max_missed_heartbeats: u32,
-    /// Silence of the leader after which a follower asks for votes. While this and `heartbeat_interval` have
-    /// their defaults, followers also probe a silent leader, and replace it after about 0.5 s on a LAN.
+    /// How long a follower waits without hearing from the leader before it starts an election.
+    /// While this and `heartbeat_interval` have their defaults, followers also probe an
+    /// unresponsive leader, and replace it after about 0.5 s on a LAN.
     pub election_timeout: Duration,
-    /// Added at random to `election_timeout`.
+    /// The maximum random time added to `election_timeout`.
     pub election_timeout_jitter: Duration,
     /// How long a lone member waits, besides an election timeout, before it bootstraps. The default is cut
     /// short once the node has searched its address sources; any other value applies in full.
     pub bootstrap_delay: Duration,
-    /// How long a member waits for the leader's answer before it forwards a command again.
+    /// How long a member waits for the leader's response before it forwards a command again.
     pub forward_timeout: Duration,
     /// How long a linearizable read may take.
     pub query_timeout: Duration,
     /// How long a command may take, from the call to its outcome.
     pub command_timeout: Duration,
-    /// Silence after which a voter without a replacement is dropped, if at least three remain.
+    /// How long a voter may be unresponsive before it is removed without a replacement, provided at
+    /// least three voters remain.
     pub dead_voter_timeout: Duration,
-    /// How long a leaving member tries to hand over.
+    /// How long a leaving member waits to transfer its leadership and vote.
     pub leave_timeout: Duration,
 }
 
@@ -64,11 +67,11 @@ impl ConsensusConfig {
             && self.heartbeat_interval == default.heartbeat_interval
     }
 
-    /// Whether a group can work with this timing. A member that joins with another takes no part, and its
-    /// status says why ([`Blocked::Timing`](super::Blocked::Timing)).
+    /// Checks that the timing is valid. A member that joins with an invalid timing stays offline
+    /// with [`Blocked::Timing`](super::Blocked::Timing).
     ///
     /// # Errors
-    /// [`InvalidTiming`] names the setting.
+    /// Returns an [`InvalidTiming`] that names the offending setting.
     pub fn check(&self) -> Result<(), InvalidTiming> {
         let (heartbeat, election) = (self.heartbeat_interval, self.election_timeout);
         if heartbeat.is_zero() {
@@ -83,17 +86,18 @@ impl ConsensusConfig {
     }
 }
 
-/// Why a group cannot work with a timing.
+/// The reason why a [`ConsensusConfig`] is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidTiming {
-    /// A leader would do nothing but say that it is there.
-    #[error("heartbeat_interval is zero: a quarter of election_timeout serves well")]
+    /// `heartbeat_interval` is zero, so the leader would send heartbeats continuously.
+    #[error("heartbeat_interval must not be zero; use about a quarter of election_timeout")]
     NoHeartbeat,
-    /// Followers would look for another leader between two heartbeats.
+    /// `heartbeat_interval` exceeds `election_timeout`, so followers would start elections between
+    /// heartbeats.
     #[error(
-        "heartbeat_interval ({heartbeat:?}) is above election_timeout ({election:?}): make it a quarter of \
-         that"
+        "heartbeat_interval ({heartbeat:?}) exceeds election_timeout ({election:?}); use about a \
+         quarter of election_timeout"
     )]
     HeartbeatTooSlow {
         /// The heartbeat interval.
@@ -101,46 +105,49 @@ pub enum InvalidTiming {
         /// The election timeout.
         election: Duration,
     },
-    /// Commands would be sent again without end.
-    #[error("forward_timeout is zero: it is the time that a leader has for its answer")]
+    /// `forward_timeout` is zero, so commands would be resent continuously.
+    #[error("forward_timeout must not be zero: it is how long to wait for the leader's response")]
     NoForwardTimeout,
 }
 
-/// One member's part in a group.
+/// The configuration of this node's membership in a group.
 #[derive(Clone)]
 pub struct GroupConfig {
-    /// The group's id, which its key and its machine make (GRP-01).
+    /// The group id, derived from the group key and the state machine signature (GRP-01).
     pub id: GroupId,
-    /// The secret that members prove to each other. Never sent.
+    /// The shared secret that members prove knowledge of. It is never transmitted.
     pub secret: Digest,
     /// True if the member may vote, lead and write. Otherwise it stays a learner.
     pub can_vote: bool,
-    /// True if there is a store: then [`Input::Loaded`](super::Input::Loaded) comes first.
+    /// True if the member has persistent storage. It then waits for
+    /// [`Input::Loaded`](super::Input::Loaded) before it starts.
     pub durable: bool,
-    /// True if the machine can be frozen and restored: then the log is compacted.
+    /// True if the state machine supports snapshots, which enables log compaction.
     pub snapshots: bool,
-    /// Bytes of the log, besides the tail, at which the machine is frozen.
+    /// The log size in bytes, excluding `log_tail`, at which a snapshot is taken.
     pub snapshot_after: u64,
-    /// Bytes of the log that a snapshot covers and that are kept nevertheless.
+    /// How many bytes of the log are retained although a snapshot covers them.
     pub log_tail: u64,
-    /// True if the machine can tell a digest of its state: then states are compared.
+    /// True if the state machine can compute a digest of its state, which enables divergence
+    /// checks.
     pub digests: bool,
-    /// True if the host can replace the machine by a new one when its history was lost.
+    /// True if the driver can recreate the state machine after its log has been discarded.
     pub restartable: bool,
-    /// The timing.
+    /// The timeouts and intervals.
     pub timing: ConsensusConfig,
     /// The number of voters that the leader tries to have.
     pub max_voters: usize,
-    /// Founders that must be there before the first command is taken.
+    /// The initial members required before the first command is accepted.
     pub founders: Founders,
-    /// The test that others must pass to be bonded with.
+    /// The predicate that peers must satisfy to be accepted as members.
     pub require: Predicate,
-    /// Validators of the tickets that others need to be bonded with.
+    /// The validators for the tickets that peers must present to be accepted as members.
     pub validators: Vec<Arc<dyn TicketValidator>>,
 }
 
 impl GroupConfig {
-    /// The defaults: a voter in memory that bonds with everybody.
+    /// Creates the default configuration: an in-memory voter that accepts every peer with the
+    /// secret.
     #[must_use]
     pub fn new(id: GroupId, secret: Digest) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! The context that all groups of a node share within a step: links, channels, timers, wants.
+//! The context that all groups of a node share within a step: connections, channels and timers.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -9,30 +9,31 @@ use bytes::Bytes;
 
 use super::{
     Action, Counter, Env, Output,
-    facts::{MissingSeeds, Report},
-    probes::Probes,
+    leader_probes::Probes,
+    optional_events::{MissingSeeds, Report},
 };
 use crate::{
     Short,
+    budget::Budget,
     by_peer::ByPeer,
-    channels::Desk,
+    channels::ChannelTable,
     core::Outbox,
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     refusals::{By, Refusals},
     rng::Rng,
-    tickets::Leases,
+    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
 
-/// The timers of groups.
+/// The timers of the groups core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// The handshake of a bond is overdue, or it is to be tried again.
+    /// A bond's handshake times out, or its retry is due.
     Bond(GroupId, PeerId),
-    /// Tickets of a member are to be looked at.
+    /// Re-validate a member's tickets.
     Tickets(GroupId, PeerId),
     /// The group's own deadline.
     Group(GroupId),
@@ -53,7 +54,7 @@ pub(super) enum Search {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     pub(super) link: LinkId,
-    /// A value that the two ends of the link know, and nobody else.
+    /// The connection's channel binding, a secret known only to its two ends.
     pub(super) binding: [u8; 32],
 }
 
@@ -61,11 +62,13 @@ pub(super) struct Link {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) timers: TimerQueue<Timer>,
-    /// A channel belongs to the bond with a peer in a group, exactly as long as the bond has the channel.
-    pub(super) channels: Desk<(GroupId, PeerId)>,
+    /// The group and peer that own each channel. A channel is listed exactly as long as their bond
+    /// uses it.
+    pub(super) channels: ChannelTable<(GroupId, PeerId)>,
     pub(super) links: BTreeMap<PeerId, Link>,
-    pub(super) leases: Leases,
+    pub(super) ticket_deadlines: TicketDeadlines,
     pub(super) rng: Rng,
+    pub(super) budget: Budget,
     pub(super) search: Search,
     /// The seeds that the node has to reach before a group bootstraps.
     pub(super) seeds: Option<MissingSeeds>,
@@ -73,7 +76,7 @@ pub(super) struct Shared {
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
     /// A buffer for encoding, kept for its capacity.
     pub(super) scratch: Vec<u8>,
-    /// The groups that each peer concerns: they want a link to it.
+    /// The groups that need a connection to each peer.
     pub(super) concerned: ByPeer<GroupId>,
     /// Reports that the host has not taken yet.
     pub(super) reports: VecDeque<Report>,
@@ -84,10 +87,11 @@ impl Shared {
     pub(super) const fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
-            channels: Desk::new(Protocol::Group, limits::BOND_TIMEOUT),
+            channels: ChannelTable::new(Protocol::Group, limits::BOND_TIMEOUT),
             links: BTreeMap::new(),
-            leases: Leases::new(),
+            ticket_deadlines: TicketDeadlines::new(),
             rng,
+            budget: Budget::NONE,
             search: Search::Unknown,
             seeds: None,
             probes: Probes::new(),
@@ -104,20 +108,20 @@ impl Shared {
         self.search == Search::Running || self.seeds.is_some()
     }
 
-    /// Notes that one end refused the other as a member. Logged once.
+    /// Records that this node or the peer refused the other as a member, and logs it once.
     pub(super) fn refused(&mut self, group: GroupId, peer: PeerId, by: By, code: CloseCode) {
         if let Some(refusal) = self.refusals.note((group, peer), by, code) {
             if code == CloseCode::GROUP_NOT_FOUND {
                 // Normal while a member restarts and opens its store.
-                tracing::debug!(%peer, group = %Short(group), "no bond with this peer: {refusal}");
+                tracing::debug!(%peer, group = %Short(group), "cannot connect to this peer as a group member: {refusal}");
             } else {
-                tracing::info!(%peer, group = %Short(group), "no bond with this peer: {refusal}");
+                tracing::info!(%peer, group = %Short(group), "cannot connect to this peer as a group member: {refusal}");
             }
         }
     }
 }
 
-/// One step: facts to look at, state that groups share, and the place for its actions.
+/// The context of one step: the read-only environment, the shared state and the outbox.
 #[derive(Debug)]
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
@@ -131,8 +135,8 @@ impl Cx<'_> {
         self.env.now.mono
     }
 
-    /// True if a peer's version knows of decisions about histories (GRP-14).
-    pub(super) fn reads_decisions(&self, peer: &PeerId) -> bool {
+    /// Returns `true` if the peer's version supports split-brain resolution (GRP-14).
+    pub(super) fn supports_split_brain_decisions(&self, peer: &PeerId) -> bool {
         self.has_ability(peer, Abilities::CONFLICTS)
     }
 
@@ -147,12 +151,13 @@ impl Cx<'_> {
             || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 
-    /// True if the peer is known to run a released version. A missing entry says nothing.
+    /// Returns `true` if the peer is known to run an older version. A peer without a record does
+    /// not count.
     pub(super) fn is_outdated(&self, peer: &PeerId) -> bool {
         self.env.catalog.get(peer).is_some() && self.is_legacy(peer)
     }
 
-    /// Tells the host something about a group.
+    /// Sends a group's output to the host.
     pub(super) fn output(&mut self, group: GroupId, output: Output) {
         self.out.push(Action::Output { group, output });
     }
@@ -172,7 +177,7 @@ impl Cx<'_> {
         channel
     }
 
-    /// A number for the next `OPEN`.
+    /// Returns the serial number for the next `OPEN` frame.
     pub(super) const fn next_serial(&mut self) -> u64 {
         self.shared.next_serial += 1;
         self.shared.next_serial
@@ -182,7 +187,7 @@ impl Cx<'_> {
         self.out.push(Action::Write { channel, head, body });
     }
 
-    /// Ends a channel of a bond, unless it has ended.
+    /// Closes a channel of a bond, unless it is already closed.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) {
         if self.shared.channels.end(channel).is_some() {
             self.out.push(Action::Close { channel, code });

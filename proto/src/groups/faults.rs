@@ -1,25 +1,25 @@
-//! Faults that keep a member from serving, though it is in the group.
+//! Faults that prevent a member from serving requests while it stays in the group.
 
 use alloc::string::String;
 
 use super::StoreFault;
 
-/// Faults of the machine and the store of a member.
+/// The current faults of a member's state machine and storage.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
-    /// GRP-26: the machine failed, and serves nobody until the group is joined again.
+    /// GRP-26: why the state machine failed. It serves no requests until the group is rejoined.
     machine: Option<String>,
-    /// The store does not work, for now or for good.
+    /// The storage fault, which may be temporary or permanent.
     store: Option<StoreFault>,
 }
 
 impl Faults {
-    /// No fault.
+    /// Creates the fault-free state.
     pub(super) const fn new() -> Self {
         Self { machine: None, store: None }
     }
 
-    /// Notes that the machine serves nobody any more. The first reason stays.
+    /// Marks the state machine as failed. Only the first reason is kept.
     pub(super) fn fence(&mut self, what: impl Into<String>) {
         self.machine.get_or_insert_with(|| what.into());
     }
@@ -36,22 +36,23 @@ impl Faults {
         self.store.as_ref()
     }
 
-    /// Notes that the store does not work.
+    /// Records a storage fault.
     pub(super) fn on_store(&mut self, fault: StoreFault) {
         self.store = Some(fault);
     }
 
-    /// Notes that the store is open again.
+    /// Clears the storage fault after the storage was reopened.
     pub(super) fn on_loaded(&mut self) {
         self.store = None;
     }
 
-    /// Notes that the store writes again. True if it had failed; damage stays.
-    pub(super) fn on_store_well(&mut self) -> bool {
+    /// Clears a temporary storage fault after a successful write. Returns true if there was one.
+    /// Corruption is not cleared.
+    pub(super) fn on_store_recovered(&mut self) -> bool {
         self.store.take_if(|fault| matches!(fault, StoreFault::Failed(_))).is_some()
     }
 
-    /// True if others should lead.
+    /// Returns true if this member has a fault and should not be the leader.
     pub(super) const fn should_not_lead(&self) -> bool {
         self.machine.is_some() || self.store.is_some()
     }

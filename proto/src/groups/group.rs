@@ -1,25 +1,26 @@
-//! One group on this node: the table between its parts. Only here they are all named.
+//! One group on this node. This module routes events between the parts of the group.
 //!
 //! | from | to | what |
 //! |---|---|---|
-//! | host | commands, snapshots, history | calls, the machine's answers, what was stored |
-//! | bonds | all | who is bonded; frames by what they are about |
-//! | history (Raft) | bonds, host | messages, writes |
-//! | history (Raft) | commands, snapshots | who leads, what is committed, what was cut or is missing |
-//! | commands | host, snapshots, history | committed entries: for the machine, marks, decisions |
-//! | commands, snapshots | history (Raft) | entries to append |
+//! | driver | commands, snapshots, cluster | requests, state machine results, completed writes |
+//! | bonds | all | connected members; frames, by type |
+//! | cluster (Raft) | bonds, driver | messages, storage writes |
+//! | cluster (Raft) | commands, snapshots | leader changes, commits, truncated or missing entries |
+//! | commands | driver, snapshots, cluster | committed commands, snapshot markers, decisions |
+//! | commands, snapshots | cluster (Raft) | entries to append |
 //!
-//! A part changes nothing but itself, speaks with members through [`Bonds`], and answers with values:
-//! above all with [`Changes`], at which the others look before the step ends ([`Group::settle`]).
+//! Each part mutates only itself, reaches other members through [`Bonds`], and returns values. The
+//! [`Changes`] that it returns are processed at the end of the step ([`Group::settle`]).
 
-mod asking;
 mod failover;
-mod guests;
+mod in_memory_writers;
 mod members;
-mod moving;
+mod pacing;
+mod proposals;
 mod rollback;
 mod schemas;
-mod upgraded;
+mod transitions;
+mod version_check;
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
@@ -30,16 +31,16 @@ use super::{
         BondEvent, Bonds,
         frames::{Class, Frame, Told},
     },
-    changes::Changes,
+    cluster::{BootCheck, ClusterState, Leaving, Operator, new_seat},
     commands::{Commands, control::Control},
     commit_point::CommitReports,
     context::Cx,
+    dirty_flags::Changes,
     faults::Faults,
-    history::{History, Leaving, Operator, Start, new_seat},
     removals::Removals,
     snapshots::Snapshots,
     status::{Published, View},
-    step::Step,
+    step_context::Step,
 };
 use crate::{
     core::{Core as _, Outbox},
@@ -50,18 +51,18 @@ use crate::{
     trace::Spans,
 };
 
-/// The ticket of the write that asks whether a store works again. Raft's tickets begin with 1.
-const PROBE: Ticket = Ticket(0);
+/// The id of the empty write that tests whether storage has recovered. Raft's write ids start at 1.
+const STORAGE_PROBE: Ticket = Ticket(0);
 
-/// The place at which Raft appended a proposal, or why it took none.
-type Taken = Result<LogIndex, raft::Refused>;
+/// The log index at which Raft appended a proposal, or the reason why it refused.
+type AppendResult = Result<LogIndex, raft::Refused>;
 
-/// A group on this node. See the module's documentation.
+/// A group on this node. See the module documentation.
 #[derive(Debug)]
 pub(super) struct Group {
     config: GroupConfig,
     pub(super) bonds: Bonds,
-    pub(super) history: History,
+    pub(super) cluster: ClusterState,
     commands: Commands,
     snapshots: Snapshots,
     operator: Operator,
@@ -72,22 +73,22 @@ pub(super) struct Group {
     probed: Option<PeerId>,
     /// In-memory writers that have to respond before they are promoted.
     pinged: BTreeSet<PeerId>,
-    /// True if released versions cannot read the log.
+    /// True if older versions cannot read the log.
     upgraded_only: bool,
     faults: Faults,
-    /// GRP-82: the member's schema is incompatible with the group's, so it takes no part.
+    /// GRP-82: true if this member stopped participating because its schema is incompatible.
     withdrawn: bool,
     leaving: Leaving,
     published: Published,
-    /// Changes that are to be looked at before the step ends.
+    /// The dirty flags to process before the step ends.
     changes: Changes,
-    /// Buffers of a step, empty between steps.
+    /// A reusable buffer for Raft's actions, empty between steps.
     actions: Outbox<raft::Action>,
     runs: Vec<Run>,
 }
 
 impl Group {
-    /// Joins the group. A member with a store waits until that is loaded.
+    /// Joins the group. A durable member stays idle until its storage is loaded.
     pub(super) fn join(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
         let mut rng = Rng::new(cx.shared.rng.bytes());
         let idle = config.durable || config.timing.check().is_err();
@@ -95,7 +96,7 @@ impl Group {
         let commands = Commands::new(cx.me, rng.next_u64(), &config.timing);
         let mut group = Self {
             bonds: Bonds::new(&config),
-            history: History::new(cx.me, seat, rng.next_u64(), rng),
+            cluster: ClusterState::new(cx.me, seat, rng.next_u64(), rng),
             commands,
             snapshots: Snapshots::new(&config),
             operator: Operator::default(),
@@ -109,39 +110,39 @@ impl Group {
             withdrawn: false,
             leaving: Leaving::No,
             published: Published::new(),
-            changes: Changes::BONDS | Changes::PART,
+            changes: Changes::BONDS | Changes::CLUSTER,
             actions: Outbox::new(),
             runs: Vec::new(),
             config,
         };
-        group.judge_calls();
+        group.update_rejection();
         group
     }
 
-    /// GRP-01: members of earlier versions know the group under this id.
+    /// GRP-01: adds a legacy id under which older versions know the group.
     pub(super) fn also_known_as(&mut self, former: GroupId) {
         self.bonds.also_known_as(former, &self.config);
     }
 
-    /// TRC-04: takes the spans of this node's next commands.
+    /// TRC-04: stores the tracing spans of the next local commands.
     pub(super) fn trace(&mut self, spans: Spans) {
         self.commands.spans.on_own(spans);
     }
 
-    /// True once [`Output::Closed`] was sent: nothing more happens.
+    /// Returns true once [`Output::Closed`] has been emitted.
     pub(super) fn is_closed(&self) -> bool {
         self.leaving == Leaving::Over
     }
 
-    /// The seat of this member, once it is known.
+    /// Returns the replica id of this member, once it is known.
     #[cfg(test)]
     pub(super) const fn seat(&self) -> Option<Seat> {
-        self.history.seat()
+        self.cluster.seat()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let parts = [
-            self.history.deadline(&self.config),
+            self.cluster.deadline(&self.config),
             self.removals.deadline(),
             self.commit_reports.deadline(),
             self.commands.deadline(),
@@ -157,10 +158,10 @@ impl Group {
 
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
-        if self.history.raft().and_then(raft::Raft::deadline).is_some_and(|at| at <= now) {
+        if self.cluster.raft().and_then(raft::Raft::deadline).is_some_and(|at| at <= now) {
             self.raft(raft::Event::Timeout, cx);
         }
-        self.changes |= self.history.on_timeout(&self.config, now);
+        self.changes |= self.cluster.on_timeout(&self.config, now);
         let (commands, snapshots, mut step) = self.parts(cx);
         snapshots.on_timeout(&mut step);
         commands.on_timeout(now);
@@ -178,7 +179,7 @@ impl Group {
             Input::Yield { request, to } => self.yield_to(request, to, cx),
             Input::Loaded(loaded) => self.on_loaded(*loaded, cx),
             Input::StoreFailed(fault) => self.on_store_failed(fault, cx),
-            Input::Persisted(PROBE) => self.on_store_well(),
+            Input::Persisted(STORAGE_PROBE) => self.on_store_recovered(),
             Input::Persisted(ticket) => {
                 self.raft(raft::Event::Persisted(ticket), cx);
             }
@@ -188,15 +189,15 @@ impl Group {
             Input::Read(id) => self.commands.read(id, self.serves(), now),
             Input::Applied(through) => self.commands.on_applied(through),
             Input::MachineFailed { at, what } => {
-                self.end_calls(Rejection::Closed, cx);
-                self.fence(alloc::format!("entry {at:?}: {what}"), cx);
+                self.fail_pending(Rejection::Closed, cx);
+                self.fence(alloc::format!("failed to apply log entry {at:?}: {what}"), cx);
             }
             input => self.on_snapshot_input(input, cx),
         }
     }
 
     fn on_snapshot_input(&mut self, input: Input, cx: &mut Cx<'_>) {
-        let tenure = self.history.tenure();
+        let tenure = self.cluster.tenure();
         let (_, snapshots, mut step) = self.parts(cx);
         match input {
             Input::StateDigest { at, digest } => {
@@ -223,15 +224,15 @@ impl Group {
         }
     }
 
-    /// Notes that the host found files of an earlier store.
+    /// Records that the driver found quarantined storage files.
     pub(super) fn on_set_aside(&mut self, store: SetAside) {
-        self.history.on_set_aside(store);
-        self.changes |= Changes::SEEN;
+        self.cluster.on_set_aside(store);
+        self.changes |= Changes::CLUSTER_AND_STATUS;
     }
 
     /// Notes progress of the node's search for peers and seeds (GRP-56).
     pub(super) fn on_search(&mut self) {
-        self.changes |= Changes::SEEN;
+        self.changes |= Changes::CLUSTER_AND_STATUS;
     }
 
     // --- from members ----------------------------------------------------------------------
@@ -243,13 +244,13 @@ impl Group {
         match event {
             BondEvent::Up(peer) => {
                 self.declare_writes(&peer, cx);
-                self.ping_guests(peer, cx);
+                self.ping_in_memory_writers(peer, cx);
                 self.warn_if_outdated(&peer, cx);
-                self.on_said(peer, cx);
+                self.on_announcement(peer, cx);
             }
-            BondEvent::Changed(peer) => self.on_said(peer, cx),
+            BondEvent::Changed(peer) => self.on_announcement(peer, cx),
             BondEvent::Down(peer) => {
-                self.history.forget(&peer);
+                self.cluster.forget(&peer);
                 self.changes |= Changes::BONDS;
             }
             BondEvent::Frame { peer, frame } => self.on_frame(peer, frame, cx),
@@ -258,18 +259,18 @@ impl Group {
         }
     }
 
-    /// Takes in what a member announced.
-    fn on_said(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    /// Handles a new announcement from a member.
+    fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.changes |= Changes::BONDS;
-        self.history.forget(&peer);
-        let Some(said) = self.bonds.get(&peer) else { return };
-        let (seat, boot) = (Seat { peer, id: said.seat }, said.life.boot);
-        match self.history.on_said(peer, said) {
-            Start::Later if self.config.durable && boot > 0 => {
+        self.cluster.forget(&peer);
+        let Some(announced) = self.bonds.get(&peer) else { return };
+        let (seat, boot) = (Seat { peer, id: announced.seat }, announced.life.boot);
+        match self.cluster.on_announcement(peer, announced) {
+            BootCheck::Later if self.config.durable && boot > 0 => {
                 self.output(Output::RememberBoot { seat, boot }, cx);
             }
-            Start::Known | Start::Later => {}
-            Start::RolledBack => self.on_older_start(peer, cx),
+            BootCheck::Known | BootCheck::Later => {}
+            BootCheck::RolledBack => self.on_older_boot(peer, cx),
         }
     }
 
@@ -278,7 +279,7 @@ impl Group {
             Frame::Raft { lineage, seat, message } => {
                 self.on_message(Seat { peer, id: seat }, lineage, message, cx);
             }
-            Frame::Told(Told::RolledBack) => self.on_told_rolled_back(peer, cx),
+            Frame::Told(Told::RolledBack) => self.on_rollback_warning(peer, cx),
             Frame::Signal(signal) => self.on_signal(peer, signal, cx),
             Frame::Spans { lineage, session, spans, .. } => {
                 let writes = self.bonds.may_write(&peer);
@@ -287,14 +288,14 @@ impl Group {
                     commands.spans.on_sent(session, spans);
                 }
             }
-            Frame::Word(word) => {
-                self.history.on_word(peer, word);
-                self.changes |= Changes::PART;
+            Frame::Negotiation(word) => {
+                self.cluster.on_negotiation(peer, word);
+                self.changes |= Changes::CLUSTER;
             }
             frame if frame.class() == Class::Commands => {
                 let (commands, _, mut step) = self.parts(cx);
-                if let Some(wish) = commands.on_frame(peer, frame, &mut step) {
-                    self.grant(wish, cx);
+                if let Some(proposal) = commands.on_frame(peer, frame, &mut step) {
+                    self.on_proposal(proposal, cx);
                 }
             }
             frame => {
@@ -306,43 +307,48 @@ impl Group {
     }
 
     fn on_message(&mut self, from: Seat, lineage: Lineage, message: Message, cx: &mut Cx<'_>) {
-        // The sender's announcement is taken in before its message, because it may have changed
-        // with the frame before.
-        self.look_around(cx);
-        if let Some(part) = self.history.part_mut().filter(|part| part.lineage() == lineage) {
-            part.hear(from, &message);
+        // Process pending announcements first, because the previous frame may have changed the
+        // sender's.
+        self.sync_members(cx);
+        if let Some(replica) =
+            self.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
+        {
+            replica.hear(from, &message);
             self.raft(raft::Event::Message { from, message }, cx);
         }
     }
 
-    /// GRP-08: tells Raft now and then that a large entry arrives.
+    /// GRP-08: periodically tells Raft that a large entry is still arriving.
     fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let pause = self.config.timing.heartbeat_interval / 2;
-        let Some(part) = self.history.part_mut() else { return };
-        let said = self.bonds.get(&peer).filter(|said| said.lineage == Some(part.lineage()));
-        let Some(seat) = said.map(|said| Seat { peer, id: said.seat }) else { return };
-        if part.on_receiving(seat, cx.now(), pause) {
+        let Some(replica) = self.cluster.replica_mut() else { return };
+        let announced =
+            self.bonds.get(&peer).filter(|announced| announced.lineage == Some(replica.lineage()));
+        let Some(seat) = announced.map(|announced| Seat { peer, id: announced.seat }) else {
+            return;
+        };
+        if replica.on_receiving(seat, cx.now(), pause) {
             self.raft(raft::Event::Receiving(seat), cx);
         }
     }
 
     // --- from Raft -------------------------------------------------------------------------
 
-    /// Feeds Raft, and carries out what it asks for.
-    fn raft(&mut self, event: raft::Event, cx: &mut Cx<'_>) -> Option<Taken> {
-        self.history.part_mut()?.handle(cx.now(), event, &mut self.actions);
+    /// Passes an event to Raft and executes the resulting actions.
+    fn raft(&mut self, event: raft::Event, cx: &mut Cx<'_>) -> Option<AppendResult> {
+        self.cluster.replica_mut()?.handle(cx.now(), event, &mut self.actions);
         self.execute_all(cx)
     }
 
-    /// Gives Raft a directive, and carries out what it asks for.
-    fn direct(&mut self, directive: raft::Directive, cx: &mut Cx<'_>) {
-        if let Some(part) = self.history.part_mut() {
-            part.direct(cx.now(), directive, &mut self.actions);
+    /// Passes an internal event to Raft and executes the resulting actions.
+    fn handle_internal(&mut self, event: raft::InternalEvent, cx: &mut Cx<'_>) {
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.handle_internal(cx.now(), event, &mut self.actions);
             self.execute_all(cx);
         }
     }
 
-    fn execute_all(&mut self, cx: &mut Cx<'_>) -> Option<Taken> {
+    fn execute_all(&mut self, cx: &mut Cx<'_>) -> Option<AppendResult> {
         let mut actions = core::mem::take(&mut self.actions);
         let mut taken = None;
         for action in actions.drain() {
@@ -357,10 +363,10 @@ impl Group {
     }
 
     fn execute(&mut self, action: raft::Action, cx: &mut Cx<'_>) {
-        let Some(part) = self.history.part_mut() else { return };
+        let Some(replica) = self.cluster.replica_mut() else { return };
         match action {
             raft::Action::Send { to, message } => {
-                let frame = Frame::Raft { lineage: part.lineage(), seat: to.id, message };
+                let frame = Frame::Raft { lineage: replica.lineage(), seat: to.id, message };
                 if !self.commands.spans.is_empty()
                     && let Frame::Raft { message: Message::Append(append), .. } = &frame
                 {
@@ -378,7 +384,7 @@ impl Group {
             raft::Action::Persist { ticket, write } => {
                 self.output(Output::Persist { ticket, write }, cx);
             }
-            raft::Action::Apply(run) => part.commit(&run),
+            raft::Action::Apply(run) => replica.commit(&run),
             raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
             raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
             raft::Action::ReadReady { id, index } => self.commands.on_read_ready(id, index),
@@ -391,13 +397,13 @@ impl Group {
         }
     }
 
-    /// Takes in another role, term or leader.
+    /// Handles a change of role, term or leader.
     fn on_role(&mut self, role: Role, leader: Option<Seat>, cx: &mut Cx<'_>) {
-        self.changes |= Changes::SEEN;
-        if let Some(part) = self.history.part_mut() {
-            part.on_role(role, leader);
+        self.changes |= Changes::CLUSTER_AND_STATUS;
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.on_role(role, leader);
         }
-        self.history.reset_rivals();
+        self.cluster.reset_conflicts();
         if leader.is_some_and(|leader| leader.peer != cx.me)
             && let Some(done) = self.operator.transferred()
         {
@@ -409,7 +415,7 @@ impl Group {
         }
         snapshots.on_leader(role, leader, &mut step);
         let unfit = role == Role::Leader && self.faults.should_not_lead();
-        self.changes |= Changes::LEADS_UNFIT.when(unfit);
+        self.changes |= Changes::STEP_DOWN.when(unfit);
         let id = self.config.id;
         cx.out.push(Action::Count(match role {
             Role::Candidate => Counter::Election(id),
@@ -419,18 +425,18 @@ impl Group {
 
     // --- from the log ----------------------------------------------------------------------
 
-    /// GRP-20: hands committed entries to the machine, as far as it keeps up.
-    fn hand_over(&mut self, cx: &mut Cx<'_>) {
+    /// GRP-20: dispatches committed entries to the state machine while its queue has room.
+    fn dispatch_committed(&mut self, cx: &mut Cx<'_>) {
         let mut runs = core::mem::take(&mut self.runs);
-        while let Some(raft) = self.history.raft() {
+        while let Some(raft) = self.cluster.raft() {
             if self.snapshots.is_installing() || !self.commands.next_runs(raft, &mut runs) {
                 break;
             }
-            let tenure = self.history.tenure();
+            let tenure = self.cluster.tenure();
             for run in runs.drain(..) {
-                // An entry may end the lineage that it stands in.
-                if self.history.tenure() == tenure {
-                    self.hand(run, cx);
+                // Applying an entry may make this member leave the lineage.
+                if self.cluster.tenure() == tenure {
+                    self.dispatch(run, cx);
                 }
             }
         }
@@ -438,16 +444,16 @@ impl Group {
         self.runs = runs;
     }
 
-    fn hand(&mut self, run: Run, cx: &mut Cx<'_>) {
+    fn dispatch(&mut self, run: Run, cx: &mut Cx<'_>) {
         let (commands, _, mut step) = self.parts(cx);
-        // The gap of a restore reaches the machine as one void command.
+        // The index gap left by a restore reaches the state machine as one skipped command.
         if run.commands() > 0 {
-            return commands.hand(run, &mut step);
+            return commands.dispatch(run, &mut step);
         }
         let control = commands.pass(&run);
         if run.kind == Kind::Membership {
-            if let Some(part) = self.history.part_mut() {
-                part.on_voters(&run);
+            if let Some(replica) = self.cluster.replica_mut() {
+                replica.on_voters(&run);
             }
             self.changes |= Changes::ALL;
         }
@@ -457,19 +463,19 @@ impl Group {
     }
 
     fn on_control(&mut self, run: &Run, control: Control, cx: &mut Cx<'_>) {
-        let (index, tenure) = (self.commands.index(), self.history.tenure());
+        let (index, tenure) = (self.commands.index(), self.cluster.tenure());
         match control {
             Control::Fork { from } => {
-                if let Some(part) = self.history.part_mut() {
-                    part.on_forked(from, index);
+                if let Some(replica) = self.cluster.replica_mut() {
+                    replica.on_forked(from, index);
                     self.changes |= Changes::STATUS;
                 }
             }
             Control::Yield { to } => self.on_yield(to, cx),
             Control::Decided(decision) => self.on_decided(decision, cx),
             Control::Mark => {
-                let Some(part) = self.history.part() else { return };
-                let snapshot = part.snapshot(run, index);
+                let Some(replica) = self.cluster.replica() else { return };
+                let snapshot = replica.snapshot(run, index);
                 let sessions = self.commands.encoded_sessions(run.first);
                 let (_, snapshots, mut step) = self.parts(cx);
                 snapshots.freeze(snapshot, &sessions, &mut step);
@@ -485,44 +491,45 @@ impl Group {
 
     // --- the end of a step -----------------------------------------------------------------
 
-    /// Ends a step: decides, hands over what is committed, tells others what changed.
+    /// Finishes a step: makes pending decisions, dispatches committed entries and announces
+    /// changes.
     pub(super) fn settle(&mut self, cx: &mut Cx<'_>) {
-        // GRP-24: a group that was left does nothing more. Its store may be another's already.
+        // GRP-24: a closed group must do nothing, as its storage may already have a new owner.
         if self.is_closed() {
             return;
         }
-        // Each round does something that cannot be done twice in a row; the bound is for bugs.
+        // Each round makes progress, so the loop terminates. The bound only guards against bugs.
         for _ in 0..16 {
-            self.judge_schemas(cx);
+            self.check_schemas(cx);
             while let Some(event) = self.bonds.next_event() {
                 self.on_bond(event, cx);
             }
-            self.look_around(cx);
+            self.sync_members(cx);
             self.request_removals(cx);
-            self.append_marks(cx);
-            self.hand_over(cx);
-            while self.ask(cx) {
-                self.hand_over(cx);
+            self.append_markers(cx);
+            self.dispatch_committed(cx);
+            while self.submit(cx) {
+                self.dispatch_committed(cx);
             }
             let (commands, snapshots, mut step) = self.parts(cx);
-            snapshots.passed(commands.handed(), &mut step);
-            if self.changes.take(Changes::LEADS_UNFIT) {
+            snapshots.passed(commands.dispatched(), &mut step);
+            if self.changes.take(Changes::STEP_DOWN) {
                 self.raft(raft::Event::Transfer(None), cx);
             }
-            if self.changes.take(Changes::PART) {
+            if self.changes.take(Changes::CLUSTER) {
                 self.decide(cx);
                 self.watch_voters(cx);
             }
-            if !self.changes.has(Changes::BONDS | Changes::PART) {
+            if !self.changes.has(Changes::BONDS | Changes::CLUSTER) {
                 break;
             }
         }
         let (commands, _, mut step) = self.parts(cx);
         commands.settle(&mut step);
         self.announce(cx);
-        self.go_on_leaving(cx);
+        self.advance_leave(cx);
         if !self.is_closed() {
-            self.removals.settle(self.config.id, &self.history, &self.bonds, cx);
+            self.removals.settle(self.config.id, &self.cluster, &self.bonds, cx);
             self.report_commit(cx);
             self.publish(cx);
         }
@@ -534,29 +541,29 @@ impl Group {
         let view = View {
             seeds: seeds.as_ref(),
             was_online: self.published.is_online(),
-            unconfirmed: self.history.leads() && self.history.delays_first_command(&self.bonds, cx),
+            unconfirmed: self.cluster.leads() && self.cluster.delays_first_command(&self.bonds, cx),
             config: &self.config,
             bonds: &self.bonds,
-            history: &self.history,
+            cluster: &self.cluster,
             faults: &self.faults,
             leaving: self.leaving.has_begun(),
             fetching: self.snapshots.is_fetching(),
             refused: self.snapshots.refused(),
-            stopped: self.commands.stance().stopped,
+            stopped: self.commands.split_brain().stopped,
         };
         self.published.publish(&view, changed, cx);
     }
 
-    // --- for all of it ---------------------------------------------------------------------
+    // --- helpers ---------------------------------------------------------------------------
 
-    /// The parts that speak with members themselves, and the step with which they do so.
+    /// Splits the borrow of `self` into commands, snapshots and the context that both need.
     fn parts<'a, 'c>(
         &'a mut self,
         cx: &'a mut Cx<'c>,
     ) -> (&'a mut Commands, &'a mut Snapshots, Step<'a, 'c>) {
         let step = Step {
             group: self.config.id,
-            raft: self.history.raft(),
+            raft: self.cluster.raft(),
             fenced: self.faults.is_fenced(),
             bonds: &mut self.bonds,
             cx,
@@ -564,10 +571,10 @@ impl Group {
         (&mut self.commands, &mut self.snapshots, step)
     }
 
-    /// True if commands and reads of this node can be of use.
+    /// Returns true if this member can serve commands and reads.
     fn serves(&self) -> bool {
         !self.faults.is_fenced()
-            && !self.history.is_given_up()
+            && !self.cluster.is_storage_unusable()
             && self.config.timing.check().is_ok()
     }
 
@@ -579,7 +586,7 @@ impl Group {
         self.output(Output::Notice(notice), cx);
     }
 
-    /// GRP-26: a machine that failed serves nobody; the others must not wait for this member to lead.
+    /// GRP-26: marks the state machine as failed and transfers leadership away from this member.
     fn fence(&mut self, what: impl Into<String>, cx: &mut Cx<'_>) {
         self.faults.fence(what);
         self.changes |= Changes::STATUS;

@@ -1,4 +1,4 @@
-//! The status of a group, as handles see it: its members, its health.
+//! The status of a group as reported to applications: its members and its health.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::fmt::Write as _;
@@ -9,14 +9,14 @@ use crate::{
     raft::{Lag, Lineage, Role, Seat, Term},
 };
 
-/// A member, as the status shows it.
+/// One member in a group's [`Status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The member's seat.
+    /// The member's replica id.
     pub seat: Seat,
     /// True if the member can be reached, or is this node.
     pub linked: bool,
-    /// The member's progress; known to the leader only.
+    /// The member's replication progress. Only the leader knows it.
     pub lag: Option<Lag>,
 }
 
@@ -27,25 +27,25 @@ pub struct Status {
     pub role: Role,
     /// True if this member may vote and lead.
     pub can_vote: bool,
-    /// The term.
+    /// The current Raft term.
     pub term: Term,
     /// The leader, if one is known.
     pub leader: Option<PeerId>,
-    /// This member's seat.
+    /// This member's replica id.
     pub seat: Option<Seat>,
-    /// The lineage that this member takes part in.
+    /// The lineage (cluster id) that this member belongs to.
     pub lineage: Option<Lineage>,
-    /// The lineage that this one was made from, by [`Input::Recover`](super::Input::Recover) or
-    /// from a copy in memory, and the last command that came from it. A member that joined or
-    /// started behind the entry that says so does not know.
+    /// The parent lineage and the index of its last inherited command, if this lineage was forked
+    /// by [`Input::Recover`](super::Input::Recover) or from an in-memory replica. `None` on a
+    /// member that joined or restarted from a snapshot after the fork.
     pub forked_from: Option<(Lineage, Index)>,
-    /// The voters in force.
+    /// The current voters.
     pub voters: Vec<Member>,
-    /// Members that copy the log; known to the leader only.
+    /// The non-voting members that replicate the log. Only the leader knows them.
     pub learners: Vec<Member>,
-    /// The members that this one is bonded with.
+    /// The members that this one is connected to and has authenticated.
     pub bonds: BTreeSet<PeerId>,
-    /// The end of the log.
+    /// The term and index of the last command in the log.
     pub log: Cursor,
     /// The last command known to be committed.
     pub committed: Index,
@@ -55,112 +55,123 @@ pub struct Status {
     pub online: bool,
     /// The reason, if this member is not online.
     pub blocked: Option<Blocked>,
-    /// How many voters may crash without a stop.
+    /// How many more voters can fail before the quorum is lost.
     pub tolerates: usize,
 }
 
-/// Why a group is not online at a member, and what helps.
+/// The reason why a group is unavailable on this member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Blocked {
-    /// The store is being opened.
-    #[error("the store is being opened")]
+    /// The member's storage is being opened.
+    #[error("storage is being opened")]
     Loading,
-    /// Another process has the directory that this member's log is in: this one takes part when it is free.
+    /// Another process holds the lock on this member's data directory. The member starts once it is
+    /// released.
     #[error("{0}")]
     InUse(String),
-    /// The group was closed when it was opened, because this node has no room for it.
+    /// The group was closed immediately because this node has reached its limit of groups.
     #[error(
-        "this node has no room for another group: it is in {} already, or its discovery entry is full; close \
-         some groups or streams, or combine collections in a Store",
+        "this node has no room for another group: it has reached the limit of {} groups, or its \
+         peer record is full; close some groups or streams, or combine collections in a Store",
         crate::limits::GROUPS
     )]
     TooManyGroups,
-    /// No other member was met: a group is founded when the bootstrap delay is over.
-    #[error("nobody else was met yet")]
+    /// No other member has been discovered. This member bootstraps the group after the bootstrap
+    /// delay.
+    #[error("no other member has been discovered yet")]
     Alone,
-    /// No leader is known; an election is under way or due.
+    /// No leader is known. An election is in progress or about to start.
     #[error("no leader is known")]
     NoLeader,
-    /// Too few voters are linked; or, before the first command, too few of the members that were met.
+    /// Too few voters are reachable. Before the first command, all known members count as voters.
     #[error(
         "no quorum: {linked} of the required {needed} voters reachable; restart the others or, if they are \
          permanently lost, call `recover` on the member with the most up-to-date log"
     )]
     NoQuorum {
-        /// The members that are linked, this one included.
+        /// The number of reachable members, including this one.
         linked: usize,
-        /// The members that have to be linked.
+        /// The number of members required for a quorum.
         needed: usize,
     },
     /// The log or a snapshot is being fetched.
-    #[error("catching up")]
+    #[error("catching up with the leader")]
     CatchingUp,
-    /// The others have the beginning of the history as a snapshot only, which this member does not take. It
-    /// is tried again now and then.
+    /// The other members have compacted their logs, and this member cannot restore their snapshot.
+    /// It retries periodically.
     #[error(
-        "this member cannot catch up: the others keep the beginning of the history as a snapshot only, and \
-         {0}; start it with a program that can restore the snapshot (`SnapshotSync`), or mend what is wrong"
+        "this member cannot catch up: the other members have compacted their logs into a \
+         snapshot, and {0}; fix that, or use a state machine that can restore snapshots \
+         (`SnapshotSync`)"
     )]
     Snapshot(String),
-    /// Founders are missing; commands are refused.
-    #[error("not all founders are there")]
+    /// The required initial members have not all joined, so commands are refused.
+    #[doc(alias = "initial members")]
+    #[error("waiting for all initial members (founders) to join")]
     Founders,
-    /// Another lineage is established too: an operator must name the one that stays.
+    /// Split brain: another established lineage exists. An operator must choose which one to
+    /// discard.
+    #[doc(alias = "split brain")]
     #[error(
-        "another history {0} of this group exists: call yield_to on the leader of the one to give up"
+        "split brain: this group has a second cluster, with lineage {0}; call `yield_to` on the \
+         leader of the cluster to discard"
     )]
     Conflict(Lineage),
-    /// Another lineage is established too, and neither stops, because this member does not know how.
+    /// Split brain: both lineages keep accepting writes, because a member runs a version that
+    /// cannot resolve the conflict.
     #[error(
-        "another history {lineage} of this group exists, and both go on while {by} runs a version that \
-         cannot end that: update it, or call yield_to on the leader of the one to give up"
+        "split brain: this group has a second cluster, with lineage {lineage}, and both accept \
+         writes because member {by} runs an older version; upgrade it, or call `yield_to` on the \
+         leader of the cluster to discard"
     )]
     Undecided {
         /// The other lineage.
         lineage: Lineage,
-        /// The member that has to be updated.
+        /// The member that has to be upgraded.
         by: PeerId,
     },
-    /// Another lineage goes on, and this one takes no commands; both keep what they have.
+    /// Split brain: the given lineage won, and this one is read-only. Both keep their data.
     #[error(
-        "another history {0} of this group goes on, and this one takes no commands: call yield_to on its \
-         leader to give it up, or recover to have it go on instead"
+        "split brain: this replica is read-only because the cluster with lineage {0} won; on this \
+         side's leader, call `yield_to` to discard this side's writes, or `recover` to make this \
+         side win"
     )]
     Stopped(Lineage),
-    /// Too many voters lost their stores for anybody to be elected: an operator must call `recover`.
+    /// Too many voters lost their storage to elect a leader. An operator must call `recover`.
     #[error(
-        "a majority of the voters lost their stores: call recover on the most advanced survivor"
+        "a majority of the voters lost their storage; call `recover` on the member with the most \
+         up-to-date log"
     )]
     NeedsRecovery {
-        /// Voters that are there under none of their listed seats: the ones to call gone.
+        /// The voters to pass to `recover` as lost: none of their listed replica ids is connected.
         lost: Vec<PeerId>,
     },
-    /// This member had, copies or met a history of its group that nobody leads now, and begins no other:
-    /// a member that has it must start, or an operator calls `recover` here.
+    /// The group is known to exist, but no voter is reachable, so this member does not bootstrap a
+    /// new cluster. Start a voter, or call `recover` on this member.
     #[error("{}", describe(aside.as_ref(), *has, linked))]
     HistoryAway {
-        /// This member's store, if it could not be used.
+        /// This member's quarantined storage, if any.
         aside: Option<SetAside>,
-        /// Commands in the copy that is here.
+        /// The index of the last command in the local log.
         has: Index,
-        /// Members that are linked, none of which holds the history.
+        /// The connected members, none of which is a voter.
         linked: Vec<PeerId>,
     },
-    /// The machine failed, or its state is not that of the others, or its history was lost and it cannot
-    /// begin anew: join again.
-    #[error("the state machine serves no reads any more: {0}")]
+    /// The state machine failed, diverged from the other replicas, or cannot be reset after its log
+    /// was discarded. Rejoin the group.
+    #[error("the state machine has stopped serving requests: {0}")]
     Fenced(String),
-    /// The store cannot be used at present. It is tried again until it can; if this stays so, mend what is
-    /// wrong. One that could not be opened so far rejects commands with
-    /// [`Rejection::StoreFailed`](super::Rejection::StoreFailed), and linearizable reads fail.
-    #[error("{0}; this member goes on when that is mended")]
+    /// Storage is currently unusable and is retried until it works. If it has never been opened,
+    /// commands fail with [`Rejection::StoreFailed`](super::Rejection::StoreFailed), and
+    /// linearizable reads fail too.
+    #[error("{0}; this member resumes once that is fixed")]
     StoreFailed(StoreFault),
-    /// The group is being left.
-    #[error("the group is being left")]
+    /// This member is leaving the group.
+    #[error("this member is leaving the group")]
     Leaving,
-    /// This member was joined with a timing that cannot work, and takes no part: join again with another.
-    #[error("this member takes no part, because its timing cannot work: {0}")]
+    /// This member's timing configuration is invalid, so it stays offline. Rejoin with a valid one.
+    #[error("this member is offline because its timing is invalid: {0}")]
     Timing(InvalidTiming),
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
@@ -182,15 +193,15 @@ fn list(peers: &[PeerId]) -> String {
     peers.iter().map(|peer| format!("{peer}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Says in words what is missing, and what helps.
+/// Formats the message of [`Blocked::HistoryAway`].
 fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     let mut text = match aside {
         Some(SetAside { files, reached }) => {
-            let reached = reached.map_or("an unknown place".into(), |reached| format!("{reached}"));
-            let place = if files.is_empty() { "beside it" } else { files };
+            let reached = reached.map_or("unknown".into(), |reached| format!("{reached}"));
+            let place = if files.is_empty() { "next to the new storage" } else { files };
             format!(
-                "this member's store could not be used; it had commands up to {reached}, and what is left of \
-                 its files is kept: {place}"
+                "this member's storage was unusable (last known index: {reached}), and its files \
+                 were kept: {place}"
             )
         }
         None => {
@@ -206,6 +217,6 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         let _ = write!(text, "; connected non-voters: {}", names.join(", "));
     }
-    text.push_str(". Start a voter, or call recover to continue with the data on this member");
+    text.push_str(". Start a voter, or call `recover` to continue with the data on this member");
     text
 }

@@ -1,4 +1,4 @@
-//! Places in a group's history, as users count them: by commands.
+//! Command indexes: positions in a group's log that count only user commands.
 
 use core::{cmp::Ordering, fmt};
 
@@ -6,37 +6,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::Term;
 
-/// The place of a command among all commands of a group. The first is 1; 0 is before the first.
-/// No-ops, changes of membership and sessions are not counted.
+/// The position of a command among all commands of a group, starting at 1. No-op, membership and
+/// session entries are not counted.
+#[doc(alias = "log index")]
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index(pub u64);
 
-/// Commands that follow each other, both ends included.
+/// An inclusive range of command indexes.
 pub type IndexRange = core::ops::RangeInclusive<Index>;
 
 impl Index {
-    /// The place before the first command.
+    /// The index before the first command.
     pub const ZERO: Self = Self(0);
 
-    /// True before the first command.
+    /// Returns true for the index before the first command.
     #[must_use]
     pub const fn is_zero(&self) -> bool {
         self.0 == 0
     }
 
-    /// The next place.
+    /// Returns the next index.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The previous place; 0 stays 0.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub const fn prev(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// How far `other` is behind this place, or 0.
+    /// Returns `self - other`, saturating at 0.
     #[must_use]
     pub const fn distance(self, other: Self) -> u64 {
         self.0.saturating_sub(other.0)
@@ -73,7 +74,7 @@ impl From<usize> for Index {
     }
 }
 
-/// A negative number is before the first command, and so 0.
+/// Converts negative numbers to index 0.
 impl From<i32> for Index {
     fn from(index: i32) -> Self {
         Self(u64::try_from(index).unwrap_or(0))
@@ -81,7 +82,7 @@ impl From<i32> for Index {
 }
 
 impl From<IndexRange> for Index {
-    /// The last place of the range.
+    /// Returns the last index of the range.
     fn from(range: IndexRange) -> Self {
         *range.end()
     }
@@ -99,7 +100,7 @@ impl PartialEq<u64> for Index {
     }
 }
 
-/// Literals without a suffix are `i32`. A negative number is equal to no place.
+/// Allows comparison with unsuffixed literals. A negative number equals no index.
 impl PartialEq<i32> for Index {
     fn eq(&self, other: &i32) -> bool {
         u64::try_from(*other).is_ok_and(|other| self.0 == other)
@@ -124,14 +125,15 @@ impl PartialOrd<u64> for Index {
     }
 }
 
-/// A negative number is before every place.
+/// A negative number is less than every index.
 impl PartialOrd<i32> for Index {
     fn partial_cmp(&self, other: &i32) -> Option<Ordering> {
         Some(u64::try_from(*other).map_or(Ordering::Greater, |other| self.0.cmp(&other)))
     }
 }
 
-/// A command's place with the term in which it was appended. Ordered by term, then place.
+/// A command index together with the term in which the command was appended. Ordered by term, then
+/// index.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     term: Term,
@@ -139,31 +141,31 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// A place of a term.
+    /// Creates a cursor from a term and a command index.
     #[must_use]
     pub const fn new(term: Term, index: Index) -> Self {
         Self { term, index }
     }
 
-    /// The term.
+    /// Returns the term in which the command was appended.
     #[must_use]
     pub const fn term(&self) -> Term {
         self.term
     }
 
-    /// The place.
+    /// Returns the command index.
     #[must_use]
     pub const fn index(&self) -> Index {
         self.index
     }
 
-    /// True before the first command.
+    /// Returns true if the cursor is before the first command.
     #[must_use]
     pub const fn is_zero(&self) -> bool {
         self.index.is_zero()
     }
 
-    /// True if the other is ahead.
+    /// Returns true if this cursor is less than `other`.
     #[must_use]
     pub fn is_behind(&self, other: &Self) -> bool {
         self < other
@@ -182,7 +184,7 @@ impl PartialEq<u64> for Cursor {
     }
 }
 
-/// Literals without a suffix are `i32`. A negative number is equal to no place.
+/// Allows comparison with unsuffixed literals. A negative number equals no index.
 impl PartialEq<i32> for Cursor {
     fn eq(&self, other: &i32) -> bool {
         self.index == *other

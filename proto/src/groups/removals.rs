@@ -2,16 +2,19 @@
 
 use alloc::vec::Vec;
 
-use super::{ConsensusConfig, OperatorError, Output, bonds::Bonds, context::Cx, history::History};
+use super::{
+    ConsensusConfig, OperatorError, Output, bonds::Bonds, cluster::ClusterState, context::Cx,
+};
 use crate::{
     ids::{GroupId, PeerId, RequestId},
     time::Instant,
 };
 
-/// Election timeouts that a removal may take: the voter has to fall silent, and may have been the leader.
+/// The timeout of a removal, in election timeouts. The voter must first be detected as
+/// unresponsive, and may have been the leader.
 const ELECTIONS: u32 = 4;
 
-/// The pending removals. The host bounds its requests.
+/// The pending voter removals. The driver limits their number.
 #[derive(Debug, Default)]
 pub(super) struct Removals(Vec<Removal>);
 
@@ -52,15 +55,16 @@ impl Removals {
     pub(super) fn settle(
         &mut self,
         group: GroupId,
-        history: &History,
+        cluster: &ClusterState,
         bonds: &Bonds,
         cx: &mut Cx<'_>,
     ) {
         self.0.retain(|&Removal { request, peer, until, .. }| {
-            let resigned = peer == cx.me && !history.is_loading() && !history.holds();
-            let removed =
-                history.part().is_some_and(|part| !part.is_catching_up() && !part.lists(&peer));
-            let result = match history.leader() {
+            let resigned = peer == cx.me && !cluster.is_loading() && !cluster.holds();
+            let removed = cluster
+                .replica()
+                .is_some_and(|replica| !replica.is_catching_up() && !replica.lists(&peer));
+            let result = match cluster.leader() {
                 _ if resigned => Ok(()),
                 Some(_) if removed => Ok(()),
                 _ if cx.now() < until => return true,
@@ -76,7 +80,7 @@ impl Removals {
         });
     }
 
-    /// Takes all requests, because the group is closed.
+    /// Removes and returns all requests, because the group is closing.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.0).into_iter().map(|removal| removal.request)
     }

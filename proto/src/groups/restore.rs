@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{
-    commands::{control::Control, without_stance},
-    snapshots::head,
+    commands::{control::Control, without_split_brain},
+    snapshots::header,
 };
 use crate::{
     Digest, limits,
@@ -53,12 +53,12 @@ impl Restore {
         &self.base
     }
 
-    /// Converts the [head](super::head_length) of the snapshot; `None` if it is malformed. Sessions
-    /// stay until the end of the old log, whose commands would be void without them.
+    /// Converts the snapshot's [header](super::head_length), or returns `None` if it is malformed.
+    /// Sessions are kept until the end of the old log, whose commands would otherwise be skipped.
     #[must_use]
     pub fn head(&self, old: &Bytes) -> Option<Bytes> {
-        let (_, sessions) = head::decode(old)?;
-        head::encode(&self.base, &without_stance(&sessions, self.base.last.index)?)
+        let (_, sessions) = header::decode(old)?;
+        header::encode(&self.base, &without_split_brain(&sessions, self.base.last.index)?)
     }
 
     /// Converts the next run. Entries that do not affect the state machine become no-ops.
@@ -78,7 +78,8 @@ impl Restore {
         }
     }
 
-    /// The write that completes the new log. `term` is the current term of the old member.
+    /// Returns the storage write that completes the new log. `term` is the current term of the old
+    /// member.
     #[must_use]
     pub fn finish(&self, term: Term, now: UnixMillis) -> Write {
         let term = term.max(self.last.term).max(Term(1));
@@ -89,7 +90,8 @@ impl Restore {
         let entries = [
             (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
             (Kind::Control, skipping(gap), Bytes::new()),
-            // Released versions do not know the gap, so they have to join from a later snapshot.
+            // Older versions do not understand the index gap, so they have to join from a later
+            // snapshot.
             (Kind::Control, Origin::default(), Control::Mark.encode()),
             (Kind::Control, fork, Control::Fork { from: self.parent() }.encode()),
         ];
@@ -102,7 +104,8 @@ impl Restore {
         Write { runs: Vec::from(runs), hard, ..Write::default() }
     }
 
-    /// The parent to announce. Restores of the same log derive the same one, and so recognize each other.
+    /// Returns the parent lineage to announce. Restores of the same log derive the same one, and so
+    /// recognize each other.
     fn parent(&self) -> Lineage {
         let mut parent = self.old;
         if !self.succeeds {
@@ -113,8 +116,8 @@ impl Restore {
     }
 }
 
-/// The command index at which a restored log continues. The time in microseconds also exceeds the
-/// indexes of earlier restores, of which the log knows nothing.
+/// Returns the command index at which a restored log continues. It is derived from the time in
+/// microseconds, so that it also exceeds the indexes of earlier restores.
 fn next_index(last: u64, now: UnixMillis) -> u64 {
     let clock = now.0.saturating_mul(1_000);
     let plausible = last < clock && (limits::RESTORE_GAP..limits::RESTORE_INDEX).contains(&clock);
@@ -124,10 +127,7 @@ fn next_index(last: u64, now: UnixMillis) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        ids::PeerId,
-        raft::{LogIndex, SeatId},
-    };
+    use crate::{fixtures::seat, raft::LogIndex};
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn store_26_old_voters_and_decisions_are_dropped() {
-        let seat = Seat { peer: PeerId::from_bytes([1; 32]), id: SeatId([1; 16]) };
+        let seat = seat(1);
         let mut restore = Restore::new(&Snapshot::default(), seat, Lineage([2; 16]));
         let mut convert =
             |kind, data| restore.entry(Run { data, ..Run::empty(Term(1), LogIndex(1), kind) }).kind;

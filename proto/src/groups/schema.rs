@@ -23,9 +23,9 @@ pub struct Schema {
 pub enum Shape {
     /// An enum with these variants.
     Enum(Vec<String>),
-    /// A struct that is encoded with the names of its fields, so that they may come and go.
+    /// A struct encoded with its field names, so that fields can be added and removed.
     Fields {
-        /// All fields.
+        /// The names of all fields.
         names: Vec<String>,
         /// The fields without a default.
         required: Vec<String>,
@@ -34,7 +34,7 @@ pub enum Shape {
     Other(String),
 }
 
-/// The first place at which two schemas are incompatible.
+/// The first path at which two schemas are incompatible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mismatch<'a> {
     path: &'a str,
@@ -117,7 +117,8 @@ impl fmt::Display for Shape {
 }
 
 impl Mismatch<'_> {
-    /// The message for an operator. `place` says where the data is.
+    /// Formats the error message for an operator. `place` describes where the data is, such as "on
+    /// disk".
     #[must_use]
     pub fn explain(&self, place: impl fmt::Display) -> String {
         let Self { path, ours, stored } = self;

@@ -1,19 +1,18 @@
-//! Snapshots: how the machines of members come to hold the same. They are frozen, served, fetched
-//! and installed, and states are compared.
+//! Snapshots: taking, serving, fetching and installing them, and comparing members' states.
 //!
 //! ```text
-//!  freezing ── this member's snapshot ──► serving ──► other members
-//!  other members ──► fetch ──► the machine, the log, the sessions
-//!  digests ── of all members, behind the same entry ──► who went another way
+//!  creation ── this member's snapshot ──► serving ──► other members
+//!  other members ──► fetch ──► the state machine, the log, the sessions
+//!  digests ── of all members, at the same index ──► members that diverged
 //! ```
 
+mod creation;
 mod digests;
 mod fetch;
-mod freezing;
-pub(super) mod head;
-pub(super) mod loaded;
+pub(super) mod header;
 mod serving;
 pub(super) mod snapshot_digest;
+pub(super) mod stored_state;
 
 use alloc::{collections::VecDeque, vec::Vec};
 
@@ -21,11 +20,11 @@ use bytes::Bytes;
 
 pub(super) use self::fetch::Fetched;
 use self::{
+    creation::LocalSnapshots,
     digests::{Digests, Verdict},
     fetch::{Effect, Fetch},
-    freezing::Freezing,
-    loaded::FrozenHead,
-    serving::Question,
+    serving::Request,
+    stored_state::FrozenHead,
 };
 use super::{
     Notice,
@@ -34,8 +33,8 @@ use super::{
         frames::{Class, Frame, Told},
     },
     config::GroupConfig,
-    step::Step,
-    vocabulary::{Counter, InstallFault, Output},
+    events::{Counter, InstallFault, Output},
+    step_context::Step,
 };
 use crate::{
     Digest,
@@ -47,18 +46,18 @@ use crate::{
     wire::CloseCode,
 };
 
-/// The snapshots of one member, and the states of other machines. See the module's documentation.
+/// One member's snapshot and state comparison logic. See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Snapshots {
-    freezing: Freezing,
-    /// True if the machine can be restored.
+    local: LocalSnapshots,
+    /// True if the state machine can be restored from a snapshot.
     restores: bool,
     fetch: Fetch,
-    /// True if the machine can tell digests of its state.
+    /// True if the state machine can compute a digest of its state.
     compares: bool,
     digests: Digests,
-    /// Digests that the host was asked for, each with the tenure of its lineage. The host answers
-    /// in order.
+    /// Pending digest requests to the host, which answers in order. Each has the tenure (membership
+    /// period) in which it was made.
     asked: VecDeque<(LogIndex, u64)>,
     /// The number of commands up to the last entry at which states are compared.
     compared: u64,
@@ -66,10 +65,10 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// No snapshot yet.
+    /// Creates the state of a member that has no snapshot.
     pub(super) fn new(config: &GroupConfig) -> Self {
         Self {
-            freezing: Freezing::new(config),
+            local: LocalSnapshots::new(config),
             restores: config.snapshots,
             fetch: Fetch::default(),
             compares: config.digests,
@@ -80,108 +79,110 @@ impl Snapshots {
         }
     }
 
-    /// The moment at which a member that is asked for chunks has been silent for too long.
+    /// Returns when the next snapshot source times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.fetch.deadline()
     }
 
-    /// True while the host replaces the machine: nothing may be handed to it (GRP-47).
+    /// Returns `true` while the host installs a snapshot, during which nothing may be applied
+    /// (GRP-47).
     pub(super) fn is_installing(&self) -> bool {
         self.fetch.is_installing()
     }
 
-    /// True while a snapshot is on its way to this member.
+    /// Returns `true` while this member fetches a snapshot.
     pub(super) const fn is_fetching(&self) -> bool {
         self.fetch.is_busy()
     }
 
-    /// The reason why this member has no snapshot that it needs.
+    /// Returns why this member could not install the snapshot that it needs, if it failed.
     pub(super) fn refused(&self) -> Option<&str> {
         self.fetch.refused()
     }
 
-    /// True while the host freezes the machine or takes a snapshot over.
+    /// Returns `true` while a snapshot is being taken, fetched or installed.
     pub(super) const fn is_busy(&self) -> bool {
-        self.freezing.is_freezing() || self.fetch.is_busy()
+        self.local.is_taking() || self.fetch.is_busy()
     }
 
-    // --- the history -----------------------------------------------------------------------
+    // --- the cluster -----------------------------------------------------------------------
 
-    /// Forgets everything about the history that was left.
+    /// Clears all snapshot state, because this member has left its cluster.
     pub(super) fn reset(&mut self, step: &mut Step<'_, '_>) {
-        self.freezing.reset();
+        self.local.reset();
         self.digests.reset();
         self.compared = 0;
-        self.act(step, |sync, _, out| sync.fetch.reset(out));
+        self.act(step, |this, _, out| this.fetch.reset(out));
     }
 
-    /// Takes over the snapshot that the log in the store begins with, and from which the machine
-    /// was restored. Returns its sessions, or `None` if it is not what the log needs.
+    /// Adopts the stored snapshot that the state machine was restored from. Returns its session
+    /// table, or `None` if it does not match the log.
     pub(super) fn restore(&mut self, base: Snapshot, frozen: &FrozenHead) -> Option<Bytes> {
-        let (covers, sessions) = head::decode(&frozen.head)?;
-        // A lineage that was made from another has a snapshot of that one: no use to newcomers.
+        let (covers, sessions) = header::decode(&frozen.head)?;
+        // A forked cluster starts with its parent's snapshot, which new members cannot use.
         let fits = covers.last == base.last;
         if covers == base {
-            self.freezing.loaded(base, frozen);
+            self.local.loaded(base, frozen);
         }
         fits.then_some(sessions)
     }
 
-    /// Takes over a snapshot that was frozen for the beginning of the log.
+    /// Adopts a snapshot that was taken as the start of a new log.
     pub(super) fn begin_with(&mut self, snapshot: Snapshot, frozen: &FrozenHead) {
-        self.freezing.loaded(snapshot, frozen);
+        self.local.loaded(snapshot, frozen);
     }
 
-    /// Notes that Raft cut its log.
+    /// Handles a truncation of the Raft log.
     pub(super) fn on_truncated(&mut self, from: LogIndex) {
-        self.freezing.truncated(from);
+        self.local.truncated(from);
     }
 
-    /// Takes in another leader, or none: a new leader is told the states of this machine.
+    /// Handles a leader change, and sends this member's state digests to the new leader.
     pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, step: &mut Step<'_, '_>) {
         if role == Role::Leader {
             return;
         }
-        self.freezing.deposed();
-        self.digests.deposed();
+        self.local.on_step_down();
+        self.digests.on_step_down();
         let (Some(leader), Some(lineage)) = (leader, step.lineage()) else { return };
         for (at, digest) in self.digests.latest() {
             step.bonds.send(&leader.peer, &Frame::Digest { lineage, at, digest }, step.cx);
         }
     }
 
-    // --- marks and snapshots ---------------------------------------------------------------
+    // --- markers and snapshots -------------------------------------------------------------
 
-    /// GRP-40: true if this member, which leads, has to put a mark into the log.
-    pub(super) fn wants_mark(&self, raft: &Raft) -> bool {
+    /// GRP-40: returns `true` if this leader should append a snapshot marker to the log.
+    pub(super) fn wants_marker(&self, raft: &Raft) -> bool {
         let (log, base) = (raft.log(), raft.log().base().index);
         let fetched = || raft.lags().any(|lag| lag.linked && lag.received < base);
-        self.freezing.wants_mark(log, fetched)
+        self.local.wants_marker(log, fetched)
     }
 
     /// The log size at which proposals are refused.
     pub(super) fn log_limit(&self) -> u64 {
-        self.freezing.log_limit()
+        self.local.log_limit()
     }
 
-    /// Sets whether a member of a released version may have to lead this log.
+    /// Sets whether the log size limit stays fixed, because a member running an older version may
+    /// become leader.
     pub(super) const fn fix_log_limit(&mut self, fixed: bool) {
-        self.freezing.fix_log_limit(fixed);
+        self.local.fix_log_limit(fixed);
     }
 
-    /// Notes that the mark is in the log.
+    /// Records that a snapshot marker was appended at this index.
     pub(super) fn marked(&mut self, at: LogIndex) {
-        self.freezing.marked(at);
+        self.local.marked(at);
     }
 
-    /// GRP-41: has the machine frozen at a mark, with everything up to it.
+    /// GRP-41: asks the host to take a snapshot at a marker.
     pub(super) fn freeze(&mut self, snapshot: Snapshot, sessions: &[u8], step: &mut Step<'_, '_>) {
         let idle = !self.is_fetching() && !step.fenced;
-        self.act(step, |sync, _, out| sync.freezing.freeze(snapshot, sessions, idle, out));
+        self.act(step, |this, _, out| this.local.freeze(snapshot, sessions, idle, out));
     }
 
-    /// Takes in that the host froze the machine. Returns up to where Raft may forget the log; then
-    /// comes [`serve`](Self::serve).
+    /// Handles a completed snapshot, and returns the index up to which Raft may compact the log.
+    /// Call [`serve`](Self::serve) afterwards.
     pub(super) fn on_frozen(
         &mut self,
         snapshot: &Snapshot,
@@ -189,20 +190,20 @@ impl Snapshots {
         digest: Digest,
         log: &Log,
     ) -> Option<LogIndex> {
-        self.freezing.on_frozen(snapshot, bytes, digest, log, &mut self.effects)
+        self.local.on_frozen(snapshot, bytes, digest, log, &mut self.effects)
     }
 
-    /// Notes that the host could not freeze the machine.
+    /// Records that the host failed to take a snapshot.
     pub(super) fn on_freeze_failed(&mut self, at: LogIndex) {
-        self.freezing.on_freeze_failed(at);
+        self.local.on_freeze_failed(at);
     }
 
     /// Passes on a chunk that the host read for another member.
     pub(super) fn on_read(&mut self, read: u64, data: Option<Bytes>, step: &mut Step<'_, '_>) {
-        self.act(step, |sync, _, out| sync.freezing.on_read(read, data, out));
+        self.act(step, |this, _, out| this.local.on_read(read, data, out));
     }
 
-    /// Answers the members that can be answered.
+    /// Responds to the pending snapshot requests of other members, as far as possible.
     pub(super) fn serve(&mut self, step: &mut Step<'_, '_>) {
         self.act(step, |_, _, _| {});
     }
@@ -212,82 +213,84 @@ impl Snapshots {
     /// Begins to fetch a snapshot, because Raft needs entries that only snapshots have.
     pub(super) fn on_behind(&mut self, from: Seat, base: Position, step: &mut Step<'_, '_>) {
         // The host is busy with a snapshot of our own.
-        if self.freezing.is_freezing() {
+        if self.local.is_taking() {
             return;
         }
         if !self.restores {
-            return self.fetch.cannot(from.peer, base);
+            return self.fetch.on_unsupported(from.peer, base);
         }
         let lineage = step.lineage();
-        let members = step.bonds.peers().filter(|(_, said)| said.lineage == lineage);
+        let members = step.bonds.peers().filter(|(_, announced)| announced.lineage == lineage);
         let members = members.map(|(peer, _)| peer).collect::<Vec<_>>();
-        self.act(step, |sync, now, out| {
-            sync.fetch.need(from.peer, base, members.into_iter(), now, out);
+        self.act(step, |this, now, out| {
+            this.fetch.need(from.peer, base, members.into_iter(), now, out);
         });
     }
 
-    /// Notes how far the log was handed over: what is being fetched may not be needed any more.
+    /// Records how far the log has been passed to the state machine, which may make a fetch
+    /// unnecessary.
     pub(super) fn passed(&mut self, handed: LogIndex, step: &mut Step<'_, '_>) {
         if self.is_fetching() || self.refused().is_some() {
-            self.act(step, |sync, _, out| sync.fetch.passed(handed, out));
+            self.act(step, |this, _, out| this.fetch.passed(handed, out));
         }
     }
 
-    /// Notes that the host took one chunk over.
+    /// Records that the host has stored one fetched chunk.
     pub(super) fn on_chunk_kept(&mut self, step: &mut Step<'_, '_>) {
-        self.act(step, |sync, now, out| sync.fetch.kept(now, out));
+        self.fetch.tune(step.cx);
+        self.act(step, |this, now, out| this.fetch.kept(now, out));
     }
 
-    /// Notes that the host cannot keep what is fetched.
+    /// Records that the host cannot store the fetched snapshot.
     pub(super) fn on_fetch_failed(&mut self, what: &str, step: &mut Step<'_, '_>) {
-        self.act(step, |sync, now, out| sync.fetch.on_fetch_failed(what, now, out));
+        self.act(step, |this, now, out| this.fetch.on_fetch_failed(what, now, out));
     }
 
-    /// Takes in that the machine was restored from the snapshot. Raft's log, the voters and the
-    /// sessions have to follow.
+    /// Handles a completed snapshot installation. The caller must then update Raft's log, the
+    /// voters and the sessions.
     pub(super) fn on_installed(&mut self, last: LogIndex) -> Option<Fetched> {
         let fetched = self.fetch.on_installed(last)?;
         self.digests.reset();
-        self.freezing.installed(fetched.manifest.clone());
+        self.local.installed(fetched.manifest.clone());
         Some(fetched)
     }
 
-    /// The machine could not install the snapshot and is unchanged.
+    /// Handles a failed snapshot installation, which left the state machine unchanged.
     pub(super) fn on_install_failed(
         &mut self,
         last: LogIndex,
         why: &InstallFault,
         step: &mut Step<'_, '_>,
     ) {
-        self.act(step, |sync, now, out| sync.fetch.on_install_failed(last, why, now, out));
+        self.act(step, |this, now, out| this.fetch.on_install_failed(last, why, now, out));
     }
 
-    /// Gives up members that were silent for too long.
+    /// Drops the snapshot sources that have timed out.
     pub(super) fn on_timeout(&mut self, step: &mut Step<'_, '_>) {
         if self.deadline().is_some_and(|at| at <= step.now()) {
-            self.act(step, |sync, now, out| sync.fetch.on_timeout(now, out));
+            self.act(step, |this, now, out| this.fetch.on_timeout(now, out));
         }
     }
 
     // --- members ---------------------------------------------------------------------------
 
-    /// Takes in what happened to a bond or its channels.
+    /// Handles an event of a bond or its channels.
     pub(super) fn on_bond(&mut self, event: &BondEvent, step: &mut Step<'_, '_>) {
         match *event {
             BondEvent::Down(peer) => {
                 self.digests.lost(peer);
-                self.act(step, |sync, now, out| {
-                    sync.freezing.lost(peer);
-                    sync.fetch.lost(peer, now, out);
+                self.act(step, |this, now, out| {
+                    this.local.lost(peer);
+                    this.fetch.lost(peer, now, out);
                 });
             }
             BondEvent::Closed { peer, class: Class::Snapshot, accepted } => {
-                self.act(step, |sync, now, out| match accepted {
-                    true => sync.freezing.lost(peer),
-                    false => sync.fetch.lost(peer, now, out),
+                self.act(step, |this, now, out| match accepted {
+                    true => this.local.lost(peer),
+                    false => this.fetch.lost(peer, now, out),
                 });
             }
-            // What a member says elsewhere is no answer.
+            // Traffic on other channels does not count as a response.
             BondEvent::Progress { peer, class: Class::Snapshot } => {
                 self.fetch.heard(peer, step.now());
             }
@@ -296,22 +299,22 @@ impl Snapshots {
         }
     }
 
-    /// Reads a frame about snapshots or states. Returns the entry behind which this member's own
-    /// state was found to be another, if that is said.
+    /// Handles a snapshot or digest frame. Returns the index at which this member's state has
+    /// diverged, if the frame says so.
     pub(super) fn on_frame(
         &mut self,
         peer: PeerId,
         frame: Frame,
         step: &mut Step<'_, '_>,
     ) -> Option<LogIndex> {
-        let question = match frame {
-            Frame::FetchManifest => Question::Manifest,
-            Frame::FetchChunk { last, digest, chunk } => Question::Chunk { last, digest, chunk },
+        let request = match frame {
+            Frame::FetchManifest => Request::Manifest,
+            Frame::FetchChunk { last, digest, chunk } => Request::Chunk { last, digest, chunk },
             Frame::Manifest(manifest) => {
                 let lineage = step.lineage()?;
                 let manifest = manifest.map(|manifest| *manifest);
-                self.act(step, |sync, now, out| {
-                    sync.fetch.on_manifest(peer, manifest, lineage, now, out);
+                self.act(step, |this, now, out| {
+                    this.fetch.on_manifest(peer, manifest, lineage, now, out);
                 });
                 return None;
             }
@@ -336,28 +339,28 @@ impl Snapshots {
             }
             _ => return None,
         };
-        self.act(step, |sync, _, out| sync.freezing.on_ask(peer, question, out));
+        self.act(step, |this, _, out| this.local.on_request(peer, request, out));
         None
     }
 
     fn on_chunk(&mut self, from: PeerId, chunk: u64, data: Option<Bytes>, step: &mut Step<'_, '_>) {
-        self.act(step, |sync, now, out| sync.fetch.on_chunk(from, chunk, data, now, out));
+        self.act(step, |this, now, out| this.fetch.on_chunk(from, chunk, data, now, out));
     }
 
     // --- states ----------------------------------------------------------------------------
 
-    /// GRP-48: true if states are to be compared behind the next entry of this leader's log, which has so
-    /// many commands.
+    /// GRP-48: returns `true` if the leader should start a state comparison, given the command
+    /// count of its log.
     pub(super) const fn wants_comparison(&self, commands: u64) -> bool {
         self.compares && commands >= self.compared + limits::DIGEST_EVERY
     }
 
-    /// Notes that the entry that says so is in the log behind so many commands.
+    /// Records that a state comparison was appended after this many commands.
     pub(super) fn compares_at(&mut self, commands: u64) {
         self.compared = self.compared.max(commands);
     }
 
-    /// GRP-48: has a digest taken behind this entry, which is handed over in this tenure.
+    /// GRP-48: asks the host for a digest of the state after this entry.
     pub(super) fn take_digest(&mut self, at: LogIndex, tenure: u64, step: &mut Step<'_, '_>) {
         if self.compares && !step.fenced && self.asked.len() < limits::DIGESTS {
             self.asked.push_back((at, tenure));
@@ -365,7 +368,7 @@ impl Snapshots {
         }
     }
 
-    /// Takes in a digest of this machine's state. Returns what [`on_frame`](Self::on_frame) does.
+    /// Handles a digest of the local state. Returns the same as [`on_frame`](Self::on_frame).
     pub(super) fn on_digest(
         &mut self,
         at: LogIndex,
@@ -373,7 +376,7 @@ impl Snapshots {
         tenure: u64,
         step: &mut Step<'_, '_>,
     ) -> Option<LogIndex> {
-        // A digest that was asked for in an earlier history says nothing about this one.
+        // Ignore a digest that was requested in a previous cluster.
         let asked = &mut self.asked;
         let found = core::iter::from_fn(|| asked.pop_front()).find(|(asked, _)| *asked == at);
         if found != Some((at, tenure)) {
@@ -390,8 +393,8 @@ impl Snapshots {
         None
     }
 
-    /// Compares states, as the leader: tells members that theirs is another, and returns where this
-    /// one's is.
+    /// Compares the members' digests on the leader, and notifies those that diverged. Returns the
+    /// index at which the leader itself diverged, if it did.
     fn compare(&mut self, step: &mut Step<'_, '_>) -> Option<LogIndex> {
         let raft = step.raft.filter(|raft| raft.role() == Role::Leader && !step.fenced)?;
         let (lineage, bonds) = (raft.lineage(), &step.bonds);
@@ -408,14 +411,14 @@ impl Snapshots {
         None
     }
 
-    /// Drops the snapshots of this machine, which went another way than the others.
+    /// Drops this member's snapshots, because its state has diverged.
     pub(super) fn on_diverged(&mut self) {
-        self.freezing.reset();
+        self.local.reset();
     }
 
     // --- effects ---------------------------------------------------------------------------
 
-    /// Does something and carries out its effects; then answers the members that can be answered.
+    /// Runs `act`, executes its effects, and then responds to pending snapshot requests.
     fn act(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -423,16 +426,16 @@ impl Snapshots {
     ) {
         let mut effects = core::mem::take(&mut self.effects);
         act(self, step.now(), &mut effects);
-        self.carry_out(&mut effects, step);
+        self.execute(&mut effects, step);
         if let Some(raft) = step.raft {
-            let debt = |peer: PeerId| step.bonds.debt(&peer, Class::Snapshot);
-            self.freezing.serve(raft.term(), debt, &mut effects);
-            self.carry_out(&mut effects, step);
+            let undrained = |peer: PeerId| step.bonds.undrained(&peer, Class::Snapshot);
+            self.local.serve(raft.term(), undrained, &mut effects);
+            self.execute(&mut effects, step);
         }
         self.effects = effects;
     }
 
-    fn carry_out(&mut self, effects: &mut Outbox<Effect>, step: &mut Step<'_, '_>) {
+    fn execute(&mut self, effects: &mut Outbox<Effect>, step: &mut Step<'_, '_>) {
         let now = step.now();
         while !effects.is_empty() {
             let mut next = Outbox::new();
@@ -443,17 +446,16 @@ impl Snapshots {
                         if step.bonds.send(&to, &frame, step.cx) {
                             continue;
                         }
-                        // A lost frame would leave questions and answers that do not fit each
-                        // other, so the channel ends.
+                        // A lost frame would mismatch requests and responses, so close the channel.
                         let accepted = frame.is_answer();
-                        step.bonds.hang_up(&to, Class::Snapshot, accepted, step.cx);
+                        step.bonds.close_channel(&to, Class::Snapshot, accepted, step.cx);
                         match accepted {
-                            true => self.freezing.lost(to),
+                            true => self.local.lost(to),
                             false => self.fetch.lost(to, now, &mut next),
                         }
                     }
-                    Effect::HangUp(peer) => {
-                        step.bonds.hang_up(&peer, Class::Snapshot, false, step.cx);
+                    Effect::CloseChannel(peer) => {
+                        step.bonds.close_channel(&peer, Class::Snapshot, false, step.cx);
                     }
                     Effect::Violation(peer) => {
                         step.cx.count(Counter::Violation(step.group));

@@ -1,15 +1,15 @@
-//! The status that a member publishes to its host.
+//! Computes the status of a member and publishes it to the driver.
 
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use super::{
     Blocked, Cursor, Index, Member, MissingSeeds, Output, Status,
     bonds::Bonds,
+    cluster::{ClusterState, Phase},
     config::GroupConfig,
     context::Cx,
     faults::Faults,
-    history::{History, Phase},
-    stance::Weight,
+    split_brain::Weight,
 };
 use crate::{
     ids::PeerId,
@@ -22,37 +22,37 @@ use crate::{
 pub(super) struct Published {
     status: Option<Status>,
     log: Cursor,
-    /// When positions that moved are published.
+    /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
 }
 
-/// The parts from which the status of a member is made.
+/// The inputs from which a member's status is computed.
 #[derive(Debug)]
 pub(super) struct View<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) bonds: &'a Bonds,
-    pub(super) history: &'a History,
+    pub(super) cluster: &'a ClusterState,
     pub(super) faults: &'a Faults,
     pub(super) leaving: bool,
     pub(super) seeds: Option<&'a MissingSeeds>,
     /// True if this member leads, but may not accept the first command yet (GRP-65).
     pub(super) unconfirmed: bool,
     pub(super) was_online: bool,
-    /// True while a snapshot is on its way to this member.
+    /// True while this member is fetching a snapshot.
     pub(super) fetching: bool,
-    /// The reason why this member has no snapshot that it needs.
+    /// The reason why this member could not install the snapshot that it needs.
     pub(super) refused: Option<&'a str>,
-    /// The weight of the history that goes on in place of this one.
+    /// The weight of the lineage that won a split brain against this one.
     pub(super) stopped: Option<Weight>,
 }
 
 impl Published {
-    /// No status was published yet.
+    /// Creates the state before any status is published.
     pub(super) const fn new() -> Self {
         Self { status: None, log: Cursor::new(Term(0), Index::ZERO), due: None }
     }
 
-    /// When positions that moved are published.
+    /// Returns when the next rate-limited update of the log positions is due.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.due
     }
@@ -62,8 +62,8 @@ impl Published {
         self.status.as_ref().is_some_and(|status| status.online)
     }
 
-    /// GRP-27: publishes what changed: positions at most once per heartbeat, everything else at
-    /// once. `changed` says that there is something that handles may wait for.
+    /// GRP-27: publishes changes: log positions at most once per heartbeat, everything else at
+    /// once. `changed` is true if anything other than the positions may have changed.
     pub(super) fn publish(&mut self, view: &View<'_>, mut changed: bool, cx: &mut Cx<'_>) {
         let (now, group) = (cx.now(), view.config.id);
         let log = view.end_of_log();
@@ -72,7 +72,7 @@ impl Published {
             cx.output(group, Output::LogPosition(log));
             self.due.get_or_insert(now + view.config.timing.heartbeat_interval);
         }
-        // A reason for being blocked may be gone without a sign of its own.
+        // A blocking condition can clear without setting a dirty flag.
         let before = self.status.as_ref().and_then(|status| status.blocked.as_ref());
         if before.is_some() || view.fetching {
             changed |= view.blocked().as_ref() != before;
@@ -91,7 +91,7 @@ impl Published {
 
 impl View<'_> {
     fn end_of_log(&self) -> Cursor {
-        let Some(raft) = self.history.raft() else { return Cursor::default() };
+        let Some(raft) = self.cluster.raft() else { return Cursor::default() };
         let log = raft.log();
         let term = if log.commands() == 0 { Term(0) } else { log.last().term };
         Cursor::new(term, Index(log.commands()))
@@ -104,7 +104,7 @@ impl View<'_> {
             can_vote: self.config.can_vote,
             term: Term(0),
             leader: None,
-            seat: self.history.seat(),
+            seat: self.cluster.seat(),
             lineage: None,
             forked_from: None,
             voters: Vec::new(),
@@ -120,14 +120,14 @@ impl View<'_> {
             blocked,
             tolerates: 0,
         };
-        if let Some(part) = self.history.part() {
-            let raft = part.raft();
+        if let Some(replica) = self.cluster.replica() {
+            let raft = replica.raft();
             status.role = raft.role();
             status.term = raft.term();
             status.leader = raft.leader().map(|leader| leader.peer);
-            status.lineage = Some(part.lineage());
-            status.forked_from = part.parent();
-            status.committed = Index(part.committed());
+            status.lineage = Some(replica.lineage());
+            status.forked_from = replica.parent();
+            status.committed = Index(replica.committed());
             status.durable = durable(raft);
             self.list_members(raft, &mut status);
         }
@@ -135,7 +135,7 @@ impl View<'_> {
     }
 
     fn list_members(&self, raft: &Raft, status: &mut Status) {
-        let (lags, seats): (Vec<Lag>, _) = (raft.lags().collect(), self.history.seats(self.bonds));
+        let (lags, seats): (Vec<Lag>, _) = (raft.lags().collect(), self.cluster.seats(self.bonds));
         let member = |seat: &Seat| Member {
             seat: *seat,
             linked: seats.is_linked(seat),
@@ -155,7 +155,7 @@ impl View<'_> {
             .unwrap_or(0);
     }
 
-    /// GRP-28: the reason why commands and reads do not work here, or what the operator has to do.
+    /// GRP-28: returns why this member cannot serve commands and reads, or needs an operator.
     fn blocked(&self) -> Option<Blocked> {
         if let Err(why) = self.config.timing.check() {
             return Some(Blocked::Timing(why));
@@ -169,11 +169,13 @@ impl View<'_> {
         if let Some(what) = self.faults.machine() {
             return Some(Blocked::Fenced(what.clone()));
         }
-        let bound = || self.history.is_bound(self.config);
-        let part = match self.history.phase() {
+        let bound = || self.cluster.must_wait_for_voter(self.config);
+        let replica = match self.cluster.phase() {
             Phase::Loading { .. } => return Some(Blocked::Loading),
-            Phase::Empty if bound() => return Some(self.history.without_history(self.bonds)),
-            Phase::Empty if !self.history.has_company() => return Some(self.history.lonely()),
+            Phase::Empty if bound() => return Some(self.cluster.awaiting_voter(self.bonds)),
+            Phase::Empty if !self.cluster.reaches_half() => {
+                return Some(self.cluster.in_minority());
+            }
             Phase::Empty => {
                 let alone = self.bonds.peers().next().is_none();
                 return self.awaited().or(Some(if alone {
@@ -182,9 +184,9 @@ impl View<'_> {
                     Blocked::NoLeader
                 }));
             }
-            Phase::Member(part) => part,
+            Phase::Member(replica) => replica,
         };
-        let raft = part.raft();
+        let raft = replica.raft();
         if raft.leader().is_none() {
             return Some(self.without_leader(raft));
         }
@@ -203,21 +205,21 @@ impl View<'_> {
             {
                 return Some(awaited);
             }
-        } else if part.is_catching_up() || self.fetching {
+        } else if replica.is_catching_up() || self.fetching {
             let refused = self.refused.map(|why| Blocked::Snapshot(why.into()));
             return Some(refused.unwrap_or(Blocked::CatchingUp));
         }
         if let Some(other) = self.stopped {
             return Some(Blocked::Stopped(other.lineage.0));
         }
-        let (_, lineage) = self.history.conflict()?;
-        Some(match self.history.held_up() {
+        let (_, lineage) = self.cluster.conflict()?;
+        Some(match self.cluster.blocked_by() {
             Some(by) => Blocked::Undecided { lineage, by },
             None => Blocked::Conflict(lineage),
         })
     }
 
-    /// The seeds or members that a bootstrap waits for.
+    /// Returns the status to report while the bootstrap waits for seeds or known members.
     fn awaited(&self) -> Option<Blocked> {
         if !self.config.can_vote {
             return None;
@@ -231,21 +233,21 @@ impl View<'_> {
 
     fn without_leader(&self, raft: &Raft) -> Blocked {
         if !raft.holds() {
-            let led = self.bonds.peers().any(|(_, said)| said.leads || said.holds);
-            return if !led && self.history.is_bound(self.config) {
-                self.history.without_history(self.bonds)
+            let led = self.bonds.peers().any(|(_, announced)| announced.leads || announced.holds);
+            return if !led && self.cluster.must_wait_for_voter(self.config) {
+                self.cluster.awaiting_voter(self.bonds)
             } else {
                 self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader)
             };
         }
-        if raft.stands_back() && raft.log().commands() == 0 {
-            return self.history.lonely();
+        if raft.leadership_blocked() && raft.log().commands() == 0 {
+            return self.cluster.in_minority();
         }
-        let (membership, seats) = (raft.membership(), self.history.seats(self.bonds));
-        if can_go_on(membership, |seat| seats.is_linked(seat), |seat| seats.is_superseded(seat)) {
+        let (membership, seats) = (raft.membership(), self.cluster.seats(self.bonds));
+        if can_elect(membership, |seat| seats.is_linked(seat), |seat| seats.is_superseded(seat)) {
             return Blocked::NoLeader;
         }
-        let hopeless = !can_go_on(
+        let hopeless = !can_elect(
             membership,
             |seat| !seats.is_superseded(seat),
             |seat| seats.is_superseded(seat),
@@ -264,10 +266,10 @@ impl View<'_> {
         Blocked::NoQuorum { linked, needed }
     }
 
-    /// The voters that `recover` is to call gone. A peer that votes under its present seat is none,
-    /// even if a change lists it under its old one as well.
+    /// Returns the voters to pass to `recover` as lost. A peer that votes with its current replica
+    /// id is not lost, even if a joint configuration also lists its old one.
     fn lost(&self, membership: &Membership) -> Vec<PeerId> {
-        let (listed, seats) = (membership.seats(), self.history.seats(self.bonds));
+        let (listed, seats) = (membership.seats(), self.cluster.seats(self.bonds));
         let here = listed.iter().filter(|seat| seats.is_linked(seat)).map(|seat| seat.peer);
         let here: BTreeSet<PeerId> = here.collect();
         let lost = listed.iter().map(|seat| seat.peer).filter(|peer| !here.contains(peer));
@@ -275,8 +277,8 @@ impl View<'_> {
     }
 }
 
-/// True if these voters suffice to elect a leader.
-fn can_go_on(
+/// Returns true if the voters selected by `has` can elect a leader.
+fn can_elect(
     membership: &Membership,
     has: impl Fn(&Seat) -> bool,
     superseded: impl Fn(&Seat) -> bool,
@@ -284,7 +286,8 @@ fn can_go_on(
     membership.has_majority(has, superseded)
 }
 
-/// The last command that survives a crash of this member. Counted from the end, where few do not.
+/// Returns the index of the last durable command. Scans from the end of the log, where the few
+/// unsynced entries are.
 fn durable(raft: &Raft) -> Index {
     let (log, durable) = (raft.log(), raft.durable());
     let mut lost = 0;

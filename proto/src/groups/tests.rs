@@ -1,4 +1,4 @@
-//! The registry: which group, whose channel, joining and leaving.
+//! Tests of the group registry: channel routing, joining and leaving.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A node and one peer, which is played by the test.
-struct Bench {
+struct Harness {
     groups: Groups,
     catalog: Catalog,
     paths: Paths,
@@ -29,8 +29,8 @@ fn config(name: &str) -> GroupConfig {
     GroupConfig::new(GroupId::from(name), Digest::from("secret"))
 }
 
-impl Bench {
-    /// A node that is linked to a peer; `smaller` says which of them has the smaller id.
+impl Harness {
+    /// Creates a node that knows one peer. If `smaller` is true, the node has the smaller id.
     fn new(smaller: bool) -> Self {
         let network = Digest::from("net");
         let entry = |key: u8| {
@@ -44,7 +44,7 @@ impl Bench {
             draft.groups().extend(["a", "b"].map(GroupId::from));
         })
         .expect("small");
-        let mut bench = Self {
+        let mut harness = Self {
             groups: Groups::new(me.id(), Rng::new([1; 32])),
             catalog: Catalog::new(network, me.id()),
             paths: Paths::default(),
@@ -52,8 +52,8 @@ impl Bench {
             peer,
             out: Outbox::new(),
         };
-        bench.catalog.set(bench.peer.signed().clone());
-        bench
+        harness.catalog.set(harness.peer.signed().clone());
+        harness
     }
 
     fn link(&mut self, link: u64) -> Vec<Action> {
@@ -83,9 +83,9 @@ impl Bench {
         self.step(Event::Timeout)
     }
 
-    /// Sends these bytes on a new channel of the peer. Returns the code with which it is closed, if
-    /// it is.
-    fn say(&mut self, channel: u64, bytes: &[u8]) -> Option<CloseCode> {
+    /// Delivers `bytes` on a new channel from the peer. Returns the close code if the channel is
+    /// closed.
+    fn deliver_raw(&mut self, channel: u64, bytes: &[u8]) -> Option<CloseCode> {
         let channel = ChannelId::driver(channel);
         self.step(Event::Accepted { peer: self.peer.id(), channel });
         let chunk = Bytes::copy_from_slice(bytes);
@@ -114,7 +114,7 @@ fn is_closed(actions: &[Action], name: &str) -> bool {
     })
 }
 
-/// An `OPEN` with a wrong proof.
+/// Returns an `OPEN` frame with an invalid proof.
 fn open(name: &str, class: u8) -> Vec<u8> {
     let mut payload = wire::encode(&(config(name).id, class, 1u64)).to_vec();
     if class == 0 {
@@ -125,149 +125,150 @@ fn open(name: &str, class: u8) -> Vec<u8> {
 
 #[test]
 fn grp_02_a_group_that_is_not_here_looks_like_a_wrong_proof() {
-    let mut bench = Bench::new(false);
-    bench.link(1);
-    bench.join("a");
+    let mut harness = Harness::new(false);
+    harness.link(1);
+    harness.join("a");
     for class in [0, 1, 2] {
         for (at, name) in [(0, "a"), (100, "b"), (200, "never heard of")] {
-            let code = bench.say(u64::from(class) + at, &open(name, class));
+            let code = harness.deliver_raw(u64::from(class) + at, &open(name, class));
             assert_eq!(code, Some(CloseCode::GROUP_NOT_FOUND), "{name} {class}");
         }
     }
-    assert!(bench.groups.shared.channels.is_empty());
+    assert!(harness.groups.shared.channels.is_empty());
 }
 
-/// GRP-08: the first frame is an `OPEN`, and short.
+/// GRP-08: the first frame on a channel must be a short `OPEN`.
 #[test]
-fn grp_08_what_a_channel_begins_with() {
-    let mut bench = Bench::new(false);
-    bench.link(1);
-    bench.join("a");
+fn grp_08_a_channel_must_start_with_open() {
+    let mut harness = Harness::new(false);
+    harness.link(1);
+    harness.join("a");
     let long = [frames::OPEN, 0xff, 0xff, 0xff, 0xff];
     let other = [frames::ANNOUNCE, 0, 0, 0, 0];
     let short = [frames::OPEN, 0, 0, 0, 1, 9];
     for (channel, bytes) in (1..).zip([&long[..], &other, &short]) {
-        assert_eq!(bench.say(channel, bytes), Some(CloseCode::PROTOCOL_VIOLATION));
+        assert_eq!(harness.deliver_raw(channel, bytes), Some(CloseCode::PROTOCOL_VIOLATION));
     }
 }
 
-/// GRP-03: a channel without a whole first frame is not kept.
+/// GRP-03: a channel times out unless its first frame arrives in full.
 #[test]
-fn grp_03_who_says_nothing_is_closed_on() {
-    let mut bench = Bench::new(false);
-    bench.link(1);
-    assert_eq!(bench.say(1, &open("a", 0)[..9]), None, "not all of it is here");
+fn grp_03_a_channel_without_a_first_frame_times_out() {
+    let mut harness = Harness::new(false);
+    harness.link(1);
+    assert_eq!(harness.deliver_raw(1, &open("a", 0)[..9]), None, "not all of it is here");
     let channel = ChannelId::driver(1);
-    assert_eq!(closed(&bench.advance(1_999), channel), None);
-    assert_eq!(closed(&bench.advance(1), channel), Some(CloseCode::GROUP_TIMEOUT));
-    assert_eq!(bench.groups.deadline(), None);
-    // A channel may also end by itself, or with its link.
-    bench.say(2, &[]);
-    bench.step(Event::ChannelDown { channel: ChannelId::driver(2), reason: DownReason::Lost });
-    bench.say(3, &[]);
-    bench.step(Event::Disconnected { peer: bench.peer.id() });
-    assert_eq!(bench.groups.deadline(), None);
-    assert!(bench.groups.shared.channels.is_empty());
+    assert_eq!(closed(&harness.advance(1_999), channel), None);
+    assert_eq!(closed(&harness.advance(1), channel), Some(CloseCode::GROUP_TIMEOUT));
+    assert_eq!(harness.groups.deadline(), None);
+    // A channel may also be closed by the peer, or with its connection.
+    harness.deliver_raw(2, &[]);
+    harness.step(Event::ChannelDown { channel: ChannelId::driver(2), reason: DownReason::Lost });
+    harness.deliver_raw(3, &[]);
+    harness.step(Event::Disconnected { peer: harness.peer.id() });
+    assert_eq!(harness.groups.deadline(), None);
+    assert!(harness.groups.shared.channels.is_empty());
 }
 
-/// Two groups of two nodes share a link, and each has a channel on it.
+/// Two groups on the same two nodes share one connection, with one channel each.
 #[test]
 fn grp_03_groups_share_a_link() {
-    let mut bench = Bench::new(true);
-    let joined = [bench.join("a"), bench.join("b")].concat();
+    let mut harness = Harness::new(true);
+    let joined = [harness.join("a"), harness.join("b")].concat();
     let wants = |actions: &[Action]| {
         let want = |action: &&Action| matches!(action, Action::Want(_));
         actions.iter().filter(want).count()
     };
     assert_eq!(wants(&joined), 1);
-    let channels = opened(&bench.link(1));
+    let channels = opened(&harness.link(1));
     assert_eq!(channels.len(), 2);
     let unwants = |actions: &[Action]| {
         actions.iter().filter(|action| matches!(action, Action::Unwant(_))).count()
     };
-    let left = bench.leave("a");
+    let left = harness.leave("a");
     assert!(is_closed(&left, "a"), "alone: at once");
     assert_eq!(unwants(&left), 0);
     let codes: Vec<_> = channels.iter().filter_map(|channel| closed(&left, *channel)).collect();
     assert_eq!(codes, [CloseCode::GRACEFUL_SHUTDOWN]);
-    assert_eq!(unwants(&bench.leave("b")), 1);
-    assert_eq!(bench.groups.deadline(), None, "nothing is left");
+    assert_eq!(unwants(&harness.leave("b")), 1);
+    assert_eq!(harness.groups.deadline(), None, "nothing is left");
 }
 
-/// A link takes the place of another whose end was not reported.
+/// A new connection replaces one whose close was never reported.
 #[test]
 fn grp_02_a_proof_does_not_outlive_its_link() {
-    let mut bench = Bench::new(true);
-    bench.join("a");
-    let before = opened(&bench.link(1));
-    let after = bench.link(2);
+    let mut harness = Harness::new(true);
+    harness.join("a");
+    let before = opened(&harness.link(1));
+    let after = harness.link(2);
     assert_eq!(opened(&after).len(), 1);
     assert!(closed(&after, before[0]).is_some());
-    assert_eq!(bench.groups.shared.channels.owned().len(), 1);
+    assert_eq!(harness.groups.shared.channels.owned().len(), 1);
 }
 
 #[test]
-fn the_end_of_the_node_is_the_end_of_its_groups() {
-    let mut bench = Bench::new(true);
-    bench.join("a");
-    bench.join("b");
-    let actions = bench.step(Event::Shutdown);
+fn shutdown_closes_all_groups() {
+    let mut harness = Harness::new(true);
+    harness.join("a");
+    harness.join("b");
+    let actions = harness.step(Event::Shutdown);
     assert!(is_closed(&actions, "a") && is_closed(&actions, "b"));
     let left = |action: &&Action| matches!(action, Action::Left);
     assert_eq!(actions.iter().filter(left).count(), 1);
     assert!(matches!(actions.last(), Some(Action::Left)), "behind everything else");
 }
 
-/// NODE-02: nothing begins while the farewell goes out, which would have to wait for it.
+/// NODE-02: no group is joined during shutdown, because the leave message would have to wait for
+/// it.
 #[test]
-fn node_02_nothing_is_joined_behind_the_end() {
+fn node_02_no_group_is_joined_after_shutdown() {
     for joined in [false, true] {
-        let mut bench = Bench::new(true);
+        let mut harness = Harness::new(true);
         if joined {
-            bench.join("a");
+            harness.join("a");
         }
-        let actions = bench.step(Event::Shutdown);
+        let actions = harness.step(Event::Shutdown);
         assert!(matches!(actions.last(), Some(Action::Left)), "there are none any more");
-        let late = bench.join("a");
+        let late = harness.join("a");
         assert!(is_closed(&late, "a") && late.len() == 1, "it ends at once: {late:?}");
-        assert!(bench.groups.groups.is_empty());
+        assert!(harness.groups.groups.is_empty());
     }
 }
 
-/// A host may join again before it heard that it left.
+/// A driver may rejoin a group before the previous leave has completed.
 #[test]
 fn a_group_can_be_joined_again() {
-    let mut bench = Bench::new(true);
+    let mut harness = Harness::new(true);
     // No other member is known, so this one may bootstrap.
-    bench.catalog = Catalog::new(*bench.catalog.network_id(), bench.catalog.local_id());
+    harness.catalog = Catalog::new(*harness.catalog.network_id(), harness.catalog.local_id());
     let durable = || Box::new(GroupConfig { durable: true, ..config("a") });
     let group = config("a").id;
-    bench.step(Event::Input { group, input: Input::Join(durable()) });
+    harness.step(Event::Input { group, input: Input::Join(durable()) });
     let (seat, stored) = (SeatId([1; 16]), crate::raft::Stored::default());
     let loaded = Loaded { seat, boot: 1, boots: Vec::new(), stored, snapshot: None };
-    bench.step(Event::Input { group, input: Input::Loaded(Box::new(loaded)) });
-    // The member founds, and has a command that is not written yet: leaving takes a moment.
-    bench.advance(10_000);
+    harness.step(Event::Input { group, input: Input::Loaded(Box::new(loaded)) });
+    // The member bootstraps and has a command that is not yet durable, so leaving is not immediate.
+    harness.advance(10_000);
     let mut data = Vec::new();
     crate::streams::item::append(&mut data, b"command");
     let input = Input::Execute { first: 0, count: 1, data: data.into() };
-    bench.step(Event::Input { group, input });
-    assert!(!is_closed(&bench.leave("a"), "a"));
-    bench.step(Event::Input { group, input: Input::Join(durable()) });
-    assert!(bench.groups.groups[&group].seat().is_some(), "still the first");
-    assert!(is_closed(&bench.advance(1_000), "a"));
-    assert!(bench.groups.groups[&group].seat().is_none(), "it waits for its store again");
-    // Another leave is for the second part in the group.
-    assert!(is_closed(&bench.leave("a"), "a"));
-    assert!(bench.groups.groups.is_empty() && bench.groups.again.is_empty());
+    harness.step(Event::Input { group, input });
+    assert!(!is_closed(&harness.leave("a"), "a"));
+    harness.step(Event::Input { group, input: Input::Join(durable()) });
+    assert!(harness.groups.groups[&group].seat().is_some(), "still the first");
+    assert!(is_closed(&harness.advance(1_000), "a"));
+    assert!(harness.groups.groups[&group].seat().is_none(), "it waits for its store again");
+    // A second leave applies to the rejoined group.
+    assert!(is_closed(&harness.leave("a"), "a"));
+    assert!(harness.groups.groups.is_empty() && harness.groups.rejoin.is_empty());
 }
 
-/// A peer that proves the key, leads a lineage and is bonded with.
-fn bonded(bench: &mut Bench) -> ChannelId {
+/// Completes the handshake with the peer, which announces itself as a leader. Returns the channel.
+fn bonded(harness: &mut Harness) -> ChannelId {
     let announcement = frames::Announcement {
         lineage: Some(Lineage([7; 16])),
         seat: SeatId([9; 16]),
-        life: frames::Life { boot: 0, start: 1 },
+        life: frames::BootId { boot: 0, start: 1 },
         can_vote: true,
         holds: true,
         leads: true,
@@ -281,25 +282,26 @@ fn bonded(bench: &mut Bench) -> ChannelId {
     let (config, channel) = (config("a"), ChannelId::driver(1));
     let said = wire::encode(&announcement);
     let prover = bonds::key::Prover::new(config.id, &config.secret);
-    let proof = prover.proof(&[1; 32], &bench.peer.id(), bonds::key::End::Opener, &said);
+    let proof = prover.proof(&[1; 32], &harness.peer.id(), bonds::key::End::Opener, &said);
     let open = frames::Open { group: config.id, class: frames::Class::Bond, serial: 1 };
     let sealed = [&proof.as_bytes()[..], &said].concat();
-    bench.step(Event::Accepted { peer: bench.peer.id(), channel });
+    harness.step(Event::Accepted { peer: harness.peer.id(), channel });
     let mut bytes = Vec::new();
     let mut sink = |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());
     frames::put_open(&open, &sealed, &mut Vec::new(), &mut sink);
     frames::put_ready(&mut sink);
-    bench.step(Event::Data { channel, chunk: bytes.into() });
+    harness.step(Event::Data { channel, chunk: bytes.into() });
     channel
 }
 
-/// GRP-08: the leader hears of a member that is receiving a large entry, whose heartbeats wait behind it.
+/// GRP-08: a follower keeps responding while it receives a large entry, which delays the leader's
+/// heartbeats.
 #[test]
-fn grp_08_who_receives_a_large_entry_says_so() {
-    let mut bench = Bench::new(false);
-    bench.join("a");
-    bench.link(1);
-    let channel = bonded(&mut bench);
+fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
+    let mut harness = Harness::new(false);
+    harness.join("a");
+    harness.link(1);
+    let channel = bonded(&mut harness);
     let append = |bytes: usize| {
         let (term, index) = (crate::raft::Term(1), crate::raft::LogIndex(0));
         let prev = crate::raft::Position::default();
@@ -314,23 +316,24 @@ fn grp_08_who_receives_a_large_entry_says_so() {
         let mut bytes = Vec::new();
         let mut sink =
             |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());
-        // The peer has heard of the node as an empty member, and as one of its lineage.
+        // The peer has received two announcements: the node as an empty member, and as a member of
+        // its lineage.
         frames::put_frame(&frame, 2, &mut Vec::new(), &mut sink);
         Bytes::from(bytes)
     };
     let answers = |actions: &[Action]| {
-        // Messages of Raft, on a bond, have kind 4.
+        // Raft messages have frame kind 4.
         let raft = |action: &&Action| matches!(action, Action::Write { head, .. } if head.as_slice()[0] == 4);
         actions.iter().filter(raft).count()
     };
-    assert_eq!(answers(&bench.step(Event::Data { channel, chunk: append(0) })), 1, "it follows");
+    assert_eq!(answers(&harness.step(Event::Data { channel, chunk: append(0) })), 1, "it follows");
     let large = append(100_000);
     for step in 0..10 {
-        bench.now.mono = bench.now.mono + Duration::from_millis(500);
+        harness.now.mono = harness.now.mono + Duration::from_millis(500);
         for part in 0..3 {
             let from = (step * 3 + part) * 1_000;
             let chunk = large.slice(from..from + 1_000);
-            let said = answers(&bench.step(Event::Data { channel, chunk }));
+            let said = answers(&harness.step(Event::Data { channel, chunk }));
             assert_eq!(said, usize::from(part == 0), "now and then");
         }
     }

@@ -1,7 +1,7 @@
-//! Secret keys in files.
+//! Loading and saving secret key files.
 //!
-//! A lost key is a lost identity, so a file that holds anything is never written to: a new key goes into a
-//! file of its own first, and gets its name only when that name is free.
+//! Losing a key loses the peer's identity, so an existing file is never overwritten. A new key is
+//! written to a temporary file, which is linked to the final path only if that does not exist.
 
 extern crate std;
 
@@ -15,42 +15,42 @@ use std::{
 
 use crate::{crypto::SecretKey, ids::Digest};
 
-/// The most bytes that a file with a key has.
-const LONGEST: u64 = 4_096;
+/// The maximum size of a key file in bytes.
+const MAX_FILE_BYTES: u64 = 4_096;
 
 impl SecretKey {
-    /// The key in this file; a fresh one, saved there for its owner alone, if there is no such file. A
-    /// program that begins with it is the same peer each time.
+    /// Loads the key from `path`, or generates and saves one if the file does not exist. This keeps
+    /// a program's peer id stable across restarts. A new file is readable only by its owner.
     ///
-    /// The file holds the key as text (see [`FromStr`](core::str::FromStr)), or its 32 bytes as they are.
+    /// The file holds the key as text (see [`FromStr`](core::str::FromStr)) or as 32 raw bytes.
     ///
     /// # Errors
-    /// The file cannot be read or made, or holds no key. Then it is left as it is, and the message says
-    /// what is in it and what to do.
+    /// Fails if the file cannot be read or created, or does not contain a key. An existing file is
+    /// never modified.
     ///
     /// # Panics
-    /// If the operating system has no entropy to give.
+    /// Panics if the operating system cannot provide entropy.
     pub fn load_or_create(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref();
         match Self::load(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                create(path).map_err(|error| at(path, "a secret key cannot be saved there", &error))
+                create(path).map_err(|error| at(path, "cannot save the secret key", &error))
             }
             loaded => loaded,
         }
     }
 
-    /// The key in this file, which must be there.
+    /// Loads the key from an existing file.
     ///
     /// # Errors
-    /// As [`load_or_create`](Self::load_or_create).
+    /// Fails if the file is missing, cannot be read or does not contain a key.
     pub fn load(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref();
-        let read = read(path).map_err(|error| at(path, "the secret key cannot be read", &error));
+        let read = read(path).map_err(|error| at(path, "cannot read the secret key", &error));
         let key = parse(&read?).map_err(|what| {
             let text = format!(
-                "{} holds no secret key: {what}. It was left as it is: put back the right file from a copy, or, \
-                 to begin as another peer, move it away",
+                "{} does not contain a secret key: {what}. The file was not modified; restore it \
+                 from a backup, or move it away to start with a new peer id",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
@@ -66,23 +66,26 @@ fn at(path: &Path, what: &str, error: &io::Error) -> io::Error {
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let mut content = Vec::new();
-    (&file).take(LONGEST + 1).read_to_end(&mut content)?;
+    (&file).take(MAX_FILE_BYTES + 1).read_to_end(&mut content)?;
     warn_of_readers(path, &file);
-    // A start before this one may have been killed between naming the file and making that durable.
-    let _ = sync_names(path);
+    // A previous run may have crashed after creating the file but before syncing its directory.
+    let _ = sync_directories(path);
     Ok(content)
 }
 
-/// Reads the key in a file's content, or says what the content is instead.
+/// Parses the contents of a key file, or describes why they are not a key.
 fn parse(content: &[u8]) -> Result<SecretKey, String> {
     if content.is_empty() {
         return Err("it is empty".into());
     }
     if content.iter().all(|byte| *byte == 0) {
-        return Err(format!("it has {} bytes, all zero, as after a power cut", content.len()));
+        return Err(format!(
+            "it has {} bytes, all zero, possibly from a power failure",
+            content.len()
+        ));
     }
-    if content.len() as u64 > LONGEST {
-        return Err("it is far too long".into());
+    if content.len() as u64 > MAX_FILE_BYTES {
+        return Err("it is too long for a key file".into());
     }
     let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     if let Ok(seed) = <&[u8; 32]>::try_from(content)
@@ -91,12 +94,12 @@ fn parse(content: &[u8]) -> Result<SecretKey, String> {
         return Ok(SecretKey::from_bytes(seed));
     }
     let text =
-        text(content).ok_or_else(|| format!("it has {} bytes that are no text", content.len()))?;
+        text(content).ok_or_else(|| format!("it has {} bytes of binary data", content.len()))?;
     text.parse().map_err(|error| format!("{error}"))
 }
 
 /// Decodes UTF-8, or UTF-16 as some shells write it.
-fn text(content: &[u8]) -> Option<String> {
+pub(super) fn text(content: &[u8]) -> Option<String> {
     let wide = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<_> = content.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16(&units).ok()
@@ -108,19 +111,20 @@ fn text(content: &[u8]) -> Option<String> {
     }
 }
 
-/// Saves a fresh key under this name. If another process was faster, its key is returned.
+/// Generates a key and saves it at `path`. If another process wins the race, returns that key
+/// instead.
 fn create(path: &Path) -> io::Result<SecretKey> {
     let key = SecretKey::generate();
     let folder = folder(path);
     fs::create_dir_all(folder)?;
-    let new = beside(path);
+    let new = temporary_path(path);
     let saved = save(&new, &format!("{key}\n")).and_then(|()| name(&new, path));
-    // The temporary name goes, if the file was not renamed already.
+    // Remove the temporary file, unless it was renamed.
     let _ = fs::remove_file(&new);
     if !saved? {
         return SecretKey::load(path);
     }
-    sync_names(path)?;
+    sync_directories(path)?;
     Ok(key)
 }
 
@@ -131,10 +135,11 @@ fn save(new: &Path, text: &str) -> io::Result<()> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let mut file = options.open(new)?;
     file.write_all(text.as_bytes())?;
-    done_or_unknown(file.sync_all())
+    ignore_unsupported(file.sync_all())
 }
 
-/// Gives a file its name. False if there is one of that name, which stays.
+/// Publishes the temporary file `new` at `path`. Returns false, without overwriting it, if `path`
+/// exists.
 fn name(new: &Path, path: &Path) -> io::Result<bool> {
     match fs::hard_link(new, path) {
         Ok(()) => Ok(true),
@@ -149,32 +154,32 @@ fn folder(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-/// A name in the same folder that no other process uses.
-fn beside(path: &Path) -> PathBuf {
+/// Returns a unique temporary path in the same directory.
+fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().map(OsString::from).unwrap_or_default();
     name.push(format!(".{:.16}.new", format!("{}", Digest::random())));
     path.with_file_name(name)
 }
 
-/// Makes the name of a file durable, and those of the folders that were made for it.
+/// Syncs the file's directory and its ancestors, so that the path survives a crash.
 #[cfg(unix)]
-fn sync_names(path: &Path) -> io::Result<()> {
+fn sync_directories(path: &Path) -> io::Result<()> {
     let folder = std::path::absolute(folder(path))?;
     for above in folder.ancestors().skip(1) {
-        // Folders that we may not open are skipped.
+        // Directories that cannot be opened are skipped.
         let _ = File::open(above).and_then(|above| above.sync_all());
     }
-    done_or_unknown(File::open(folder)?.sync_all())
+    ignore_unsupported(File::open(folder)?.sync_all())
 }
 
-/// Outside Unix folders cannot be opened, and the file system keeps names by itself.
+/// Does nothing, because directories can only be opened for syncing on Unix.
 #[cfg(not(unix))]
-fn sync_names(_: &Path) -> io::Result<()> {
+fn sync_directories(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Counts a sync as done where the file system has none, which it says in one of these ways.
-fn done_or_unknown(synced: io::Result<()>) -> io::Result<()> {
+/// Ignores the errors with which a file system reports that it does not support syncing.
+fn ignore_unsupported(synced: io::Result<()>) -> io::Result<()> {
     const ENOTTY: i32 = 25;
     match synced {
         Err(error)
@@ -192,7 +197,8 @@ fn warn_of_readers(path: &Path, file: &File) {
     use std::os::unix::fs::PermissionsExt as _;
     if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o077 != 0) {
         let path = path.display();
-        tracing::warn!(%path, "other users may read this secret key, and so act as this peer: chmod 600");
+        tracing::warn!(%path, "other users can read this secret key and impersonate this peer; run chmod 600 on the \
+         file");
     }
 }
 
@@ -201,37 +207,23 @@ const fn warn_of_readers(_: &Path, _: &File) {}
 
 #[cfg(test)]
 mod tests {
-    use std::{env, process, thread};
+    use std::{env, thread};
 
     use alloc::string::ToString as _;
+    use mosaik_testkit::TempDir;
 
     use super::*;
 
-    /// A folder that is removed in the end.
-    struct Folder(PathBuf);
-
-    impl Folder {
-        fn new(test: &str) -> Self {
-            let path = env::temp_dir().join(format!("mosaik-key-{test}-{}", process::id()));
-            let _ = fs::remove_dir_all(&path);
-            Self(path)
-        }
-
-        fn key(&self) -> PathBuf {
-            self.0.join("below").join("key")
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    /// Returns a temporary directory, and the path of a key file in a missing folder below it.
+    fn key_path() -> (TempDir, PathBuf) {
+        let dir = TempDir::absent_in(env::temp_dir());
+        let path = dir.join("below").join("key");
+        (dir, path)
     }
 
     #[test]
-    fn a_key_is_made_once_and_for_its_owner() {
-        let folder = Folder::new("once");
-        let path = folder.key();
+    fn a_key_file_is_created_once_and_is_private() {
+        let (_dir, path) = key_path();
         let key = SecretKey::load_or_create(&path).unwrap();
         let again = SecretKey::load_or_create(&path).unwrap();
         assert_eq!(key.to_bytes(), again.to_bytes());
@@ -246,9 +238,8 @@ mod tests {
     }
 
     #[test]
-    fn all_who_begin_at_once_get_one_key() {
-        let folder = Folder::new("race");
-        let path = folder.key();
+    fn concurrent_creators_get_the_same_key() {
+        let (_dir, path) = key_path();
         let load = || SecretKey::load_or_create(&path).unwrap().to_bytes();
         let keys: Vec<_> = thread::scope(|scope| {
             let threads: Vec<_> = (0..8).map(|_| scope.spawn(load)).collect();
@@ -258,18 +249,17 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_no_key_is_told_and_left_alone() {
-        let folder = Folder::new("damaged");
-        let path = folder.key();
+    fn an_invalid_file_is_reported_and_not_modified() {
+        let (_dir, path) = key_path();
         let text = SecretKey::generate().to_string();
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         for (content, what) in [
             (&b""[..], "it is empty"),
             (&[0; 32], "all zero"),
-            (&text.as_bytes()[1..], "not 63"),
-            (&text.as_bytes()[32..], "not 32"),
-            (b"-----BEGIN PRIVATE KEY-----", "character 1 is none"),
-            (&[0xc3; 40], "40 bytes that are no text"),
+            (&text.as_bytes()[1..], "found 63"),
+            (&text.as_bytes()[32..], "found 32"),
+            (b"-----BEGIN PRIVATE KEY-----", "at position 1"),
+            (&[0xc3; 40], "40 bytes of binary data"),
             (&[b'a'; 5_000], "too long"),
         ] {
             fs::write(&path, content).unwrap();
@@ -283,8 +273,7 @@ mod tests {
 
     #[test]
     fn keys_that_others_saved_are_read() {
-        let folder = Folder::new("saved");
-        let path = folder.key();
+        let (_dir, path) = key_path();
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let key = SecretKey::generate();
         let wide = format!("\u{feff}{key}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -1,6 +1,6 @@
 //! Recovers the name from an `impl Into<Digest>` argument.
 //!
-//! The conversion hashes the text, and released functions have no other bound on such arguments. So the
+//! The conversion hashes the text, and existing functions accept any `Into<Digest>`. So the
 //! conversion records its text while [`Digest::named`] runs. No id depends on the recording.
 
 extern crate std;

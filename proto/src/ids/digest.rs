@@ -1,4 +1,4 @@
-//! The one id type behind networks, streams, tags, groups and stores.
+//! The 32-byte id type used for networks, streams, tags, groups and collections.
 
 use alloc::string::{String, ToString as _};
 use core::{convert::Infallible, fmt, str::FromStr};
@@ -9,10 +9,11 @@ use super::hex::{Hex, bare, decode32};
 
 /// A 32-byte identifier, usually the BLAKE3 hash of a name.
 ///
-/// Text of exactly 64 hexadecimal digits is taken as the id itself, whatever blanks, line ends or `0x`
-/// are around them; any other text is hashed as it is. Text that is nearly an id, say of 63 digits, is
-/// an error of [`parse`](Self::parse) and a warning where nothing can fail.
-/// Numbers (`from_u64` and its kin) are stored, not hashed: little-endian in the last bytes.
+/// Text of exactly 64 hexadecimal digits is parsed as the id itself, ignoring surrounding
+/// whitespace and a `0x` prefix. Any other text is hashed unchanged. Text that looks like a
+/// mistyped id, such as 63 digits, is an error in [`parse`](Self::parse) and logs a warning in the
+/// infallible conversions. Numbers (`from_u64` and the like) are not hashed but stored
+/// little-endian in the last bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest([u8; 32]);
 
@@ -23,7 +24,7 @@ impl Digest {
         Self([0; 32])
     }
 
-    /// These bytes as an id.
+    /// Creates an id from raw bytes, without hashing them.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
@@ -42,8 +43,9 @@ impl Digest {
         32
     }
 
-    /// The ids that text of this id had in commit 47ab34c if it came with a line end, a blank, `0x`
-    /// or a byte-order mark: there it was hashed. Finds what was stored under such ids.
+    /// Returns the ids that the first release derived from this id's text form when it had
+    /// whitespace, a `0x` prefix or a byte-order mark. That release hashed such text, so data may
+    /// be stored under these ids.
     pub fn formerly(&self) -> impl Iterator<Item = Self> {
         let lower = self.to_string();
         let upper = lower.to_uppercase();
@@ -56,13 +58,13 @@ impl Digest {
         })
     }
 
-    /// The BLAKE3 hash of `data`, without the rule for 64 hexadecimal digits.
+    /// Returns the BLAKE3 hash of `data`, even if it consists of 64 hexadecimal digits.
     #[must_use]
     pub fn hash(data: &[u8]) -> Self {
         Self(*blake3::hash(data).as_bytes())
     }
 
-    /// The hash of what was fed to `hasher`.
+    /// Returns the finalized hash of `hasher` as an id.
     #[must_use]
     pub fn from_hasher(hasher: &blake3::Hasher) -> Self {
         Self(*hasher.finalize().as_bytes())
@@ -78,16 +80,17 @@ impl Digest {
         Self::from_hasher(&hasher)
     }
 
-    /// The id of `info` under this id: BLAKE3(self ‖ info).
+    /// Derives a child id from this id and `info`: BLAKE3(self ‖ info).
     #[must_use]
     pub fn derive(&self, info: impl AsRef<[u8]>) -> Self {
         Self::from_parts(&[&self.0[..], info.as_ref()])
     }
 
-    /// The id that this text is or names, like `Digest::from`, but a near miss is an error.
+    /// Parses a hexadecimal id or hashes a name, like `Digest::from`, but rejects a mistyped id.
     ///
     /// # Errors
-    /// [`ParseDigestError`] if the text is nearly an id.
+    /// Returns [`ParseDigestError`] if the text is close to, but not exactly, 64 hexadecimal
+    /// digits.
     pub fn parse(text: &str) -> Result<Self, ParseDigestError> {
         ParseDigestError::of(text.as_bytes()).map_or_else(|| Ok(Self::from(text)), Err)
     }
@@ -113,7 +116,8 @@ macro_rules! from_number {
     ($($name:ident($number:ty)),* $(,)?) => {
         impl Digest {
             $(
-                /// The number's little-endian bytes at the end of an otherwise zero id.
+                /// Creates an id that is zero except for the number's little-endian bytes at the
+                /// end.
                 #[must_use]
                 pub const fn $name(number: $number) -> Self {
                     Self::from_tail(&number.to_le_bytes())
@@ -134,7 +138,7 @@ impl From<&[u8]> for Digest {
             return Self(id);
         }
         if let Some(nearly) = ParseDigestError::of(bytes) {
-            tracing::warn!(%nearly, "text that is nearly an id was hashed");
+            tracing::warn!(%nearly, "text that looks like a mistyped id was hashed as a name");
         }
         Self::hash(bytes)
     }
@@ -160,7 +164,7 @@ impl From<&String> for Digest {
     }
 }
 
-/// Never fails, like `Digest::from`, because programs rely on that. [`Digest::parse`] can fail.
+/// Never fails, like `Digest::from`. Use [`Digest::parse`] to reject mistyped ids.
 impl FromStr for Digest {
     type Err = Infallible;
 
@@ -169,10 +173,10 @@ impl FromStr for Digest {
     }
 }
 
-/// The text is nearly an id: some digits are missing, too many, or mistyped. Names do not look so.
+/// The error for text that looks like a hexadecimal id with missing, extra or mistyped digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "nearly an id: expected 64 hexadecimal digits, found {digits} and {others} other characters"
+    "malformed id: expected 64 hexadecimal digits, found {digits} and {others} other characters"
 )]
 pub struct ParseDigestError {
     digits: usize,
@@ -182,7 +186,7 @@ pub struct ParseDigestError {
 impl ParseDigestError {
     fn of(text: &[u8]) -> Option<Self> {
         let text = bare(text);
-        // Names are rarely so long, and never nearly all digits.
+        // Real names are rarely this long, and never consist almost entirely of hexadecimal digits.
         if !(60..=68).contains(&text.len()) || decode32(text).is_some() {
             return None;
         }
@@ -289,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nearly_an_id_is_an_error_where_there_can_be_one() {
+    fn only_parse_rejects_a_mistyped_id() {
         let id = Digest::from("my-app").to_string();
         for text in
             [&id[1..], &format!("{id}a"), &format!("g{}", &id[1..]), &format!("0x{}\n", &id[2..])]

@@ -1,4 +1,4 @@
-//! Hexadecimal text, lower case.
+//! Hexadecimal encoding and decoding of ids.
 
 use core::fmt;
 
@@ -18,14 +18,14 @@ impl fmt::Debug for Hex<'_> {
     }
 }
 
-/// Text without the blanks around it that people paste or save along: white space and line ends of every
-/// kind, a byte-order mark, characters that nobody sees.
+/// Trims the characters that often surround pasted text: whitespace, byte-order marks and
+/// zero-width characters.
 pub(crate) fn trim(text: &str) -> &str {
     let unseen = |c| matches!(c, '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}');
     text.trim_matches(|c: char| c.is_whitespace() || unseen(c))
 }
 
-/// Digits without blanks around them and without `0x` in front.
+/// Strips surrounding whitespace and a `0x` prefix from hexadecimal text.
 pub(crate) fn bare(text: &[u8]) -> &[u8] {
     let text =
         str::from_utf8(text).map_or_else(|_| text.trim_ascii(), |text| trim(text).as_bytes());

@@ -1,4 +1,4 @@
-//! The order of ids: that of their bytes, without a call of `memcmp` in each look into a map.
+//! Bytewise ordering of ids, implemented so that map lookups rarely call `memcmp`.
 
 use core::cmp::Ordering;
 

@@ -6,31 +6,31 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use super::hex::{Hex, bare, decode32};
 
-/// An ed25519 public key: whoever holds the secret key *is* this peer.
+/// The id of a peer, which is its ed25519 public key.
 ///
-/// Displayed as 64 lower-case hexadecimal digits. Any 32 bytes can be held; whether they are a
-/// point on the curve shows when a signature is verified or a link is dialled.
+/// It is displayed as 64 lower-case hexadecimal digits. Any 32 bytes are accepted; whether they are
+/// a valid curve point is checked only when a signature is verified or the peer is dialled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PeerId([u8; 32]);
 
 impl PeerId {
-    /// The peer with this public key.
+    /// Creates a peer id from the bytes of a public key.
     #[must_use]
     pub const fn from_bytes(key: [u8; 32]) -> Self {
         Self(key)
     }
 
-    /// The public key.
+    /// Returns the bytes of the public key.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 }
 
-/// The text was neither 64 hexadecimal digits nor 52 base32 digits. Blanks and line ends around them, and
-/// `0x` in front, do not matter.
+/// The error returned when text is neither 64 hexadecimal nor 52 base32 digits. Surrounding
+/// whitespace and a `0x` prefix are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a peer id: expected 64 hexadecimal digits (or 52 of base32)")]
+#[error("invalid peer id: expected 64 hexadecimal digits or 52 base32 digits")]
 pub struct ParsePeerIdError;
 
 impl FromStr for PeerId {
@@ -42,7 +42,7 @@ impl FromStr for PeerId {
     }
 }
 
-/// RFC 4648 base32 without padding, either case: 52 digits, of which the last carries one bit.
+/// Decodes unpadded RFC 4648 base32 in either case: 52 digits, of which the last carries one bit.
 fn decode_base32(text: &[u8]) -> Option<[u8; 32]> {
     if text.len() != 52 {
         return None;

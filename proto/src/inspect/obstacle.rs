@@ -1,4 +1,4 @@
-//! Obstacles: what keeps a node from a peer, or a group from working.
+//! The problems in a status report: why a peer is not connected or a group is unavailable.
 
 use alloc::{
     format,
@@ -8,7 +8,7 @@ use alloc::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    discovery::refused::Refused,
+    discovery::rejection::Refused,
     groups::Blocked,
     ids::PeerId,
     refusals::By,
@@ -17,81 +17,86 @@ use crate::{
     wire::CloseCode,
 };
 
-/// Something that stands between the reporting node and a peer.
+/// A problem that prevents the reporting node from working with a peer.
+#[doc(alias = "problem")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Obstacle {
-    /// The peer.
+    /// The affected peer.
     pub peer: PeerId,
-    /// The kind of obstacle.
+    /// The category of the problem.
     pub cause: Cause,
-    /// True if it is the peer that refuses, and not the reporting node.
+    /// True if the peer refused the reporting node, rather than the reverse.
     pub by_peer: bool,
-    /// The reason in words.
+    /// A human-readable description of the problem.
     pub text: String,
-    /// The time since a link last failed for this reason; zero for obstacles of topics.
+    /// The milliseconds since a connection last failed for this reason. Zero for a stream, function
+    /// or group.
     pub age_ms: u64,
 }
 
-/// The kinds of trouble, for programs that tell them apart.
+/// The machine-readable category of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Cause {
-    /// A group has two histories.
+    /// A group has a split brain.
     TwoHistories,
-    /// The store of a group cannot be used: the disk is full, or fails.
+    /// A group's storage is unusable because the disk is full or failing.
     Disk,
-    /// A group has too few voters to go on.
+    /// A group has too few reachable voters for a quorum.
     NoQuorum,
-    /// A node does not answer.
+    /// A node is unresponsive.
     Silent,
-    /// A group does not work at a member for another reason.
+    /// A group is unavailable on a member for another reason.
     Blocked,
-    /// A consumer takes no items.
+    /// A consumer has stopped receiving items.
     StuckConsumer,
-    /// The two ends have different types under one name.
+    /// The two nodes use different types under the same name.
     OtherType,
     /// Items arrive and cannot be decoded.
     Undecodable,
     /// The two nodes are in different networks.
     WrongNetwork,
-    /// The versions of the two nodes do not fit.
+    /// The two nodes run incompatible versions.
     Version,
-    /// One node does not admit the other's key or entry.
+    /// One node's admission policy rejects the other.
     Denied,
     /// A ticket is missing or not valid.
     Ticket,
-    /// One end does not pass the other's `require`.
+    /// One node does not satisfy the other's `require` predicate.
     Rule,
-    /// Wall clocks are far apart.
+    /// The nodes' wall clocks differ too much.
     Clock,
-    /// No packet gets through.
+    /// The peer cannot be reached over the network.
     Unreachable,
-    /// A limit is reached.
+    /// A limit on connections, consumers or calls has been reached.
     Busy,
-    /// Nobody is at the other end.
+    /// The stream or function has no peer at the other end.
     Nobody,
     /// A voter of a group is unreachable.
     VoterMissing,
-    /// Any other cause, those of later versions among them.
+    /// The two nodes have different network secrets, or only one has a secret.
+    Secret,
+    /// Any other cause, including those added by later versions.
     #[serde(other)]
     Other,
 }
 
 impl Obstacle {
-    /// An obstacle that the reporting node finds itself, now.
+    /// Creates a problem that the reporting node has just detected.
     pub fn new(peer: PeerId, cause: Cause, text: impl Into<String>) -> Self {
         Self { peer, cause, by_peer: false, text: text.into(), age_ms: 0 }
     }
 
-    /// The obstacle in a finding. `None` if the peer is connected, or about to be.
+    /// Converts a diagnostic finding into a problem. Returns `None` if the peer is connected or
+    /// connecting.
     pub(crate) fn of(&Finding { peer, reason }: &Finding) -> Option<Self> {
         let (cause, text) = match reason {
             Reason::Connected | Reason::Working(_) | Reason::Connecting | Reason::HasIt => {
                 return None;
             }
-            Reason::Stalled(_) => return None,
+            Reason::Stalled(_) | Reason::Indirect => return None,
             Reason::CannotDecode(jobs) => {
                 (Cause::Undecodable, alloc::format!("the worker cannot decode {jobs} jobs"))
             }
@@ -100,11 +105,12 @@ impl Obstacle {
                 return Some(Self { by_peer: refusal.by == By::Them, ..refused });
             }
             Reason::OtherType(difference) => (Cause::OtherType, difference.to_string()),
-            Reason::OtherMachine => {
-                (Cause::OtherType, "the same key, but another state machine".into())
-            }
+            Reason::OtherMachine => (
+                Cause::OtherType,
+                "the group has the same key but a different state machine".into(),
+            ),
             Reason::NotAllowed => {
-                (Cause::Rule, "the other does not pass `require`, or has no valid ticket".into())
+                (Cause::Rule, "the peer does not pass `require`, or has no valid ticket".into())
             }
             Reason::Unreachable(error) => (Cause::Unreachable, error.to_string()),
             Reason::EntryRefused(refused) => {
@@ -114,7 +120,7 @@ impl Obstacle {
                     Refused::Protocol => Cause::Version,
                     _ => Cause::Other,
                 };
-                (cause, format!("the other's entry is not taken: {refused}"))
+                (cause, format!("the peer is ignored: {refused}"))
             }
         };
         Some(Self::new(peer, cause, text))
@@ -122,7 +128,8 @@ impl Obstacle {
 }
 
 impl Cause {
-    /// The cause behind a close code. `None` for codes that come with every orderly start and end.
+    /// Returns the category of a close code, or `None` for codes that occur during a normal startup
+    /// or shutdown.
     const fn of_code(code: CloseCode) -> Option<Self> {
         if tickets::Refusal::of(code).is_some() {
             return Some(Self::Ticket);
@@ -135,11 +142,13 @@ impl Cause {
             CloseCode::VERSION_MISMATCH | CloseCode::STREAM_NOT_SHARED => Self::Version,
             CloseCode::DIFFERENT_NETWORK => Self::WrongNetwork,
             CloseCode::NOT_ADMITTED => Self::Denied,
+            _ if code.is_about_secret() => Self::Secret,
             CloseCode::STREAM_NOT_ALLOWED
             | CloseCode::GROUP_NOT_ALLOWED
             | CloseCode::FUNCTION_NOT_ALLOWED => Self::Rule,
             CloseCode::STREAM_TOO_SLOW => Self::StuckConsumer,
             CloseCode::FUNCTION_OTHER_FORM | CloseCode::FUNCTION_BAD_ARGUMENT => Self::OtherType,
+            CloseCode::GROUP_OTHER_TYPE => Self::OtherType,
             CloseCode::BUSY | CloseCode::STREAM_NO_CAPACITY | CloseCode::FUNCTION_NO_CAPACITY => {
                 Self::Busy
             }
@@ -148,7 +157,7 @@ impl Cause {
         })
     }
 
-    /// The cause for which a member is blocked.
+    /// Returns the category of the reason why a group is unavailable.
     pub(super) const fn of_blocked(blocked: &Blocked) -> Self {
         match blocked {
             Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. } | Blocked::Founders => {

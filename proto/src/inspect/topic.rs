@@ -1,4 +1,4 @@
-//! Topics: one node's part in a stream, a function or a group.
+//! The status report of one stream, function or group (a *topic*) on one node.
 
 use alloc::{
     string::{String, ToString},
@@ -13,40 +13,42 @@ use crate::{
     ids::{Digest, PeerId, TypeMark},
 };
 
-/// One node's part in a stream, a function or a group. Counts are totals since it was opened.
+/// The status of one stream, function or group on one node. Counters are totals since it was
+/// opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Topic {
-    /// The node's part.
+    /// The node's role, such as producer or consumer.
     pub role: Role,
     /// The id of the stream, function or group.
     pub id: Digest,
-    /// A number that tells several consumers of one stream on this node apart.
+    /// Distinguishes several consumers of the same stream on this node.
     pub instance: u64,
-    /// The type of its items, calls or state machine, without modules.
+    /// The name of the item, call or state machine type, without modules.
     pub type_name: String,
-    /// True if the type names the stream, so that other programs have it under another id (STR-22).
+    /// True if the stream id derives from the type's path, and so differs in other programs
+    /// (STR-22).
     pub typed: bool,
-    /// Items that were produced or taken, calls that were served, or commands that were applied.
+    /// The number of items produced or consumed, calls served, or commands applied.
     pub count: u64,
-    /// Payload bytes of these items.
+    /// The total payload bytes of the counted items.
     pub bytes: u64,
-    /// Items that wait to be taken, calls under way, or commands that wait to be applied.
+    /// The number of queued items, calls in progress, or commands waiting to be applied.
     pub backlog: u64,
-    /// Items that were missed or not decoded, or calls that failed.
+    /// The number of missed or undecodable items, or of failed calls.
     pub failed: u64,
     /// The connected peers, at most [`FINDINGS`](crate::limits::FINDINGS).
     pub partners: Vec<Partner>,
     /// The peers that are not connected, and why.
     pub obstacles: Vec<Obstacle>,
-    /// The status of a member.
+    /// The Raft status, if the topic is a group.
     pub membership: Option<Membership>,
     /// The name that the program declared, if it is known.
     #[serde(default)]
     pub name: Option<String>,
 }
 
-/// The parts that a node can have in a topic.
+/// The role of a node in a stream, function or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -63,22 +65,26 @@ pub enum Role {
     Member,
     /// The node is in a group that holds a collection.
     Replica,
-    /// A role of a later version.
+    /// The node has a replica of an eventual collection.
+    Eventual,
+    /// A role added by a later version.
     #[serde(other)]
     Other,
 }
 
-/// A connected peer of a topic.
+/// A peer that is connected to one of the node's streams, functions or groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Partner {
-    /// The peer.
+    /// The remote peer.
     pub peer: PeerId,
-    /// Items that a producer has not sent to it yet, calls under way to it, or entries of the leader's log that it lacks.
+    /// The number of items not yet sent to the peer, of calls in progress on it, or of log entries
+    /// that it lacks.
     pub lag: u64,
-    /// How long a producer has been unable to send to it, or how long it takes to answer a call.
+    /// How long the producer has been unable to send to the peer, or the peer's call latency, in
+    /// microseconds.
     pub wait_us: u64,
-    /// True if the producer takes no more items until this consumer goes on.
+    /// True if this consumer is applying backpressure to the producer.
     pub holds: bool,
 }
 
@@ -87,26 +93,27 @@ pub struct Partner {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Membership {
-    /// The [trace](crate::groups::GroupKey::trace) of the group's key, which does not lead to the key.
+    /// The one-way [fingerprint](crate::groups::GroupKey::trace) of the group's key.
     pub key: [u8; 11],
     /// The leader, if one is known.
     pub leader: Option<PeerId>,
-    /// The term.
+    /// The current Raft term.
     pub term: u64,
-    /// The history that the member takes part in.
+    /// The lineage (cluster id) that the member belongs to.
     pub lineage: Option<String>,
-    /// The voters in force.
+    /// The current voters.
     pub voters: Vec<PeerId>,
-    /// Commands in the log that are not on disk yet; `None` for a member that keeps its log in memory.
+    /// The number of commands in the log that are not yet on disk, or `None` for an in-memory
+    /// member.
     pub unsynced: Option<u64>,
-    /// The size of the store, if it is in the node's data directory.
+    /// The size of the member's storage, if it is in the node's data directory.
     pub disk_bytes: Option<u64>,
-    /// Why the group does not work here, and what helps.
+    /// Why the group is unavailable on this member, with advice.
     pub blocked: Option<(Cause, String)>,
 }
 
 impl Topic {
-    /// A topic without counts or peers. `path` is its type as `core::any::type_name` gives it.
+    /// Creates a topic with zero counters and no peers. `path` is its `core::any::type_name`.
     #[must_use]
     pub fn new(role: Role, id: Digest, path: &str) -> Self {
         Self {
@@ -128,14 +135,15 @@ impl Topic {
 }
 
 impl Partner {
-    /// A peer that nothing waits for.
+    /// Creates the status of a peer without lag.
     pub(crate) const fn new(peer: PeerId) -> Self {
         Self { peer, lag: 0, wait_us: 0, holds: false }
     }
 }
 
 impl Membership {
-    /// The part of a status that is reported. `durable` is true if the member has a store.
+    /// Extracts the reported fields from a group's status. `durable` is true if the member has
+    /// storage.
     #[must_use]
     pub fn new(status: &Status, key: [u8; 11], durable: bool) -> Self {
         Self {

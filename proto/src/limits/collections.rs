@@ -2,9 +2,10 @@
 
 use core::time::Duration;
 
-/// Changes that a collection keeps for those who watch it. Who falls behind further gets the whole collection.
+/// The changes that a collection buffers for its watchers. A watcher that lags further gets the
+/// whole collection.
 pub const JOURNAL_CHANGES: usize = 16_384;
-/// Bytes that these changes may keep in memory.
+/// The maximum memory in bytes for the changes buffered for watchers.
 pub const JOURNAL_BYTES: usize = 4 * 1024 * 1024;
 /// Time after which the removal of an expired entry, or any other background command, is retried.
 pub const LEASE_AGAIN: Duration = Duration::from_secs(1);
@@ -14,17 +15,19 @@ pub const MEMBER_AWAY: Duration = Duration::from_secs(3);
 pub const MEMBER_PROBE: Duration = Duration::from_millis(250);
 /// A longer time between two probes means that the leader stalled, and the silence is reset.
 pub const MEMBER_PROBE_GAP: Duration = Duration::from_millis(1_500);
-/// Keys that one expiry step examines or removes, in addition to as many as were just written.
+/// The maximum keys that one expiry step examines or removes, in addition to the number of keys
+/// just written.
 pub const EXPIRY_KEYS: usize = 1_024;
 /// Bytes of the keys in one expiry command. A larger key is removed by a command of its own.
 pub const EXPIRY_BYTES: usize = 256 * 1024;
-/// Expiry commands of one collection in flight. A larger one counts once per [`EXPIRY_BYTES`].
+/// The maximum expiry commands in flight per collection. A large one counts once per
+/// [`EXPIRY_BYTES`].
 pub const EXPIRY_WINDOW: usize = 16;
 /// The shortest time between two periodic TTL checkpoints.
 pub const TTL_CHECKPOINT_MIN: Duration = Duration::from_millis(500);
 /// The longest time between two TTL checkpoints.
 pub const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
-/// Samples of entry ages that a member keeps, and that a TTL checkpoint holds.
+/// The maximum samples of entry ages that a member keeps, and that a TTL checkpoint holds.
 pub const TTL_SAMPLES: usize = 1_024;
-/// Background commands of one state machine in flight.
+/// The maximum background commands, such as TTL removals, that one state machine has in flight.
 pub const UPKEEP_COMMANDS: usize = 16 * 1024;

@@ -6,29 +6,34 @@ use super::SNAPSHOT_CHUNK;
 
 // --- raft -------------------------------------------------------------------------------------
 
-/// Voters in one set: what a peer may name.
+/// The maximum size of a voter set that is accepted from a peer.
 pub const VOTERS: usize = 15;
-/// Voters that a leader fills seats for, unless the group says otherwise.
+/// The default number of voters that a leader aims for.
 pub const MAX_VOTERS: usize = 5;
-/// Heartbeats of its leader that a follower misses, at least, before it asks for votes.
+/// The minimum number of heartbeats that a follower must miss before it starts an election.
 pub const BEATS: u32 = 3;
-/// The longest heartbeat interval of a peer that others wait for: a longer one counts as this.
+/// The longest heartbeat interval that followers honour. A leader's longer interval is capped at
+/// this.
 pub const HEARTBEAT: Duration = Duration::from_secs(60);
-/// Bytes of entries in one message to a follower; one larger entry goes alone.
+/// The maximum bytes of entries in one append message. A larger entry is sent alone.
 pub const APPEND_BYTES: usize = 256 * 1024;
-/// Bytes of entries under way to one follower.
+/// The default bytes of entries in flight to one follower.
 pub const APPEND_WINDOW: usize = 4 * 1024 * 1024;
-/// Messages with entries under way to one follower: what comes meanwhile shares the next.
+/// The default append messages in flight to one follower. Later entries are batched into the next
+/// one.
 pub const APPENDS_IN_FLIGHT: usize = 64;
-/// How long a leader waits for an entry that tells a member of a commit, before it does so by itself.
+/// How long a leader waits to piggyback the commit index on an append before it sends it
+/// separately.
 pub const COMMIT_WORD: Duration = Duration::from_millis(1);
-/// Time between two messages to a voter that commits do not need, while they are less than [`COMMIT_WORD`] apart.
+/// The interval between batched appends to a voter outside the fastest quorum, while commits are
+/// less than [`COMMIT_WORD`] apart.
 pub const SPARE_HOLD: Duration = Duration::from_millis(4);
-/// Quick commits in a row from which entries wait like that; a short burst reaches all voters at once.
+/// The consecutive fast commits after which appends to such voters are batched. A short burst
+/// reaches all voters immediately.
 pub const SPARE_AFTER: u32 = 16;
 /// Bytes of entries that a leader keeps before it refuses more, on top of three times its snapshot.
 pub const LOG_BYTES: u64 = 256 * 1024 * 1024;
-/// Linearizable reads that wait at one member.
+/// The maximum linearizable reads that may be pending in one Raft member.
 pub const READS: usize = 16 * 1024;
 
 // --- snapshots --------------------------------------------------------------------------------
@@ -36,64 +41,66 @@ pub const READS: usize = 16 * 1024;
 /// Snapshot size from which the log has to outgrow the snapshot before the next one is taken. As the
 /// default of `snapshot_after`, it selects that rule; any other value is a fixed upper bound.
 pub const SNAPSHOT_AFTER_BYTES: u64 = 32 * 1024 * 1024;
-/// Bytes of entries for which a small state is not written again. A member that joins applies them all:
-/// some hundred thousand commands.
+/// The minimum log size in bytes that triggers a snapshot of a small state. A joining member
+/// replays it: a few hundred thousand commands.
 pub const SNAPSHOT_AFTER_LEAST_BYTES: u64 = 4 * 1024 * 1024;
-/// How many times as long the log may grow while a member fetches the present snapshot, which a new
-/// one would make it begin anew. The bytes of the snapshot come on top.
+/// The factor by which the log may grow, in addition to the snapshot's size, while a member fetches
+/// the current snapshot. A new snapshot would restart the fetch.
 pub const SNAPSHOT_PATIENCE: u64 = 4;
-/// Bytes of entries that a snapshot covers and that are kept nevertheless, for members that are only
-/// a little behind, unless the group says otherwise.
+/// The default bytes of log entries that are retained after a snapshot, so that slightly lagging
+/// members need not fetch it.
 pub const LOG_TAIL_BYTES: u64 = 4 * 1024 * 1024;
-/// Bytes of this core's part of a snapshot: the sessions.
+/// The maximum size in bytes of a snapshot's header, which holds the session table.
 pub const SNAPSHOT_HEAD_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes of a snapshot that are asked for and not yet kept by the host. Fills a path of 1 Gbit/s and
-/// 30 ms.
+/// The default bytes of a snapshot that may be requested but not yet stored. This fills a path of 1
+/// Gbit/s and 30 ms.
 pub const FETCH_WINDOW: usize = 4 * 1024 * 1024;
-/// Members from whom a snapshot is fetched at once.
+/// The maximum members that a snapshot is fetched from concurrently.
 pub const FETCH_SOURCES: usize = 8;
-/// Silence after which a member is not asked for chunks any more. Any byte of it counts: no timeout
-/// depends on the size of what is sent.
+/// The time without receiving any byte after which a snapshot source is dropped. It does not depend
+/// on the transfer size.
 pub const FETCH_SILENCE: Duration = Duration::from_secs(5);
-/// Chunks that one member may ask for before the first is on its way: its whole window.
+/// The default number of chunks that one member may request at once: its whole window.
 pub const FETCH_ASKS: usize = FETCH_WINDOW / SNAPSHOT_CHUNK;
-/// Chunks that are being read for others, of one group. Bounds what a slow disk makes us hold.
+/// The maximum concurrent snapshot chunk reads per group, which bounds memory use with a slow disk.
 pub const CHUNK_READS: usize = 4;
-/// Commands after which members compare what their machines hold.
+/// The number of commands between two comparisons of the members' state digests.
 pub const DIGEST_EVERY: u64 = 4_096;
-/// Digests of one member's machine that wait for those of the others.
+/// The maximum state digests kept per member for comparison.
 pub const DIGESTS: usize = 16;
 
 // --- applying --------------------------------------------------------------------------------
 
-/// Bytes of commands handed to the machine and not yet applied.
+/// The maximum bytes of commands dispatched to the state machine but not yet applied.
 pub const APPLY_BYTES: usize = 4 * 1024 * 1024;
-/// How long a machine applies commands before queries, and the other tasks of its thread, have their
-/// turn. One command may take longer.
+/// How long a state machine applies commands before it yields to queries and to other tasks. A
+/// single command may take longer.
 pub const APPLY_SLICE: Duration = Duration::from_millis(1);
-/// State machines and queries of one process that work on threads at the same time; others wait.
+/// The maximum state machines and queries of one process that run on threads at once. Others wait.
 pub const MACHINE_THREADS: usize = 256;
 
 // --- threads ----------------------------------------------------------------------------------
 
-/// Threads of one process on which what blocks is done at the same time, as long as it gets on. State machines
-/// leave half of them to stores.
+/// The maximum threads of a process's blocking pool while its jobs make progress. State machines
+/// may use half; the rest is left for storage.
 pub const BLOCKING_THREADS: usize = 2 * MACHINE_THREADS;
-/// The most of them when it does not: a store on a disk that does not answer holds one.
+/// The maximum threads of the blocking pool when jobs are stuck, since each store on a hung disk
+/// holds one.
 pub const BLOCKING_THREADS_MOST: usize = GROUPS + BLOCKING_THREADS;
-/// How often it is looked whether what waits for a thread gets one.
+/// The interval at which the blocking pool checks whether queued jobs are starved.
 pub const BLOCKING_PATIENCE: Duration = Duration::from_millis(100);
 
 // --- groups -----------------------------------------------------------------------------------
 
-/// The encoded schema of a group's types. The parts of a type beyond it are not compared.
+/// The maximum size in bytes of a group's encoded schema. The parts of a type beyond it are not
+/// compared.
 pub const SCHEMA_BYTES: usize = 32 * 1024;
 /// Earlier versions of a collection's types that are tried to recognize data without a schema.
 pub const SCHEMA_PREDECESSORS: usize = 128;
 
-/// Groups that one node takes part in.
+/// The maximum groups that one node may join.
 pub const GROUPS: usize = 4_096;
-/// Members of one group with whom a node is bonded, or tries to.
+/// The maximum members of one group that a node connects to.
 pub const BONDS: usize = 1_024;
 /// Time for the handshake of a bond, and for the first frame of a channel.
 pub const BOND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -104,55 +111,58 @@ pub const MEETING: Duration = Duration::from_millis(400);
 pub const LEADER_PROBE: Duration = Duration::from_millis(115);
 /// Unanswered probes after which a follower suspects its leader.
 pub const LEADER_PROBES: u32 = 3;
-/// The most by which a slow response lengthens the time between probes.
+/// The maximum time that a slow response adds to the interval between leader probes.
 pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
-/// How long a slow response does so.
+/// How long a slow response keeps the interval between leader probes lengthened.
 pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 /// Shortest time between two reports of a group's commit point.
 pub const COMMIT_REPORT: Duration = Duration::from_millis(50);
 /// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].
 pub const BOND_RETRY_MIN: Duration = Duration::from_millis(50);
-/// Longest wait before a bond is tried again. One that lived as long begins with the first.
+/// The longest backoff before a bond is retried. A bond that lasted this long resets the backoff.
 pub const BOND_RETRY_MAX: Duration = Duration::from_secs(1);
-/// Bytes handed to the channel of a bond and not yet drained: a window of entries, the largest command,
-/// and room for heartbeats and votes. A member that does not take them is not bonded with any more.
+/// The maximum unsent bytes in a bond's channel: a window of entries, the largest command, and room
+/// for heartbeats and votes. Beyond it the bond is closed.
 pub const BOND_DEBT: u64 = APPEND_WINDOW as u64 + 2 * COMMAND_BYTES as u64;
-/// Runs in one message to a follower: each counts as [`RUN_COST`] bytes besides its own.
+/// The maximum runs of entries in one append message. Each counts as [`RUN_COST`] bytes in addition
+/// to its payload.
 pub const APPEND_RUNS: usize = APPEND_BYTES / RUN_COST + 1;
-/// The cost of a run besides its bytes, in messages and in memory.
+/// The overhead in bytes that is counted for each run of entries, in messages and in memory.
 pub const RUN_COST: usize = 64;
-/// One encoded command. Larger ones are refused at the caller.
+/// The maximum size in bytes of an encoded command. Larger ones are refused at the caller.
 pub const COMMAND_BYTES: usize = 8 * 1024 * 1024;
-/// The answer to one command. A larger one is not told; the command is in force all the same.
+/// The maximum size in bytes of a command's result. A larger one is dropped, but the command stays
+/// committed.
 pub const ANSWER_BYTES: usize = COMMAND_BYTES;
-/// Answers that a group keeps, and puts into its snapshots, for callers whose member gets past their commands by one. The
-/// last is kept however large it is.
+/// The bytes of command results that a group keeps, also in snapshots, for callers whose member
+/// skips their commands by installing a snapshot. The latest result is always kept.
 pub const ANSWERS_BYTES: usize = 256 * 1024;
-/// Commands of one node in one group without an outcome.
+/// The maximum commands in flight per node and group.
 pub const COMMANDS_IN_FLIGHT: u64 = 16 * 1024;
-/// Bytes of such commands, lengths included; one larger command may go alone.
+/// The maximum bytes of commands in flight, including length prefixes. One larger command may be
+/// sent alone.
 pub const COMMANDS_BYTES: u64 = 16 * 1024 * 1024;
 /// Memory for further commands of one node in one group, which wait for room in that window. Each counts
 /// with its encoding and 160 bytes. Writes beyond it fail.
 pub const COMMANDS_QUEUED_BYTES: u64 = 512 * 1024 * 1024;
-/// How long commands may gather before they are sent, while they are fewer than those under way.
+/// How long commands may be batched before sending, while they are fewer than those in flight.
 pub const COMMANDS_HOLD: Duration = Duration::from_millis(1);
-/// Commands of one session whose places are remembered. Also the most from the first without an
-/// outcome to the last that was sent.
+/// The commands per session whose log indexes are remembered. It also bounds the span from the
+/// oldest unresolved command to the last one sent.
 pub const SESSION_WINDOW: u64 = COMMANDS_IN_FLIGHT;
-/// Stretches of commands whose places a session remembers: beyond it the oldest are forgotten, and
-/// a member that gets over them by a snapshot cannot say how they ended.
+/// The ranges of log indexes that a session remembers. A member that skips older commands by a
+/// snapshot cannot report their outcome.
 pub const SESSION_RANGES: usize = 1_024;
-/// Entries of the log after which a session that nobody uses is over.
+/// The number of log entries after which an unused client session expires.
 pub const SESSION_IDLE: u64 = 4_000_000;
-/// Sessions of one lineage; the one that was used longest ago goes.
+/// The maximum client sessions per cluster. The least recently used one is evicted.
 pub const SESSIONS: usize = 4_096;
-/// Sessions of one peer in a lineage: it needs one for each of its lives that may still matter.
+/// The maximum client sessions per peer, which opens a new one after each restart.
 pub const SESSIONS_PER_PEER: usize = 16;
 /// How long a member waits before it asks a leader again that refused its commands.
 pub const COMMAND_RETRY: Duration = Duration::from_millis(50);
-/// Linearizable reads of one node in one group that wait.
+/// The maximum pending linearizable reads per node and group.
 pub const GROUP_READS: usize = 64 * 1024;
-/// Bytes of entries that a member has and its store has not written: with more, the member takes no
-/// entries until the store has caught up.
+/// The maximum bytes of entries that may be waiting to be written. Beyond it, a member accepts no
+/// entries until its storage has caught up.
 pub const STORE_BACKLOG_BYTES: usize = 64 * 1024 * 1024;

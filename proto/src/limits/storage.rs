@@ -4,32 +4,32 @@ use core::time::Duration;
 
 /// A log segment on disk ends with the batch that reaches this many bytes.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// A segment's file grows in such steps, so that most syncs leave its length alone.
+/// The increment in which a segment file is preallocated, so that most syncs do not change its
+/// length.
 pub const SEGMENT_STEP: u64 = 64 * 1024;
-/// Bytes that one sync covers; one larger write goes alone.
+/// The maximum bytes written per fsync. A larger write is synced alone.
 pub const STORE_BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// Tasks that wait for the store.
+/// The maximum tasks queued for a group's storage.
 pub const STORE_TASKS: usize = 16 * 1024;
-/// Bytes of entries that wait for the store; one larger write may wait alone.
+/// The maximum bytes of entries queued for storage. A single larger write is allowed.
 pub const STORE_QUEUE_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes of a snapshot that are read, checked and sent as one.
+/// The size in bytes of the chunks in which a snapshot is read, checked and sent.
 pub const SNAPSHOT_CHUNK: usize = 256 * 1024;
-/// Seats whose boot number is remembered; beyond it the one that was raised longest ago goes.
+/// The maximum replicas whose boot number is remembered. The least recently updated one is evicted.
 pub const REMEMBERED_BOOTS: usize = 1_024;
-/// How long an idle store leaves its last mark to the operating system before it syncs it.
+/// How long an idle store waits before it syncs its last marker to disk.
 pub const STORE_SETTLE: Duration = Duration::from_millis(200);
-/// How long a store waits in silence for a directory that another one has, whose program may just
-/// be ending. Then it says so, and goes on waiting.
+/// How long a store waits for a locked directory before it logs that. It keeps waiting afterwards.
 pub const STORE_LOCK: Duration = Duration::from_secs(5);
-/// How often a store that waits looks whether its directory is free.
+/// The interval at which a store retries the lock on its directory.
 pub const STORE_LOCK_RETRY: Duration = Duration::from_millis(50);
-/// How long a store that failed is left alone before it is opened again; doubles up to [`STORE_RETRY_MAX`].
+/// The initial backoff before failed storage is reopened. It doubles up to [`STORE_RETRY_MAX`].
 pub const STORE_RETRY_MIN: Duration = Duration::from_millis(50);
 /// Longest wait before a store that failed is opened again.
 pub const STORE_RETRY_MAX: Duration = Duration::from_secs(5);
-/// Stores that were damaged or rolled back, of which the files are kept; beyond it the oldest go.
+/// The number of corrupt or rolled-back stores whose files are kept. Older ones are deleted.
 pub const STORES_SET_ASIDE: usize = 2;
-/// How long the end of a handle waits for a disk that does not answer.
+/// How long closing a store waits for an unresponsive disk.
 pub const STORE_CLOSE: Duration = Duration::from_secs(5);
 /// How long after a store was found to be a copy its versions count as ambiguous; checked at each start.
 pub const COPY_AMBIGUITY: Duration = Duration::from_secs(7 * 24 * 3_600);

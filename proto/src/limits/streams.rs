@@ -4,114 +4,129 @@ use core::time::Duration;
 
 use super::LINKS;
 
-/// One encoded item. Larger ones are refused at the sender.
+/// The maximum size in bytes of an encoded item. Larger ones are refused at the sender.
 pub const ITEM_BYTES: usize = 8 * 1024 * 1024;
-/// Bytes at which the taker closes a batch. Small writes are slow: each costs a step of the transport.
+/// The size in bytes at which a batch is closed. Small writes are slow, because each costs a
+/// transport step.
 pub const BATCH_BYTES: u32 = 64 * 1024;
-/// Items of one producer that wait in its lane, unless `with_buffer_size` says otherwise.
+/// The default capacity in items of a producer's send queue; see `with_buffer_size`.
 pub const BUFFER_ITEMS: usize = 8_192;
-/// Bytes that wait in a producer's lane. One item may exceed it when the lane is empty. Enough for a
-/// sender on another core not to stop while the loop comes round (0006-hot-path).
+/// The capacity in bytes of a producer's send queue. One item may exceed it if the queue is empty.
+/// It is enough for a sender on another core not to block between turns of the event loop
+/// (0006-hot-path).
 pub const LANE_BYTES: usize = 512 * 1024;
-/// Items that a producer keeps: not yet sent to the slowest consumer, and the tail for resuming. By
-/// whole batches, so up to one batch more.
+/// The default items that a producer buffers, for slow consumers and for replay. It may be exceeded
+/// by one batch.
 pub const TAIL_ITEMS: u64 = 128 * 1024;
-/// Bytes that a producer keeps, as [`TAIL_ITEMS`] counts them.
+/// The default bytes that a producer buffers, for the same purposes as [`TAIL_ITEMS`].
 pub const TAIL_BYTES: u64 = 4 * 1024 * 1024;
-/// Items that a consumer lets each producer send ahead of what the application took.
+/// The default flow-control window in items: how far each producer may be ahead of the consumer's
+/// application.
 pub const WINDOW_ITEMS: u64 = 32 * 1024;
-/// Bytes that a consumer lets each producer send ahead; with half of it free, one larger item.
+/// The default flow-control window in bytes. A larger item may be sent when half of it is free.
 pub const WINDOW_BYTES: u64 = 2 * 1024 * 1024;
-/// Items that a consumer may let a producer send ahead. What is really under way is bounded by
-/// [`CHANNEL_DEBT`](super::CHANNEL_DEBT); this only keeps sums far from overflow.
+/// The largest window in items that a consumer may grant. It only prevents overflow;
+/// [`CHANNEL_DEBT`](super::CHANNEL_DEBT) bounds what is really in flight.
 pub const GRANT_ITEMS: u64 = 1 << 24;
-/// Bytes that a consumer may let a producer send ahead; see [`GRANT_ITEMS`].
+/// The largest window in bytes that a consumer may grant; see [`GRANT_ITEMS`].
 pub const GRANT_BYTES: u64 = 1 << 30;
-/// Unconfirmed items that a worker of a shared stream takes from each producer, unless it says otherwise: enough to
-/// hide the way there and back, and few enough that others get the rest.
+/// The default unconfirmed jobs that a worker prefetches from each producer: enough to hide the
+/// round trip, and few enough to share the load.
 pub const WORKER_JOBS: u64 = 16;
 /// The most unconfirmed items that a worker may ask for.
 pub const WORKER_JOBS_MAX: u64 = 4_096;
-/// Unconfirmed items of one producer that all workers of one name have together. Beyond it, new items wait in the log.
+/// The maximum unconfirmed jobs per producer and consumer group. Further items wait in the log.
 pub const JOBS: usize = 64 * 1024;
-/// Payload bytes of these items. A worker that has none gets one in any case.
+/// The maximum payload bytes of unconfirmed jobs per consumer group. An idle worker always gets one
+/// job.
 pub const JOBS_BYTES: u64 = 16 * 1024 * 1024;
-/// Wait before an item is handed out for the third time; doubles up to [`JOB_AGAIN_MAX`], since an item that
-/// nobody does is probably to blame.
+/// The delay before a job's third delivery. It doubles up to [`JOB_AGAIN_MAX`], because a job that
+/// keeps failing is probably at fault.
 pub const JOB_AGAIN_MIN: Duration = Duration::from_millis(50);
-/// Longest wait before an item that came back is handed out again.
+/// The longest delay before a failed job is redelivered.
 pub const JOB_AGAIN_MAX: Duration = Duration::from_secs(10);
 /// Time without an acknowledgement after which a worker is asked to release the jobs that it has not started.
 pub const JOB_RECALL: Duration = Duration::from_secs(5);
-/// Shortest time between two checks for stalled workers. A check visits every worker of a name.
+/// The minimum interval between checks for stalled workers. A check visits every worker of a
+/// consumer group.
 pub const JOB_CHECK: Duration = Duration::from_secs(1);
-/// Workers that may be lost with a job before the job is delivered in isolation.
+/// The number of workers that may disconnect while holding a job before it is delivered in
+/// isolation, with no other jobs on the same node.
 pub const JOB_LOSSES: u32 = 2;
-/// Workers that may be lost with a job before a loss counts against it even if other jobs were running beside it.
+/// The number of workers that may disconnect while holding a job before a disconnect counts as the
+/// job's failure, even if it did not run alone.
 pub const JOB_LOSSES_MAX: u32 = 5;
-/// Longest time for which a node gets no other job while it has an isolated one. A worker that collects a batch
-/// before it confirms anything would otherwise wait for ever.
+/// The longest time that a node gets no other jobs while it runs one in isolation. A worker that
+/// collects a batch before it confirms anything would otherwise wait forever.
 pub const JOB_ISOLATION: Duration = Duration::from_secs(30);
-/// Time after which a worker that takes no jobs no longer keeps a job that all others cannot decode from becoming a dead
-/// letter.
+/// How long a job that other workers cannot decode waits for a worker that is accepting no jobs,
+/// before it is dead-lettered.
 pub const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
 /// Delivery limit of a producer that has a dead-letter sink and sets no limit.
 pub const JOB_DELIVERIES: u32 = 5;
-/// Names of workers that one producer keeps apart.
+/// The maximum consumer groups per producer.
 pub const CREWS: usize = 64;
-/// Bytes of such a name.
+/// The maximum length in bytes of a consumer group's name.
 pub const CREW_NAME: usize = 64;
-/// How long a producer waits for the workers of a name when all have gone. Later, items that leave its tail are missed.
+/// How long a producer waits for an empty consumer group. After that, the group misses evicted
+/// items.
 pub const CREW_AWAY: Duration = Duration::from_secs(60);
-/// A consumer that keeps its window full for longer than this is cut off (`STREAM_TOO_SLOW`).
+/// The default time that a consumer may keep its window full before it is disconnected
+/// (`STREAM_TOO_SLOW`).
 pub const LAG_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shortest wait of a refused consumer, whatever its back-off says: it must not spin.
+/// Time that a closing producer adds to [`LAG_TIMEOUT`]. A network outage takes about as long to
+/// end the link, and must not be mistaken for a slow consumer, for which the producer does not wait.
+pub const CLOSING_GRACE: Duration = Duration::from_secs(2);
+/// The minimum delay before a refused consumer retries, whatever its backoff, to prevent a busy
+/// loop.
 pub const RESUBSCRIBE_FLOOR: Duration = Duration::from_millis(1);
-/// First wait of a refused consumer; doubles up to [`RESUBSCRIBE_MAX`].
+/// The initial backoff before a refused consumer resubscribes. It doubles up to
+/// [`RESUBSCRIBE_MAX`].
 pub const RESUBSCRIBE_MIN: Duration = Duration::from_millis(50);
-/// Longest wait of a refused consumer.
+/// The maximum backoff before a refused consumer resubscribes.
 pub const RESUBSCRIBE_MAX: Duration = Duration::from_secs(1);
 /// Time from the opening of a stream channel to the producer's answer.
 pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Producers that left, of whom a consumer remembers where they stopped.
+/// The maximum departed producers for which a consumer remembers its resume position.
 pub const REMEMBERED_PRODUCERS: usize = 256;
-/// How long a producer expects a consumer back whose link was lost, if it closes or its host waits for
-/// arrivals: a redial, and what a lossy path adds to it.
+/// How long a closing or flushing producer waits for a disconnected consumer to reconnect.
 pub const RETURN: Duration = Duration::from_secs(10);
-/// Consumers of one producer that are expected back.
+/// The maximum disconnected consumers that one producer waits for.
 pub const ABSENT_CONSUMERS: usize = LINKS;
-/// Tickets whose end is remembered by the monotonic clock.
+/// The maximum tickets whose expiry is tracked on the monotonic clock.
 pub const LEASES: usize = 1_024;
-/// Time after which tickets that may become good are looked at again.
+/// The interval for re-validating tickets that may become valid.
 pub const TICKET_LOOK: Duration = Duration::from_secs(1);
-/// Members of its zones that a node keeps links with for the zones' sake. A larger zone works where members are
-/// linked for other reasons too.
+/// The maximum zone members that a node connects to because of its zones. Larger zones work if
+/// their members are connected for other reasons.
 pub const ZONE_MEMBERS: usize = 256;
-/// Streams and groups together that a node says to the members of its zones.
+/// The maximum streams and groups that a node advertises privately to its zones.
 pub const HIDDEN_ITEMS: usize = 4_096;
-/// Costly checks of tickets, such as of signatures, that one peer may cause at once.
+/// The burst of expensive ticket checks, such as signature checks, that one peer may cause.
 pub const TICKET_CHECKS: u32 = 64;
-/// Time in which a peer may cause as many checks of tickets again.
+/// The time in which a peer's allowance of ticket checks is refilled.
 pub const TICKET_CHECKS_AGAIN: Duration = Duration::from_secs(8);
-/// Peers of whom a node logs that their stream has the same type name, but is another one.
+/// The maximum peers for which a node logs a mismatched item type with the same name.
 pub const NAMESAKES_TOLD: usize = 256;
-/// Time that the end of a node gives to the delivery of what its producers accepted, unless it says
-/// otherwise. A consumer that stands still for as long is cut off in any case ([`LAG_TIMEOUT`]).
+/// The default time that a shutdown allows for delivering accepted items. A consumer that stalls
+/// this long is disconnected anyway ([`LAG_TIMEOUT`]).
 pub const DELIVERY: Duration = Duration::from_secs(5);
-/// Local producers and consumers, each.
+/// The maximum number of producers, and of consumers, on one node.
 pub const STREAMS: usize = 16_384;
-/// Reports of streams that a host has not taken. A host that takes them after each step has a few.
+/// The maximum reports that the streams core queues for its host. A host that drains them after
+/// each step sees only a few.
 pub const STREAM_REPORTS: usize = 1_024;
-/// Spans of traces that one producer, consumer or member of a group keeps; older items and commands go without.
+/// The maximum tracing spans that one producer, consumer or group member keeps. Older items and
+/// commands lose theirs.
 pub const SPANS_KEPT: usize = 16_384;
-/// Spans of traces in one frame.
+/// The maximum tracing spans in one frame.
 pub const SPANS_PER_FRAME: usize = 256;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A window that a tail cannot hold would make resuming without a gap impossible.
+    /// The replay buffer must hold a full window, or a consumer could not resume without a gap.
     #[test]
     fn the_tail_holds_a_window() {
         const { assert!(TAIL_ITEMS >= 2 * WINDOW_ITEMS && TAIL_BYTES >= 2 * WINDOW_BYTES) };

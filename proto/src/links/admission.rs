@@ -1,4 +1,4 @@
-//! Admission: hellos, duplicates, replacement, and the moment from which on siblings know a link.
+//! Admission of connections: checking hellos and tickets, and resolving duplicate connections.
 
 use alloc::vec::Vec;
 
@@ -12,7 +12,7 @@ use crate::{
     core::Outbox,
     discovery::PeerEntry,
     ids::{ChannelId, LinkId, PeerId, Side},
-    tickets::{self, Leases},
+    tickets::{self, TicketDeadlines},
     wire::{CloseCode, Head, header},
 };
 
@@ -31,7 +31,7 @@ impl Links {
             Err(Refusal(CloseCode::PROTOCOL_VIOLATION)) => return self.violation(env, link, out),
             Err(Refusal(code)) => return self.refuse(env, link, code, out),
         };
-        if let Err(code) = self.judge(env, hello.entry.entry()) {
+        if let Err(code) = self.check_policy(env, hello.entry.entry()) {
             return self.refuse(env, link, code, out);
         }
         let order = (hello.entry.update_version().incarnation, hello.serial);
@@ -65,15 +65,18 @@ impl Links {
         }
     }
 
-    /// LINK-14: sets a new policy, also for the links that there are.
+    /// LINK-14: sets a new admission policy and applies it to the existing connections.
     pub(super) fn on_policy(&mut self, env: Env<'_>, policy: Policy, out: &mut Outbox<Action>) {
-        self.policy = policy;
-        for peer in self.paths.by_peer.keys().copied().collect::<Vec<_>>() {
+        let before = core::mem::replace(&mut self.policy, policy);
+        if before.secrets() != self.policy.secrets() {
+            self.on_secrets_changed(env, out);
+        }
+        for peer in self.paths.iter().map(|(peer, _)| *peer).collect::<Vec<_>>() {
             self.on_entry_changed(env, &peer, out);
         }
     }
 
-    /// LINK-14: closes the link of a peer that the policy does not admit any more.
+    /// LINK-14: disconnects a peer that no longer satisfies the admission policy.
     pub(super) fn on_entry_changed(
         &mut self,
         env: Env<'_>,
@@ -82,7 +85,7 @@ impl Links {
     ) {
         let Some(link) = self.paths.get(peer).map(|path| path.link) else { return };
         let admitted = match env.catalog.get(peer) {
-            Some(entry) => self.judge(env, entry),
+            Some(entry) => self.check_policy(env, entry),
             None if self.policy.may_try(peer) => Ok(()),
             None => Err(CloseCode::NOT_ADMITTED),
         };
@@ -91,25 +94,25 @@ impl Links {
         }
     }
 
-    /// TKT-06: looks at the tickets of a linked peer again.
+    /// TKT-06: revalidates the tickets of a connected peer.
     pub(super) fn check_tickets(&mut self, env: Env<'_>, peer: &PeerId, out: &mut Outbox<Action>) {
         if env.catalog.get(peer).is_some() {
             return self.on_entry_changed(env, peer, out);
         }
-        // Nothing shows that the tickets of its hello are still good.
+        // Without a current record there is no evidence that the peer's tickets are still valid.
         if let Some(link) = self.chosen.get(peer).copied() {
             let code = tickets::Refusal::Missing.code();
             match env.catalog.tombstone(peer) {
-                // A peer that said farewell was not refused, and no log or report is to say so.
+                // A peer that left gracefully must not be logged or reported as refused.
                 Some(_) => self.close(env, link, code, out),
                 None => self.refuse(env, link, code, out),
             }
         }
     }
 
-    /// LINK-14, TKT-06: whether a peer with this entry may have a link. Sets the time of the next look at its
-    /// tickets.
-    fn judge(&mut self, env: Env<'_>, entry: &PeerEntry) -> Result<(), CloseCode> {
+    /// LINK-14, TKT-06: checks a peer's record against the admission policy, and schedules the next
+    /// ticket check.
+    fn check_policy(&mut self, env: Env<'_>, entry: &PeerEntry) -> Result<(), CloseCode> {
         if !self.policy.admits(entry) {
             return Err(CloseCode::NOT_ADMITTED);
         }
@@ -118,13 +121,14 @@ impl Links {
             self.timers.cancel(&timer);
             return Ok(());
         }
-        let verdict = self.leases.judge(self.policy.validators(), entry, env.now);
+        let verdict = self.ticket_deadlines.validate(self.policy.validators(), entry, env.now);
         let verdict = verdict.map_err(|why| why.code_for(entry, CloseCode::NOT_ADMITTED))?;
-        self.timers.set(timer, Leases::next_look(verdict, env.now));
+        self.timers.set(timer, TicketDeadlines::next_check(verdict, env.now));
         Ok(())
     }
 
-    /// LINK-04 and LINK-05: decides between an arriving hello and what we have with this peer.
+    /// LINK-04, LINK-05: decides between an incoming connection and any existing one to the same
+    /// peer.
     fn resolve_duplicate(
         &mut self,
         env: Env<'_>,
@@ -156,15 +160,15 @@ impl Links {
         let (peer, side, rtt, binding) = (state.peer, state.side, state.rtt, state.binding);
         state.admitted_at = Some(env.now.mono);
         if side == Side::Listener {
-            self.strangers -= 1;
+            self.pending_handshakes -= 1;
         }
         assert_eq!(self.chosen.get(&peer), Some(&link), "INV-LINK-1");
         self.timers.cancel(&Timer::Handshake(link));
         self.timers.cancel(&Timer::Dial(peer));
         self.dialing.on_admitted(&peer);
         self.reached(&peer);
-        self.paths.by_peer.insert(peer, Path { link, rtt, side });
-        tracing::debug!(?peer, ?link, ?side, "admitted");
+        self.paths.set(peer, Some(Path { link, rtt, side }));
+        tracing::debug!(?peer, ?link, ?side, "connection admitted");
         out.push(Action::Count(Counter::Admitted));
         out.push(Action::Path { peer, rtt: Some(rtt) });
         out.push(Action::Connected { peer, link, side, entry, binding });
@@ -172,7 +176,10 @@ impl Links {
     }
 
     pub(super) fn send_hello(&mut self, channel: ChannelId, head: Head, out: &mut Outbox<Action>) {
-        let local = self.local.as_ref().expect("a node knows its entry before its first link");
+        let local = self
+            .local
+            .as_ref()
+            .expect("the local peer record must be set before the first connection");
         let body = Hello::encode(&self.network, self.serial, local);
         self.serial += 1;
         let head = head.with(&header(hello::HELLO, body.len() as u32));

@@ -1,4 +1,4 @@
-//! The channels of all links, with the protocol that each is for.
+//! The table of open channels, with the connection and protocol of each.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +14,10 @@ use crate::{
     wire::{CloseCode, Protocol},
 };
 
-/// The first byte of a channel of reach, which counts as [`Protocol::Control`] from there on.
+/// The first byte of a NAT traversal channel, which is then treated as [`Protocol::Control`].
 const REACH: u8 = 4;
 
-/// The first byte of a channel that a sibling opens.
+/// Returns the first byte of a channel that another core opens.
 pub(super) const fn first_byte(protocol: Protocol) -> u8 {
     match protocol {
         Protocol::Control => REACH,
@@ -28,30 +28,30 @@ pub(super) const fn first_byte(protocol: Protocol) -> u8 {
 #[derive(Clone, Copy, Debug)]
 struct Channel {
     link: LinkId,
-    /// `None` until the first byte of a channel that the other end opened.
+    /// `None` until the first byte of an incoming channel arrives.
     protocol: Option<Protocol>,
-    /// True if the first byte must name the control protocol, as on the first channel of a link.
+    /// True if this is the connection's first channel, which must be the control channel.
     control: bool,
 }
 
-/// The recipient of the bytes of a channel.
+/// The result of looking up which protocol a channel's data belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Named {
-    /// The channel is not open (any more).
+pub(super) enum Route {
+    /// The channel is not open.
     Unknown,
-    /// The first byte is still missing.
+    /// The first byte, which names the protocol, has not arrived.
     Waiting,
-    /// The first byte is not one that may stand there.
-    Nonsense(LinkId),
-    /// The channel has an owner; `fresh` if its first byte came just now.
+    /// The first byte is not a valid protocol for this channel.
+    Invalid(LinkId),
+    /// The protocol is known. `fresh` is true if the first byte has just arrived.
     Owned { link: LinkId, protocol: Protocol, fresh: bool },
 }
 
-/// How many channels a link has.
+/// The number of open channels on one connection.
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     all: usize,
-    /// Channels whose first byte is missing.
+    /// The number of channels whose first byte has not arrived.
     unnamed: usize,
 }
 
@@ -60,7 +60,7 @@ struct Count {
 pub(super) struct Channels {
     by_id: BTreeMap<ChannelId, Channel>,
     by_link: BTreeSet<(LinkId, ChannelId)>,
-    /// The number of channels per link, so that one more costs the same however many there are.
+    /// The number of channels per connection, cached so that limit checks need no scan.
     counts: BTreeMap<LinkId, Count>,
 }
 
@@ -71,12 +71,12 @@ impl Channels {
         self.insert(channel, Channel { link, protocol, control: false });
     }
 
-    /// Adds the first channel of a link that the other end dialled.
+    /// Adds the first channel of an incoming connection, which must be its control channel.
     pub(super) fn expect_control(&mut self, link: LinkId, channel: ChannelId) {
         self.insert(channel, Channel { link, protocol: None, control: true });
     }
 
-    /// Adds a further channel that the other end opened, or refuses it above the limits.
+    /// Adds another incoming channel, or closes it if a limit is exceeded.
     pub(super) fn accept(
         &mut self,
         link: LinkId,
@@ -93,15 +93,16 @@ impl Channels {
         }
     }
 
-    /// Reads the first byte if it is still to come, and says which protocol the rest is for.
-    pub(super) fn name(&mut self, id: ChannelId, chunk: &mut Bytes, reach: bool) -> Named {
-        let Some(channel) = self.by_id.get_mut(&id) else { return Named::Unknown };
+    /// Returns the channel's protocol, consuming its first byte from `chunk` if that has not been
+    /// read yet.
+    pub(super) fn name(&mut self, id: ChannelId, chunk: &mut Bytes, reach: bool) -> Route {
+        let Some(channel) = self.by_id.get_mut(&id) else { return Route::Unknown };
         let link = channel.link;
         if let Some(protocol) = channel.protocol {
-            return Named::Owned { link, protocol, fresh: false };
+            return Route::Owned { link, protocol, fresh: false };
         }
         if chunk.is_empty() {
-            return Named::Waiting;
+            return Route::Waiting;
         }
         let byte = chunk.get_u8();
         let further = (reach && byte == REACH).then_some(Protocol::Control);
@@ -109,18 +110,18 @@ impl Channels {
             Some(protocol) if (byte == Protocol::Control as u8) == channel.control => {
                 channel.protocol = Some(protocol);
                 self.counts.entry(link).and_modify(|count| count.unnamed -= 1);
-                Named::Owned { link, protocol, fresh: true }
+                Route::Owned { link, protocol, fresh: true }
             }
-            _ => Named::Nonsense(link),
+            _ => Route::Invalid(link),
         }
     }
 
-    /// The link and protocol of a channel that has its first byte.
+    /// Returns the connection and protocol of a channel whose protocol is known.
     pub(super) fn owner(&self, id: ChannelId) -> Option<(LinkId, Protocol)> {
         self.by_id.get(&id).and_then(|channel| Some((channel.link, channel.protocol?)))
     }
 
-    /// Forgets a channel; returns the link that it was on.
+    /// Removes a channel and returns its connection.
     pub(super) fn close(&mut self, id: ChannelId) -> Option<LinkId> {
         let channel = self.by_id.remove(&id)?;
         self.by_link.remove(&(channel.link, id));
@@ -131,7 +132,7 @@ impl Channels {
         Some(channel.link)
     }
 
-    /// Forgets all channels of a link; returns those that have an owner.
+    /// Removes all channels of a connection, and returns those whose protocol was known.
     pub(super) fn close_link(&mut self, link: LinkId) -> Vec<(ChannelId, Protocol)> {
         self.counts.remove(&link);
         let ids: Vec<_> = self.of_link(link).collect();
@@ -143,7 +144,7 @@ impl Channels {
             .collect()
     }
 
-    /// True if the link carries nothing but its control channel.
+    /// Returns true if the connection has no channel except its control channel.
     pub(super) fn only_control(&self, link: LinkId) -> bool {
         self.of_link(link).take(2).count() <= 1
     }

@@ -1,4 +1,4 @@
-//! Dialling: the peers that we want a link to, and when to dial each.
+//! The dial schedule: which peers need a connection, and when to dial each.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -13,26 +13,26 @@ use crate::{
     time::Instant,
 };
 
-/// The state of *our* dialling to one peer.
+/// The state of the outgoing connection attempt to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
-    /// The next dial is due at this moment.
+    /// The next dial is due at this time.
     Due(Instant),
-    /// The dial is due, and waits at this place of the queue for others to end.
-    Waiting(Place),
+    /// The dial is due and is queued behind the limit on concurrent dials.
+    Waiting(QueuePosition),
     /// The transport is connecting.
     Dialing,
-    /// The transport connected; the hellos are not exchanged.
+    /// The transport has connected, and the handshake is in progress.
     Connected(LinkId),
-    /// There is an admitted link, dialled by either end.
+    /// There is an admitted connection, dialled by either side.
     Linked,
 }
 
-/// A place in the queue of dials: known peers before strangers, else first come, first served. So
-/// many strangers delay each other, but neither the peers that we know nor the loop.
+/// A position in the dial queue: known peers first, otherwise FIFO. A flood of newly discovered
+/// peers therefore cannot delay the known ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
-    stranger: bool,
+struct QueuePosition {
+    low_priority: bool,
     number: u64,
 }
 
@@ -46,18 +46,19 @@ struct Target {
     urgent_by: Instant,
 }
 
-/// Wants, attempts and back-off, per peer.
+/// The wanted peers, with the connection attempt and backoff of each.
 #[derive(Debug)]
 pub(super) struct Dialing {
     targets: BTreeMap<PeerId, Target>,
-    /// Peers with an attempt in `Dialing`, bounded by [`limits::DIALS`]; true for strangers.
+    /// The peers being dialled, at most [`limits::DIALS`]. The value is true for low-priority
+    /// dials.
     dialing: BTreeMap<PeerId, bool>,
-    /// The number of strangers in `dialing`, bounded by [`limits::STRANGER_DIALS`].
-    strangers: usize,
-    /// Targets in `Waiting`.
-    queue: BTreeMap<Place, PeerId>,
-    next_place: u64,
-    /// Peers whose link was lost, the latest [`limits::LOST_PEERS`] of them.
+    /// The number of low-priority dials in progress, at most [`limits::STRANGER_DIALS`].
+    low_priority_dials: usize,
+    /// The peers whose dial is queued, in the order in which they will start.
+    queue: BTreeMap<QueuePosition, PeerId>,
+    next_position: u64,
+    /// The last [`limits::LOST_PEERS`] peers whose connection was lost.
     lost: BTreeSet<PeerId>,
     lost_order: VecDeque<PeerId>,
     rng: Rng,
@@ -68,9 +69,9 @@ impl Dialing {
         Self {
             targets: BTreeMap::new(),
             dialing: BTreeMap::new(),
-            strangers: 0,
+            low_priority_dials: 0,
             queue: BTreeMap::new(),
-            next_place: 0,
+            next_position: 0,
             lost: BTreeSet::new(),
             lost_order: VecDeque::new(),
             rng,
@@ -96,15 +97,15 @@ impl Dialing {
         let fresh: Vec<_> =
             addrs.iter().filter(|addr| !target.addrs.contains(addr)).copied().collect();
         if !fresh.is_empty() {
-            // The newest hints come first; the oldest are forgotten.
+            // The newest addresses come first, and the oldest are dropped.
             target.addrs.splice(0..0, fresh);
             target.addrs.truncate(limits::ADDRS_PER_PEER);
             target.urgent_by = now;
             match target.attempt {
                 Attempt::Due(_) => target.attempt = Attempt::Due(now),
-                // A sibling named an address, so the peer is no stranger any more.
-                Attempt::Waiting(place) if place.stranger => {
-                    self.queue.remove(&place);
+                // An explicitly given address raises the dial's priority.
+                Attempt::Waiting(position) if position.low_priority => {
+                    self.queue.remove(&position);
                     target.attempt = Attempt::Due(now);
                 }
                 Attempt::Waiting(_)
@@ -115,7 +116,7 @@ impl Dialing {
         }
     }
 
-    /// Ends one interest in a peer. True if it was the last.
+    /// Removes one core's interest in a peer. Returns true if it was the last.
     pub(super) fn unwant(&mut self, peer: &PeerId, interest: u8) -> bool {
         let Some(target) = self.targets.get_mut(peer) else { return false };
         target.interests &= !interest;
@@ -127,6 +128,11 @@ impl Dialing {
         last
     }
 
+    /// Returns the interest bits of the cores that want a peer.
+    pub(super) fn interests(&self, peer: &PeerId) -> u8 {
+        self.targets.get(peer).map_or(0, |target| target.interests)
+    }
+
     pub(super) fn is_wanted(&self, peer: &PeerId) -> bool {
         self.targets.get(peer).is_some_and(|target| target.interests != 0)
     }
@@ -135,7 +141,7 @@ impl Dialing {
         self.targets.get(peer).is_some_and(|target| target.failures > 0)
     }
 
-    /// Skips the next wait of an urgent peer, because it has new addresses.
+    /// Skips the backoff of an urgent peer, because it has new addresses.
     pub(super) fn renew(&mut self, peer: &PeerId, now: Instant) {
         let Some(target) = self.targets.get_mut(peer) else { return };
         target.urgent_by = now;
@@ -144,7 +150,7 @@ impl Dialing {
         }
     }
 
-    /// When the peer is to be dialled, if it is.
+    /// Returns when the next dial to the peer is due, if one is scheduled.
     pub(super) fn due(&self, peer: &PeerId) -> Option<Instant> {
         match self.targets.get(peer)?.attempt {
             Attempt::Due(at) => Some(at),
@@ -154,7 +160,7 @@ impl Dialing {
         }
     }
 
-    /// Ends all waits between dials, and returns the peers that are due because of it.
+    /// Resets all backoffs, and returns the peers whose dial is now due.
     pub(super) fn hurry(&mut self, now: Instant) -> Vec<PeerId> {
         let mut due = Vec::new();
         for (peer, target) in &mut self.targets {
@@ -167,38 +173,40 @@ impl Dialing {
         due
     }
 
-    /// Gives a dial that is due its place in the queue.
+    /// Adds a dial that is due to the queue.
     pub(super) fn queue(&mut self, peer: &PeerId) {
         let Some(target) = self.targets.get_mut(peer) else { return };
         if matches!(target.attempt, Attempt::Due(_)) {
-            let stranger = target.addrs.is_empty() && !self.lost.contains(peer);
-            let place = Place { stranger, number: self.next_place };
-            self.next_place += 1;
-            target.attempt = Attempt::Waiting(place);
-            self.queue.insert(place, *peer);
+            let low_priority = target.addrs.is_empty() && !self.lost.contains(peer);
+            let position = QueuePosition { low_priority, number: self.next_position };
+            self.next_position += 1;
+            target.attempt = Attempt::Waiting(position);
+            self.queue.insert(position, *peer);
         }
     }
 
-    /// The peer whose turn it is, if there is room for another dial.
+    /// Returns the next peer to dial, if the concurrency limits allow another dial.
     pub(super) fn next(&mut self) -> Option<PeerId> {
         if self.dialing.len() >= limits::DIALS {
             return None;
         }
-        let (place, peer) = self.queue.first_key_value()?;
-        (!place.stranger || self.strangers < limits::STRANGER_DIALS).then_some(*peer)
+        let (position, peer) = self.queue.first_key_value()?;
+        (!position.low_priority || self.low_priority_dials < limits::STRANGER_DIALS)
+            .then_some(*peer)
     }
 
-    /// Takes a dial out of the queue, to be due later.
+    /// Removes a dial from the queue and reschedules it for `until`.
     pub(super) fn put_off(&mut self, peer: &PeerId, until: Instant) {
         if let Some(target) = self.targets.get_mut(peer)
-            && let Attempt::Waiting(place) = target.attempt
+            && let Attempt::Waiting(position) = target.attempt
         {
-            self.queue.remove(&place);
+            self.queue.remove(&position);
             target.attempt = Attempt::Due(until);
         }
     }
 
-    /// Starts the dial of a peer that waits and returns where to; `None` if an earlier one runs.
+    /// Starts a queued dial and returns the addresses to try, or `None` if an earlier dial is still
+    /// running.
     pub(super) fn start(
         &mut self,
         peer: &PeerId,
@@ -206,23 +214,23 @@ impl Dialing {
         now: Instant,
     ) -> Option<Vec<SocketAddr>> {
         let target = self.targets.get_mut(peer)?;
-        let Attempt::Waiting(place) = target.attempt else { return None };
-        self.queue.remove(&place);
+        let Attempt::Waiting(position) = target.attempt else { return None };
+        self.queue.remove(&position);
         target.attempt = Attempt::Dialing;
         target.urgent_by = now + limits::REDIAL_URGENT;
         if self.dialing.contains_key(peer) {
-            // A dial from before the last link is still under way; its outcome is as good.
+            // A dial from before the last connection is still running, and its result will do.
             return None;
         }
-        self.dialing.insert(*peer, place.stranger);
-        self.strangers += usize::from(place.stranger);
+        self.dialing.insert(*peer, position.low_priority);
+        self.low_priority_dials += usize::from(position.low_priority);
         let mut addrs = target.addrs.clone();
         addrs.extend(known.into_iter().flatten().filter(|addr| !target.addrs.contains(addr)));
         addrs.truncate(limits::ADDRS_PER_PEER);
         Some(addrs)
     }
 
-    /// Notes that the transport connected. False if nobody asked for it (any more).
+    /// Records that an outgoing connection was established. Returns false if it is not wanted.
     pub(super) fn on_connected(&mut self, peer: &PeerId, link: LinkId) -> bool {
         if !self.ended(peer) {
             return false;
@@ -230,8 +238,8 @@ impl Dialing {
         let Some(target) = self.targets.get_mut(peer) else { return false };
         match target.attempt {
             Attempt::Due(_) | Attempt::Dialing => {}
-            Attempt::Waiting(place) => {
-                self.queue.remove(&place);
+            Attempt::Waiting(position) => {
+                self.queue.remove(&position);
             }
             Attempt::Connected(_) | Attempt::Linked => return false,
         }
@@ -239,7 +247,7 @@ impl Dialing {
         target.interests != 0
     }
 
-    /// The link of ours to this peer that is connected and not admitted.
+    /// Returns the outgoing connection to this peer that is still in its handshake.
     pub(super) fn connected(&self, peer: &PeerId) -> Option<LinkId> {
         match self.targets.get(peer)?.attempt {
             Attempt::Connected(link) => Some(link),
@@ -247,7 +255,8 @@ impl Dialing {
         }
     }
 
-    /// Notes that a dial failed. True if it was ours and is still wanted.
+    /// Records a failed dial. Returns true if this schedule started it and the peer is still
+    /// wanted.
     pub(super) fn on_failed(&mut self, peer: &PeerId, now: Instant, urgent: bool) -> bool {
         if !self.ended(peer) {
             return false;
@@ -264,14 +273,14 @@ impl Dialing {
         self.is_wanted(peer)
     }
 
-    /// Notes that a link of ours ended before it was admitted.
+    /// Records that an outgoing connection closed before it was admitted.
     pub(super) fn on_ended(&mut self, peer: &PeerId, link: LinkId, now: Instant, failed: bool) {
         if self.connected(peer) == Some(link) {
             self.retry(peer, now, failed);
         }
     }
 
-    /// Notes that an admitted link ended. One that lived long resets the back-off.
+    /// Records that an admitted connection closed. A long-lived one resets the backoff.
     pub(super) fn on_lost(&mut self, peer: &PeerId, now: Instant, lived: bool) {
         if self.lost.insert(*peer) {
             self.lost_order.push_back(*peer);
@@ -293,8 +302,8 @@ impl Dialing {
 
     pub(super) fn on_admitted(&mut self, peer: &PeerId) {
         let Some(target) = self.targets.get_mut(peer) else { return };
-        if let Attempt::Waiting(place) = target.attempt {
-            self.queue.remove(&place);
+        if let Attempt::Waiting(position) = target.attempt {
+            self.queue.remove(&position);
         }
         target.attempt = Attempt::Linked;
         if target.interests == 0 {
@@ -307,20 +316,21 @@ impl Dialing {
         self.queue.clear();
     }
 
-    /// Notes that a dial came to its end. False if it was not ours.
+    /// Frees the slot of a finished dial. Returns false if this schedule did not start it.
     fn ended(&mut self, peer: &PeerId) -> bool {
-        let Some(stranger) = self.dialing.remove(peer) else { return false };
-        self.strangers -= usize::from(stranger);
+        let Some(low_priority) = self.dialing.remove(peer) else { return false };
+        self.low_priority_dials -= usize::from(low_priority);
         true
     }
 
     fn forget(&mut self, peer: &PeerId) {
-        if let Some(Target { attempt: Attempt::Waiting(place), .. }) = self.targets.remove(peer) {
-            self.queue.remove(&place);
+        if let Some(Target { attempt: Attempt::Waiting(position), .. }) = self.targets.remove(peer)
+        {
+            self.queue.remove(&position);
         }
     }
 
-    /// Schedules the next attempt, or forgets a peer that nobody wants.
+    /// Schedules the next attempt with backoff, or forgets the peer if it is no longer wanted.
     fn retry(&mut self, peer: &PeerId, now: Instant, failed: bool) {
         let Some(target) = self.targets.get_mut(peer) else { return };
         if target.interests == 0 {

@@ -1,7 +1,8 @@
-//! The hello: what both ends say before anything else.
+//! The hello frame, with which each side introduces itself on a new connection.
 
 use bytes::Bytes;
 
+use super::secrets::MAC_BYTES;
 use crate::{
     discovery::{SignedPeerEntry, UnverifiedEntry},
     ids::{NetworkId, PeerId},
@@ -11,33 +12,36 @@ use crate::{
 
 /// Frame kind of a [`Hello`].
 pub(super) const HELLO: u8 = 1;
-/// Frame kind with which the dialler says that it admitted the listener. Without payload.
+/// Frame kind with which the dialler confirms that it admitted the listener. It has no payload.
 pub(super) const READY: u8 = 2;
+/// Frame kind of a proof of the network secrets: one MAC for each.
+pub(super) const PROOF: u8 = 3;
 
-/// The limits of the frames of this file.
+/// Returns the maximum payload length of a handshake frame, or `None` for other kinds.
 pub(super) const fn limit(kind: u8) -> Option<u32> {
     match kind {
         HELLO => Some(limits::HELLO_BYTES),
         READY => Some(0),
+        PROOF => Some((limits::SECRETS * MAC_BYTES) as u32),
         _ => None,
     }
 }
 
-/// The limit of a frame, given what this node takes as a hello.
+/// Lowers a frame's size limit to the configured `hello_bytes` if the frame is a hello.
 pub(super) fn local_limit(kind: u8, limit: u32, hello_bytes: u32) -> u32 {
     if kind == HELLO { limit.min(hello_bytes) } else { limit }
 }
 
-/// Why a hello was refused: the code with which the link is closed.
+/// The close code with which a hello is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Refusal(pub(super) CloseCode);
 
 /// A hello that passed all checks.
 #[derive(Debug)]
 pub(super) struct Hello {
-    /// Orders the hellos of one incarnation.
+    /// Orders the hellos that one run of the peer's process sends.
     pub(super) serial: u64,
-    /// The peer's entry, signed by the key that the transport proved.
+    /// The peer's record, signed by the key that the transport authenticated.
     pub(super) entry: SignedPeerEntry,
 }
 
@@ -46,8 +50,8 @@ impl Hello {
         wire::encode(&(PROTOCOL_VERSION, network, serial, entry))
     }
 
-    /// LINK-01: checks the version, then the network, then the entry: of exactly this peer, within
-    /// the limits.
+    /// LINK-01: checks the protocol version, then the network id, then that the record belongs to
+    /// this peer, is within the limits and is validly signed.
     pub(super) fn check(
         payload: &[u8],
         network: &NetworkId,

@@ -1,13 +1,14 @@
-//! How much others may make this node hold: the limits that an operator can set, and change.
+//! Configurable limits on the connections, handshakes and channels that peers can open.
 
 use core::time::Duration;
 
 use crate::limits;
 
-/// How much others may make a node hold. The defaults are the constants of [`limits`].
+/// Limits on the resources that remote peers can consume. The defaults are the constants in
+/// [`limits`].
 ///
-/// Set by the builder, changed while the node runs. A lower limit refuses newcomers; what was let
-/// in stays (LINK-15).
+/// They are set by the builder and can be changed at run time. A lower limit refuses new
+/// connections and channels but does not close existing ones (LINK-15).
 ///
 /// ```
 /// use mosaik_proto::links::LinkLimits;
@@ -16,21 +17,23 @@ use crate::limits;
 /// assert!(small.check().is_ok());
 /// assert!(LinkLimits { links: 0, ..small }.check().is_err());
 /// ```
+#[doc(alias = "connection limits")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkLimits {
-    /// Admitted links. Beyond it links from others are refused, while our own dials may exceed it.
+    /// The maximum number of admitted connections. It applies to incoming ones; outgoing dials may
+    /// exceed it.
     pub links: usize,
-    /// Links that others dialled and that are not admitted yet.
+    /// The maximum number of incoming connections that are still in their handshake.
     pub handshakes: usize,
-    /// Such links from one source: an IPv4 address, or a /64 of IPv6.
+    /// The maximum number of such handshakes from one IPv4 address or IPv6 /64.
     pub handshakes_per_ip: usize,
-    /// Channels of one link, its control channel included.
+    /// The maximum number of channels per connection, including the control channel.
     pub channels_per_link: usize,
-    /// Channels of one link that have no first byte yet.
+    /// The maximum number of channels per connection that have not yet sent their first byte.
     pub unnamed_channels_per_link: usize,
-    /// Bytes of a hello: all that is read of a link before it is admitted.
+    /// The maximum size of a hello, which is all that is read from a connection before admission.
     pub hello_bytes: u32,
-    /// Time for the handshake of the transport, and again from there to admission.
+    /// The timeout of the transport handshake, and again of the hello exchange that follows it.
     pub handshake_timeout: Duration,
 }
 
@@ -48,44 +51,45 @@ impl Default for LinkLimits {
     }
 }
 
-/// Limits that make no sense. Nothing was changed.
+/// The error for invalid [`LinkLimits`]. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LimitsError {
     /// The value is so low that a node could not work.
     #[error("`{limit}` must be at least {least}")]
     TooLow {
-        /// The field of [`LinkLimits`].
+        /// The name of the [`LinkLimits`] field.
         limit: &'static str,
-        /// The lowest sensible value; of times in milliseconds.
+        /// The minimum value, in milliseconds for durations.
         least: u64,
     },
-    /// The value is so high that it limits nothing, or the protocol does not allow as much.
+    /// The value is too high to be an effective limit, or exceeds what the protocol allows.
     #[error("`{limit}` must be at most {most}")]
     TooHigh {
-        /// The field of [`LinkLimits`].
+        /// The name of the [`LinkLimits`] field.
         limit: &'static str,
-        /// The highest sensible value; of times in milliseconds.
+        /// The maximum value, in milliseconds for durations.
         most: u64,
     },
 }
 
-/// The answer to a source that wants one more handshake.
+/// The decision on whether a source address may start another handshake.
+#[doc(alias = "handshake slot")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seat {
-    /// The source may have it.
+    /// The handshake may start.
     Free,
-    /// The source may have it once it proves its address: handshakes become scarce.
+    /// Handshake slots are scarce, so the source must validate its address first.
     Prove,
-    /// No handshake is free, or this source has its share.
+    /// No handshake slot is free, or this source has used its share.
     Taken,
 }
 
 impl LinkLimits {
-    /// Looks whether the limits make sense.
+    /// Checks that every limit is within its valid range.
     ///
     /// # Errors
-    /// The first [`LimitsError`].
+    /// Returns a [`LimitsError`] for the first limit that is not.
     pub fn check(&self) -> Result<(), LimitsError> {
         let within = |limit, value: u128, least: u64, most: u64| {
             if value < u128::from(least) {
@@ -111,11 +115,13 @@ impl LinkLimits {
         within("handshake_timeout", wait, least.as_millis() as u64, most.as_millis() as u64)
     }
 
-    /// LINK-16: whether a source that has `of_source` of the `taken` handshakes may have another.
+    /// LINK-16: decides whether a source address that has `of_source` of the `taken` handshakes may
+    /// start another.
     ///
-    /// A source has at most as many as are still free, besides its own limit: a lone one half of all,
-    /// each further one half of what the others left. So one address never takes all, while a
-    /// crowd behind one has plenty. (Dynamic thresholds, Choudhury and Hahne 1998.)
+    /// Besides its fixed limit, a source may hold at most as many slots as remain free: half of all
+    /// if it is alone, and otherwise half of what the others left. One address can therefore never
+    /// take all slots, yet many clients behind one NAT have plenty. (Dynamic thresholds, Choudhury
+    /// and Hahne 1998.)
     #[must_use]
     pub const fn seat(&self, taken: usize, of_source: usize) -> Seat {
         let free = self.handshakes.saturating_sub(taken);
@@ -134,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn link_15_nonsense_is_refused_with_its_reason() {
+    fn link_15_invalid_limits_are_refused_with_a_reason() {
         let good = LinkLimits::default();
         assert_eq!(good.check(), Ok(()));
         let low = |limit, least| Err(LimitsError::TooLow { limit, least });
@@ -167,7 +173,7 @@ mod tests {
         }
     }
 
-    /// Each source in turn takes all that it can get.
+    /// Each source address in turn takes as many handshake slots as it can get.
     #[test]
     fn link_16_one_source_never_takes_all_handshakes() {
         let limits = LinkLimits::default();
@@ -183,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn link_16_when_seats_are_scarce_senders_prove_their_address() {
+    fn link_16_scarce_slots_require_address_validation() {
         let limits = LinkLimits::default();
         assert_eq!((limits.seat(255, 0), limits.seat(256, 0)), (Seat::Free, Seat::Prove));
         let strict = LinkLimits { handshakes_per_ip: 3, ..limits };

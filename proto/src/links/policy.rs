@@ -1,51 +1,89 @@
-//! The admission policy: which peers may have a link with this node at all.
+//! The admission policy, which decides which peers may connect to this node.
 
 use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use core::fmt;
 
-use crate::{discovery::PeerEntry, ids::PeerId, tickets::TicketValidator};
+use super::Secrets;
+use crate::{
+    discovery::PeerEntry,
+    ids::{NetworkId, PeerId},
+    tickets::TicketValidator,
+};
 
 type Test = Arc<dyn Fn(&PeerEntry) -> bool + Send + Sync>;
 
-/// The admission policy of a node: a deny list and a test of the entry in the peer's hello.
+/// The admission policy of a node: network secrets, a deny list, a predicate on the peer's record,
+/// and required tickets.
 ///
-/// The policy decides on the authenticated key, before anything but the hello is parsed, for links
-/// of both directions; the deny list even before the hello. It can change while the node runs.
+/// The policy applies to the authenticated key of incoming and outgoing connections, before
+/// anything except the hello is parsed. The deny list and the secrets apply even before the hello.
+/// The policy can be changed at run time.
 #[derive(Clone, Default)]
 pub struct Policy {
+    secrets: Option<Secrets>,
     denied: BTreeSet<PeerId>,
     test: Option<Test>,
     validators: Vec<Arc<dyn TicketValidator>>,
 }
 
 impl Policy {
-    /// Admits everybody.
+    /// Creates a policy that admits every peer.
     #[must_use]
     pub fn everybody() -> Self {
         Self::default()
     }
 
-    /// The peers that are never admitted.
+    /// Admits only peers that prove one of these secrets, which replace any previous ones.
+    ///
+    /// Pass the policy to the node before its first connection. The proof is only as strong as the
+    /// channel binding that the transport reports with each connection.
+    pub fn require_secret(&mut self, secrets: Secrets) {
+        self.secrets = Some(secrets);
+    }
+
+    /// Returns the network secrets, or `None` if peers need none.
+    #[must_use]
+    pub const fn secrets(&self) -> Option<&Secrets> {
+        self.secrets.as_ref()
+    }
+
+    /// Returns true if peers need neither a secret nor a ticket.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.secrets.is_none() && self.validators.is_empty()
+    }
+
+    /// Returns the ids under which a node announces itself and searches in public discovery
+    /// sources, such as mDNS and the DHT: one for each secret, or else the network id (LINK-24).
+    #[must_use]
+    pub fn discovery_ids(&self, network: &NetworkId) -> BTreeSet<NetworkId> {
+        let derived = self.secrets.as_ref().map(|it| it.discovery_ids(network).collect());
+        derived.unwrap_or_else(|| [*network].into())
+    }
+
+    /// Returns the deny list: the peers that are never admitted.
     pub fn denied(&mut self) -> &mut BTreeSet<PeerId> {
         &mut self.denied
     }
 
-    /// Admits only peers that pass this test, in place of the one before. Called inside a step.
+    /// Admits only peers whose record passes `test`, replacing any previous predicate. It runs in
+    /// the event loop.
     pub fn require(&mut self, test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static) {
         self.test = Some(Arc::new(test));
     }
 
-    /// Admits only peers with a ticket that this validator accepts, besides those of earlier calls: all must pass.
+    /// Requires a ticket that `validator` accepts. If this is called several times, all validators
+    /// must pass.
     pub fn require_ticket(&mut self, validator: impl TicketValidator) {
         self.validators.push(Arc::new(validator));
     }
 
-    /// Asks for no tickets any more.
+    /// Removes all ticket requirements.
     pub fn forget_tickets(&mut self) {
         self.validators.clear();
     }
 
-    /// The validators of the tickets that a peer needs.
+    /// Returns the validators for the tickets that a peer must present.
     #[must_use]
     pub fn validators(&self) -> &[Arc<dyn TicketValidator>] {
         &self.validators
@@ -57,7 +95,7 @@ impl Policy {
         !self.denied.contains(peer)
     }
 
-    /// True if a peer with this entry may have a link, its tickets aside.
+    /// Returns true if the peer passes the deny list and the predicate. Tickets are not checked.
     #[must_use]
     pub fn admits(&self, entry: &PeerEntry) -> bool {
         self.may_try(&entry.id()) && self.test.as_ref().is_none_or(|test| test(entry))
@@ -67,6 +105,7 @@ impl Policy {
 impl fmt::Debug for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Policy")
+            .field("secrets", &self.secrets.as_ref().map_or(0, Secrets::count))
             .field("denied", &self.denied.len())
             .field("test", &self.test.is_some())
             .field("validators", &self.validators.len())

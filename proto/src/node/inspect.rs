@@ -1,10 +1,10 @@
-//! The cores' part of a report.
+//! Fills inspection reports with the state of the cores.
 
 use alloc::vec::Vec;
 
 use super::Node;
 use crate::{
-    functions, groups,
+    eventual, functions, groups,
     ids::PeerId,
     inspect::{Link, Obstacle, Partner, Report, Role, Topic},
     limits, streams,
@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Node {
-    /// A report of the node's clocks and links. The host adds names and topics.
+    /// Returns a status report with the node's clocks and connections. The host adds names,
+    /// streams, functions and groups.
     #[must_use]
     pub fn inspect(&self, now: Now) -> Report {
         let catalog = self.catalog();
@@ -40,7 +41,8 @@ impl Node {
         }
     }
 
-    /// Adds to a topic its peers, its obstacles, and the counts that only the cores have.
+    /// Adds the peers, problems and counters that the cores know to a report's entry for a stream,
+    /// function or group.
     pub fn inspect_topic(&self, now: Now, topic: &mut Topic) {
         let (catalog, paths) = (self.catalog(), self.paths());
         let link = |peer: &PeerId| self.links.why(peer);
@@ -50,6 +52,11 @@ impl Node {
             }
             Role::Handler | Role::Caller => {
                 self.functions.inspect(functions::Env { now, catalog, paths }, topic, &link)
+            }
+            Role::Eventual => {
+                let Some(collection) = self.eventual(&topic.id) else { return };
+                collection.inspect(topic);
+                collection.why(eventual::Env { now, catalog, paths }, topic.id, &link).findings
             }
             Role::Member | Role::Replica | Role::Other => {
                 let Some(membership) = &topic.membership else { return };

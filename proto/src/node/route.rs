@@ -1,4 +1,4 @@
-//! The table between the cores: the only file that names two children of a node.
+//! Routes events and actions between the cores of a node.
 //!
 //! | from | to | what |
 //! |---|---|---|
@@ -10,53 +10,63 @@
 //! | discovery | links, streams, groups | a peer's visible entry changed |
 //! | discovery, streams, groups | links | want a peer, open a channel, write, close |
 //! | discovery | groups | the search and the seeds allow a bootstrap, or do not |
-//! | groups | discovery | every group has been left: the farewell may be said |
+//! | links, discovery | eventual | links and records that come and go; its channels, partly through streams |
+//! | eventual | links | want a peer, open a channel, write, close |
+//! | eventual | groups | every collection has closed: the groups may be left |
+//! | groups | discovery | every group has been left: the leave message may be sent |
 
 use alloc::{collections::VecDeque, vec::Vec};
 
-use super::{Action, Event, vocabulary::Vocabulary};
+use super::{Action, Event, events::StepOutput};
 use crate::{
-    channels::News,
+    channels::{ChannelEvent, EVENTUAL_OPEN, Forwarded, Opened},
     core::Outbox,
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
-    functions, groups,
+    eventual, functions, groups,
     ids::{ChannelId, GroupId, PeerId},
     links::{self, Interest},
     reach, streams,
     wire::{Frame, Protocol},
 };
 
-/// An event for one child.
+/// An internal event, addressed to one of the node's cores.
 #[derive(Debug)]
 pub(super) enum Internal {
     Links(links::Event),
     Steer(links::Steer),
     Reach(reach::Event),
-    /// Discovery is to try again the peers that it gave up.
+    /// Tells discovery to redial the peers that it has given up on.
     Retry,
     Discovery(discovery::Event),
     Search(SearchEvent),
-    /// Groups are to learn the status of the search.
+    /// Passes the status of the peer search to groups.
     SearchStatus,
     Streams(streams::Event),
     Functions(functions::Event),
-    /// Functions want a link to this peer, or do not any more.
-    Lend(PeerId, bool),
+    /// Whether functions need a connection to this peer.
+    FunctionsWant(PeerId, bool),
     Groups(groups::Event),
+    Eventual(eventual::Event),
+    /// Whether eventual collections need a connection to this peer.
+    EventualWant(PeerId, bool),
+    /// A peer opened a channel for an eventual collection.
+    EventualOpened(Opened),
+    /// An event of a stream channel that a peer opened for another core.
+    Forwarded(Forwarded),
     Zones(Vec<discovery::Presence>),
     Request(streams::Request),
     Fact(groups::Fact),
-    /// The node has ended, behind everything else.
+    /// The node has stopped. This is queued after all other events.
     Stopped,
 }
 
 type Work = VecDeque<Internal>;
 
-/// Routes an event from outside to the child concerned. `steered`: dials go through reach.
+/// Routes an external event to its core. If `steered`, dials go through the NAT traversal core.
 pub(super) fn enter(
     event: Event,
     steered: bool,
-    farewell: &mut Option<Tombstone>,
+    leave_message: &mut Option<Tombstone>,
     work: &mut Work,
 ) {
     use self::Internal::{Discovery, Functions, Links, Reach, Streams};
@@ -111,17 +121,21 @@ pub(super) fn enter(
             Streams(streams::Event::Consumed { consumer, subscription, items, bytes })
         }
         Event::Group { group, input } => return group_input(group, input, work),
+        Event::Eventual { collection, input } => {
+            Internal::Eventual(eventual::Event::Input(collection, input))
+        }
         Event::Search(event) => Internal::Search(event),
         Event::Streams(request) => Internal::Request(request),
         Event::Functions(request) => Functions(functions::Event::Request(request)),
         Event::Groups(groups::Fact::Looking(on)) => Internal::Search(SearchEvent::Reading(on)),
         Event::Groups(fact) => Internal::Fact(fact),
-        Event::Shutdown(tombstone) => return shut_down(tombstone, farewell, work),
+        Event::Shutdown(tombstone) => return shut_down(tombstone, leave_message, work),
     };
     work.push_back(internal);
 }
 
-/// A join starts the search, and groups learn what they have to wait for before they see the join.
+/// Routes an input to a group. A join first starts the peer search, so that the group knows what to
+/// wait for.
 fn group_input(group: GroupId, input: groups::Input, work: &mut Work) {
     if matches!(input, groups::Input::Join(_)) {
         work.extend([Internal::Search(SearchEvent::Start), Internal::SearchStatus]);
@@ -136,18 +150,20 @@ fn timeouts(work: &mut Work) {
     work.push_back(Internal::Streams(streams::Event::Timeout));
     work.push_back(Internal::Functions(functions::Event::Timeout));
     work.push_back(Internal::Groups(groups::Event::Timeout));
+    work.push_back(Internal::Eventual(eventual::Event::Timeout));
 }
 
-/// Streams say goodbye on their channels and groups hand over, before discovery says goodbye for the node.
-fn shut_down(tombstone: Tombstone, farewell: &mut Option<Tombstone>, work: &mut Work) {
-    *farewell = Some(tombstone);
+/// Shuts the cores down in order: streams close their channels, eventual collections deliver their
+/// last writes, and groups transfer leadership before discovery sends the leave message.
+fn shut_down(tombstone: Tombstone, leave_message: &mut Option<Tombstone>, work: &mut Work) {
+    *leave_message = Some(tombstone);
     work.push_back(Internal::Reach(reach::Event::Shutdown));
     work.push_back(Internal::Functions(functions::Event::Shutdown));
     work.push_back(Internal::Streams(streams::Event::Shutdown));
-    work.push_back(Internal::Groups(groups::Event::Shutdown));
+    work.push_back(Internal::Eventual(eventual::Event::Shutdown));
 }
 
-/// Routes an action of links to the host or to the owner.
+/// Routes an action of the links core to the host or to the core that it concerns.
 pub(super) fn from_links<O: From<Action>>(
     action: links::Action,
     steered: bool,
@@ -179,12 +195,14 @@ pub(super) fn from_links<O: From<Action>>(
             work.push_back(Discovery(discovery::Event::Connected { peer, link, side, entry }));
             work.push_back(Streams(streams::Event::Connected { peer, link }));
             work.push_back(Functions(functions::Event::Connected(peer)));
+            work.push_back(Internal::Eventual(eventual::Event::Connected { peer, link, binding }));
             Groups(groups::Event::Connected { peer, link, binding })
         }
         A::Disconnected { peer, link, reason } => {
             work.push_back(Reach(reach::Event::Disconnected { peer, link, reason }));
             work.push_back(Streams(streams::Event::Disconnected { peer, link }));
             work.push_back(Groups(groups::Event::Disconnected { peer }));
+            work.push_back(Internal::Eventual(eventual::Event::Disconnected(peer)));
             Discovery(discovery::Event::Disconnected { peer, link, reason })
         }
         A::Unreachable { peer, foreign } => {
@@ -199,30 +217,82 @@ pub(super) fn from_links<O: From<Action>>(
             Discovery(discovery::Event::Frame { peer, link, kind, payload })
         }
         A::ControlDrained { link, bytes } => Discovery(discovery::Event::Drained { link, bytes }),
-        A::Accepted { peer, channel, protocol } => owner(protocol, channel, News::Accepted(peer)),
-        A::Data { channel, protocol, chunk } => owner(protocol, channel, News::Data(chunk)),
-        A::Drained { channel, protocol, bytes } => owner(protocol, channel, News::Drained(bytes)),
+        A::Accepted { peer, channel, protocol } => {
+            owner(protocol, channel, ChannelEvent::Accepted(peer))
+        }
+        A::Data { channel, protocol, chunk } => owner(protocol, channel, ChannelEvent::Data(chunk)),
+        A::Drained { channel, protocol, bytes } => {
+            owner(protocol, channel, ChannelEvent::Drained(bytes))
+        }
         A::ChannelDown { channel, protocol, reason } => {
-            owner(protocol, channel, News::Down(reason))
+            owner(protocol, channel, ChannelEvent::Down(reason))
         }
     };
     work.push_back(internal);
 }
 
-/// Routes news of a channel to the core that has the channels of its protocol.
-fn owner(protocol: Protocol, channel: ChannelId, news: News) -> Internal {
+/// Routes a channel event to the core that owns the channel's protocol.
+fn owner(protocol: Protocol, channel: ChannelId, event: ChannelEvent) -> Internal {
     match protocol {
-        Protocol::Control => Internal::Reach(reach::Event::Channel(channel, news)),
-        _ if functions::is_line(channel) => {
-            Internal::Functions(functions::Event::Channel(channel, news))
+        Protocol::Control => Internal::Reach(reach::Event::Channel(channel, event)),
+        _ if eventual::is_eventual_channel(channel) => to_eventual(channel, event),
+        _ if functions::is_rpc_channel(channel) => {
+            Internal::Functions(functions::Event::Channel(channel, event))
         }
-        Protocol::Stream => Internal::Streams(streams::Event::of_channel(channel, news)),
-        Protocol::Group => Internal::Groups(groups::Event::of_channel(channel, news)),
+        Protocol::Stream => Internal::Streams(streams::Event::of_channel(channel, event)),
+        Protocol::Group => Internal::Groups(groups::Event::of_channel(channel, event)),
     }
 }
 
-/// Routes an action of reach to the host or to its siblings.
-pub(super) fn from_reach<O: Vocabulary>(
+/// Routes an event that streams forward. `is_eventual` says whether a collection owns a channel.
+pub(super) fn forwarded(event: Forwarded, is_eventual: impl Fn(ChannelId) -> bool) -> Internal {
+    match event {
+        Forwarded::Opened(opened) if opened.frame.kind == EVENTUAL_OPEN => {
+            Internal::EventualOpened(opened)
+        }
+        Forwarded::Channel(channel, event) if is_eventual(channel) => to_eventual(channel, event),
+        event => Internal::Functions(event.into()),
+    }
+}
+
+fn to_eventual(channel: ChannelId, event: ChannelEvent) -> Internal {
+    Internal::Eventual(match event {
+        ChannelEvent::Accepted(peer) => eventual::Event::Accepted(peer, channel),
+        ChannelEvent::Data(chunk) => eventual::Event::Data(channel, chunk),
+        ChannelEvent::Drained(bytes) => eventual::Event::Drained(channel, bytes),
+        ChannelEvent::Down(reason) => eventual::Event::ChannelDown(channel, reason),
+    })
+}
+
+/// Routes an action of eventual collections to the host or to other cores.
+pub(super) fn from_eventual<O: StepOutput>(
+    action: eventual::Action,
+    work: &mut Work,
+    out: &mut Outbox<O>,
+) {
+    use self::Internal::{EventualWant, Groups, Links, Streams};
+    use eventual::Action as A;
+    let internal = match action {
+        A::Want(peer) => EventualWant(peer, true),
+        A::Unwant(peer) => EventualWant(peer, false),
+        A::Open(link, channel) => {
+            Links(links::Event::Open { link, channel, protocol: Protocol::Stream })
+        }
+        A::Write(channel, head, body) => Links(links::Event::Write { channel, head, body }),
+        A::Close(channel, code) => {
+            // Streams stop forwarding a channel that the peer opened.
+            let down = ChannelEvent::Down(links::DownReason::Local(code));
+            work.push_back(Streams(streams::Event::of_channel(channel, down)));
+            Links(links::Event::CloseChannel { channel, code })
+        }
+        A::Report(collection, report) => return out.extend(O::eventual(collection, report)),
+        A::Left => Groups(groups::Event::Shutdown),
+    };
+    work.push_back(internal);
+}
+
+/// Routes an action of the NAT traversal core to the host or to other cores.
+pub(super) fn from_reach<O: StepOutput>(
     action: reach::Action,
     work: &mut Work,
     out: &mut Outbox<O>,
@@ -249,7 +319,7 @@ pub(super) fn from_reach<O: Vocabulary>(
     work.push_back(internal);
 }
 
-/// Routes an action of discovery to the host or to its siblings.
+/// Routes an action of the discovery core to the host or to other cores.
 pub(super) fn from_discovery<O: From<Action>>(
     action: discovery::Action,
     work: &mut Work,
@@ -269,6 +339,7 @@ pub(super) fn from_discovery<O: From<Action>>(
             work.push_back(Internal::Reach(reach::Event::PeerChanged(peer)));
             work.push_back(Streams(streams::Event::PeerChanged(peer)));
             work.push_back(Functions(functions::Event::PeerChanged(peer)));
+            work.push_back(Internal::Eventual(eventual::Event::PeerChanged(peer)));
             Groups(groups::Event::PeerChanged(peer))
         }
         A::Publish(change) => return out.push(Action::Catalog(change).into()),
@@ -284,8 +355,8 @@ pub(super) fn from_discovery<O: From<Action>>(
     work.push_back(internal);
 }
 
-/// Tells groups what changed in the search, ahead of all other work. A new reason to wait arrives
-/// before the end of another one.
+/// Queues changes of the peer search for the groups core, ahead of all other work. A new reason to
+/// delay the bootstrap is delivered before an old one is lifted.
 pub(super) fn from_search(before: &SearchStatus, now: &SearchStatus, work: &mut Work) {
     use groups::{Fact, MissingSeeds};
     let looking = now.looking.filter(|_| now.looking != before.looking).map(Fact::Looking);
@@ -335,8 +406,8 @@ pub(super) fn from_streams<O: From<Action>>(
 pub(super) fn from_functions(action: functions::Action, work: &mut Work) {
     use functions::Action as A;
     work.push_back(Internal::Links(match action {
-        A::Want(peer) => return work.push_back(Internal::Lend(peer, true)),
-        A::Unwant(peer) => return work.push_back(Internal::Lend(peer, false)),
+        A::Want(peer) => return work.push_back(Internal::FunctionsWant(peer, true)),
+        A::Unwant(peer) => return work.push_back(Internal::FunctionsWant(peer, false)),
         A::Open { link, channel } => {
             links::Event::Open { link, channel, protocol: Protocol::Stream }
         }
@@ -345,10 +416,10 @@ pub(super) fn from_functions(action: functions::Action, work: &mut Work) {
     }));
 }
 
-/// Routes an action of groups to the host or to their siblings.
+/// Routes an action of the groups core to the host or to other cores.
 pub(super) fn from_groups<O: From<Action>>(
     action: groups::Action,
-    farewell: &mut Option<Tombstone>,
+    leave_message: &mut Option<Tombstone>,
     work: &mut Work,
     out: &mut Outbox<O>,
 ) {
@@ -365,7 +436,7 @@ pub(super) fn from_groups<O: From<Action>>(
         A::Close { channel, code } => Links(links::Event::CloseChannel { channel, code }),
         A::Output { group, output } => return out.push(Action::Group { group, output }.into()),
         A::Count(counter) => return out.push(Action::CountGroups(counter).into()),
-        A::Left => match farewell.take() {
+        A::Left => match leave_message.take() {
             Some(tombstone) => Discovery(discovery::Event::Depart(tombstone)),
             None => return,
         },

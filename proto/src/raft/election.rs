@@ -1,24 +1,24 @@
-//! Elections: pre-votes, votes, and the grounds to refuse them.
+//! Leader election: pre-votes, votes and the conditions for granting them.
 
 use alloc::collections::BTreeSet;
 
 use super::{
     Action, HardState, Membership, Message, Position, Raft, Seat, State, Term, replication::Leader,
-    store::Held,
+    store::Deferred,
 };
 use crate::{core::Outbox, time::Instant};
 
-/// Votes for this member.
+/// The votes that this member has collected in an election.
 #[derive(Debug)]
-pub(super) struct Ballot {
+pub(super) struct VoteTally {
     granted: BTreeSet<Seat>,
-    /// True once our own vote survives a crash; only then are others asked.
-    announced: bool,
+    /// True once this member's own vote is durable, after which it requests votes from others.
+    votes_requested: bool,
 }
 
-impl Ballot {
+impl VoteTally {
     fn of(me: Seat) -> Self {
-        Self { granted: BTreeSet::from([me]), announced: false }
+        Self { granted: BTreeSet::from([me]), votes_requested: false }
     }
 
     fn wins(&self, membership: &Membership, superseded: impl Fn(&Seat) -> bool) -> bool {
@@ -27,34 +27,35 @@ impl Ballot {
 }
 
 impl Raft {
-    /// Begins a fresh, random wait for a leader.
-    pub(super) fn rest(&mut self, now: Instant) {
+    /// Restarts the election timer with a new random timeout.
+    pub(super) fn reset_election_timer(&mut self, now: Instant) {
         let jitter = u64::try_from(self.config.election_jitter.as_nanos()).unwrap_or(u64::MAX);
         let jitter = core::time::Duration::from_nanos(self.rng.below(jitter));
         // A member that wants to leave waits longer, so that others campaign first.
         let timeouts = if self.config.can_vote { 1 } else { 2 };
-        let patience = self.config.election_timeout.saturating_mul(timeouts);
-        self.patience = patience.saturating_add(jitter);
-        self.election_at = now + self.patience;
+        let randomized_timeout = self.config.election_timeout.saturating_mul(timeouts);
+        self.randomized_timeout = randomized_timeout.saturating_add(jitter);
+        self.election_at = now + self.randomized_timeout;
     }
 
-    /// RAFT-03: a leader was heard within the shortest election timeout, or is us.
-    fn is_sticky(&self, now: Instant) -> bool {
-        let shortest = self.config.election_timeout.max(self.beats);
+    /// RAFT-03: returns `true` if this member is the leader, or heard from one within the minimum
+    /// election timeout.
+    fn has_recent_leader(&self, now: Instant) -> bool {
+        let shortest = self.config.election_timeout.max(self.min_leader_timeout);
         let heard = self.heard.is_some_and(|at| now.since(at) < shortest);
         heard || matches!(self.state, State::Leader(_))
     }
 
-    /// §5.4.1: a candidate whose log is behind ours may lack committed entries.
-    fn may_lead_us(&self, last: Position) -> bool {
+    /// §5.4.1: returns `true` if the candidate's log is at least as up to date as this member's.
+    fn is_up_to_date(&self, last: Position) -> bool {
         last >= self.log.last()
     }
 
-    /// RAFT-07: true if a voter set of the log, from the last committed one onwards, lists this
-    /// member. A member that wants to leave campaigns too: if its log is the longest, no other can
-    /// win.
+    /// RAFT-07: returns `true` if this member is a voter in the last committed membership or a
+    /// later one. A leaving member campaigns too, because no other can win if its log is the
+    /// longest.
     fn may_campaign(&self) -> bool {
-        !self.stands_back && self.holds()
+        !self.leadership_blocked && self.holds()
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
@@ -66,57 +67,59 @@ impl Raft {
         }
         self.leader = None;
         self.heard = None;
-        self.reads.unanswered();
+        self.reads.requeue();
         self.state = State::Follower;
-        self.rest(now);
+        self.reset_election_timer(now);
         if self.may_campaign() {
             self.pre_campaign(now, out);
         }
     }
 
-    /// RAFT-01: asks whether an election would succeed; nobody's term changes.
+    /// RAFT-01: starts a pre-vote, which asks whether an election would succeed without changing
+    /// any term.
     fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        let ballot = Ballot::of(self.seat());
-        let alone = ballot.wins(self.membership(), |seat| self.is_superseded(seat));
+        let tally = VoteTally::of(self.seat());
+        let alone = tally.wins(self.membership(), |seat| self.is_superseded(seat));
         if alone {
             return self.campaign(false, now, out);
         }
-        self.state = State::PreCandidate(ballot);
+        self.state = State::PreCandidate(tally);
         let message = Message::PreVote { term: self.hard.term.next(), last: self.log.last() };
-        self.ask_voters(&message, out);
+        self.send_to_voters(&message, out);
     }
 
-    /// RAFT-02: votes for itself in the next term; asks the others once that is durable.
+    /// RAFT-02: starts an election in the next term. Votes are requested once this member's own
+    /// vote is durable.
     pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Action>) {
         let term = self.hard.term.next();
         self.set_hard(HardState { term, vote: Some(self.seat()) });
         self.voted = Some(now);
-        self.state = State::Candidate(Ballot::of(self.seat()));
+        self.state = State::Candidate(VoteTally::of(self.seat()));
         self.leader = None;
         self.heard = None;
-        self.reads.unanswered();
-        self.rest(now);
-        self.hold(Held::Campaign { term, transfer, now }, out);
+        self.reads.requeue();
+        self.reset_election_timer(now);
+        self.defer(Deferred::Campaign { term, transfer, now }, out);
     }
 
-    /// Asks the others for their votes, now that our own is durable.
-    pub(super) fn announce(
+    /// Sends vote requests to the other voters, once this member's own vote is durable.
+    pub(super) fn request_votes(
         &mut self,
         term: Term,
         transfer: bool,
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        let State::Candidate(ballot) = &mut self.state else { return };
+        let State::Candidate(tally) = &mut self.state else { return };
         if term != self.hard.term {
             return;
         }
-        ballot.announced = true;
-        self.ask_voters(&Message::Vote { term, last: self.log.last(), transfer }, out);
+        tally.votes_requested = true;
+        self.send_to_voters(&Message::Vote { term, last: self.log.last(), transfer }, out);
         self.count_votes(now, out);
     }
 
-    fn ask_voters(&self, message: &Message, out: &mut Outbox<Action>) {
+    fn send_to_voters(&self, message: &Message, out: &mut Outbox<Action>) {
         for seat in self.membership().seats() {
             self.send(seat, message.clone(), out);
         }
@@ -125,24 +128,25 @@ impl Raft {
     fn count_votes(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let superseded = |seat: &Seat| self.is_superseded(seat);
         match &self.state {
-            State::PreCandidate(ballot) if ballot.wins(self.membership(), superseded) => {
+            State::PreCandidate(tally) if tally.wins(self.membership(), superseded) => {
                 self.campaign(false, now, out);
             }
-            State::Candidate(ballot)
-                if ballot.announced && ballot.wins(self.membership(), superseded) =>
+            State::Candidate(tally)
+                if tally.votes_requested && tally.wins(self.membership(), superseded) =>
             {
-                self.lead_from(now);
+                self.become_leader(now);
             }
             _ => {}
         }
     }
 
-    /// Takes office: the first entry of the term makes everything before it committable (§5.4.2).
-    fn lead_from(&mut self, now: Instant) {
+    /// Becomes leader and appends the term's first entry, which allows earlier entries to commit
+    /// (§5.4.2).
+    fn become_leader(&mut self, now: Instant) {
         self.leader = Some(self.seat());
         self.heard = None;
         self.state = State::Leader(Leader::new(now, &self.config));
-        self.survey(now);
+        self.sync_members(now);
         self.append_first();
     }
 
@@ -154,7 +158,8 @@ impl Raft {
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        let granted = term > self.hard.term && !self.is_sticky(now) && self.may_lead_us(last);
+        let granted =
+            term > self.hard.term && !self.has_recent_leader(now) && self.is_up_to_date(last);
         let term = if granted { term } else { self.hard.term };
         self.send(from, Message::PreVoteReply { term, granted }, out);
     }
@@ -171,8 +176,8 @@ impl Raft {
             return self.step_down(term, now);
         }
         let current = granted && term == self.hard.term.next();
-        if let (State::PreCandidate(ballot), true) = (&mut self.state, current) {
-            ballot.granted.insert(from);
+        if let (State::PreCandidate(tally), true) = (&mut self.state, current) {
+            tally.granted.insert(from);
             self.count_votes(now, out);
         }
     }
@@ -186,25 +191,25 @@ impl Raft {
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        if self.is_sticky(now) && !transfer {
+        if self.has_recent_leader(now) && !transfer {
             return;
         }
         if term > self.hard.term {
             self.step_down(term, now);
         }
         let free = self.hard.vote.is_none_or(|vote| vote == from);
-        let granted = term == self.hard.term && free && self.may_lead_us(last);
+        let granted = term == self.hard.term && free && self.is_up_to_date(last);
         let reply = Message::VoteReply { term: self.hard.term, granted };
         if !granted {
             return self.send(from, reply, out);
         }
-        self.rest(now);
+        self.reset_election_timer(now);
         self.voted = Some(now);
         if self.hard.vote.is_none() {
             self.set_hard(HardState { term, vote: Some(from) });
         }
-        // RAFT-05: a vote that a crash could undo is no vote.
-        self.hold(Held::Send(from, reply), out);
+        // RAFT-05: the vote must be durable before it is sent.
+        self.defer(Deferred::Send(from, reply), out);
     }
 
     pub(super) fn on_vote_reply(
@@ -219,13 +224,13 @@ impl Raft {
             return self.step_down(term, now);
         }
         let current = granted && term == self.hard.term;
-        if let (State::Candidate(ballot), true) = (&mut self.state, current) {
-            ballot.granted.insert(from);
+        if let (State::Candidate(tally), true) = (&mut self.state, current) {
+            tally.granted.insert(from);
             self.count_votes(now, out);
         }
     }
 
-    /// Campaigns at once, because the leader hands over (§3.10).
+    /// Starts an election immediately, because the leader is transferring leadership (§3.10).
     pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Action>) {
         let follows = matches!(self.state, State::Follower) && term == self.hard.term;
         if follows && self.config.can_vote && self.may_campaign() {

@@ -1,25 +1,25 @@
-//! Following: entries that arrive, and what is answered.
+//! The follower role: receiving entries and acknowledging them.
 
 use core::time::Duration;
 
 use super::{
-    Ack, Action, Append, Fault, History, Log, LogIndex, Message, Outcome, Position, Raft, Run,
-    Seat, Snapshot, State, Term, beats,
+    Ack, Action, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Position, Raft,
+    Run, Seat, Snapshot, State, Term, min_leader_timeout,
 };
 use crate::{core::Outbox, time::Instant};
 
-/// The answer that the leader is owed.
+/// The pending acknowledgement to the leader.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Owed {
-    /// The last round that the leader asked for.
+pub(super) struct PendingAck {
+    /// The latest heartbeat round received from the leader.
     round: u64,
-    /// True if the answer is due at the end of the step.
+    /// True if the acknowledgement must be sent at the end of this step.
     now: bool,
 }
 
 /// How far a leader's entries agree with the log.
 enum Match {
-    /// The log lacks the entry before the first of them.
+    /// The log lacks the entry that precedes the leader's entries.
     Missing,
     /// The log has every entry up to this one already.
     UpTo(LogIndex),
@@ -28,8 +28,8 @@ enum Match {
 }
 
 impl Raft {
-    /// RAFT-04: follows the sender of a leader's message. False if its term is over, or is one that
-    /// we lead.
+    /// RAFT-04: accepts the sender as the leader. Returns `false` if its term is stale, or if this
+    /// member leads that term.
     fn follow(
         &mut self,
         from: Seat,
@@ -53,18 +53,21 @@ impl Raft {
             self.step_down(term, now);
             self.leader = Some(from);
             self.voted = None;
-            self.beats = self.peers.get(&from).map_or(Duration::ZERO, |peer| beats(peer.heartbeat));
-            self.ask_reads(out);
+            self.min_leader_timeout = self
+                .peers
+                .get(&from)
+                .map_or(Duration::ZERO, |peer| min_leader_timeout(peer.heartbeat));
+            self.request_read_index(out);
         }
         self.heard = Some(now);
         self.wait_for_leader(now);
         true
     }
 
-    /// RAFT-21: waits at least as long as the leader's heartbeat calls for. Less patience would
-    /// disturb the leader again and again.
+    /// RAFT-21: restarts the election timer, for at least as long as the leader's heartbeat
+    /// interval requires. A shorter timeout would cause repeated elections.
     fn wait_for_leader(&mut self, now: Instant) {
-        self.election_at = now + self.patience.max(self.beats);
+        self.election_at = now + self.randomized_timeout.max(self.min_leader_timeout);
     }
 
     pub(super) fn on_append(
@@ -74,7 +77,7 @@ impl Raft {
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        if !append.is_sound() {
+        if !append.is_valid() {
             return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
         }
         if !self.follow(from, append.term, append.round, now, out) {
@@ -82,7 +85,7 @@ impl Raft {
         }
         let Append { prev, runs, commit, round, .. } = append;
         let last = runs.last().map_or(prev.index, |run| run.end().index);
-        self.owed.round = round;
+        self.pending_ack.round = round;
         match self.matching(prev, &runs) {
             Match::Missing => {
                 let hint = self.log.last_within(prev.index, prev.term);
@@ -98,11 +101,12 @@ impl Raft {
         }
         self.verified = self.verified.max(last);
         self.commit_to(commit.min(self.verified), out);
-        // An answer to entries waits for their write; one to a heartbeat does not.
-        self.owed.now = last == prev.index || self.durable() >= last;
+        // The acknowledgement of entries waits for their write; that of a heartbeat does not.
+        self.pending_ack.now = last == prev.index || self.durable() >= last;
     }
 
-    /// §5.3: entries with the same index and term are the same, and so is everything before them.
+    /// §5.3: finds how far the leader's entries match the log. Entries with the same index and term
+    /// imply identical prefixes.
     fn matching(&self, prev: Position, runs: &[Run]) -> Match {
         let known = self.log.term_at(prev.index);
         if prev.index <= self.commit {
@@ -133,7 +137,7 @@ impl Raft {
         Match::UpTo(agreed)
     }
 
-    /// Appends the entries behind `known`, in place of those that the log has there.
+    /// Appends the entries after `known`, replacing any conflicting ones in the log.
     fn take(&mut self, known: LogIndex, runs: alloc::vec::Vec<Run>, out: &mut Outbox<Action>) {
         for run in runs {
             if run.end().index <= known {
@@ -147,8 +151,8 @@ impl Raft {
         }
     }
 
-    /// RAFT-04: no timeout depends on the size of a message. Only entries take long, and only leaders
-    /// send them.
+    /// RAFT-04: treats a partly received message as a sign of life, so that no timeout depends on
+    /// message size. Only leaders send large messages.
     pub(super) fn on_receiving(&mut self, from: Seat, now: Instant) {
         if !self.peers.contains_key(&from) {
             return;
@@ -163,8 +167,9 @@ impl Raft {
                 self.wait_for_leader(now);
                 if self.leader == Some(from) {
                     self.heard = Some(now);
-                    // The leader's heartbeats queue behind the message: answer unasked.
-                    self.owe_ack();
+                    // The leader's heartbeats are queued behind this message, so acknowledge
+                    // without waiting for one.
+                    self.schedule_ack();
                 }
             }
             State::PreCandidate(_) | State::Candidate(_) => {}
@@ -198,11 +203,11 @@ impl Raft {
         if !self.follow(from, term, round, now, out) {
             return;
         }
-        self.owed.round = round;
+        self.pending_ack.round = round;
         if base.index <= self.commit || self.log.term_at(base.index) == Some(base.term) {
             // The entry is here already, or a snapshot with it was installed meanwhile.
             self.verified = self.verified.max(base.index);
-            self.owed.now = true;
+            self.pending_ack.now = true;
             return;
         }
         let outcome = Outcome::Conflict { at: base.index, hint: self.log.last() };
@@ -225,26 +230,26 @@ impl Raft {
             return;
         }
         if self.log.term_at(last.index) == Some(last.term) {
-            // Entries behind the snapshot may have been acknowledged, so they stay.
+            // Entries after the snapshot may have been acknowledged, so they are kept.
             self.commit = last.index;
-            self.history.commit(last.index.0);
+            self.memberships.commit(last.index.0);
         } else {
             self.log = Log::behind(last, snapshot.commands);
-            self.history = History::new(last.index.0, snapshot.membership.clone());
+            self.memberships = MembershipLog::new(last.index.0, snapshot.membership.clone());
             self.commit = last.index;
             self.reset_store(snapshot);
         }
         self.verified = self.verified.max(last.index);
-        self.owe_ack();
+        self.schedule_ack();
     }
 
-    pub(super) fn owe_ack(&mut self) {
-        self.owed.now = true;
+    pub(super) fn schedule_ack(&mut self) {
+        self.pending_ack.now = true;
     }
 
-    /// Answers the leader if an answer is due.
+    /// Sends the pending acknowledgement to the leader, if it is due.
     pub(super) fn acknowledge(&mut self, out: &mut Outbox<Action>) {
-        if !core::mem::take(&mut self.owed.now) {
+        if !core::mem::take(&mut self.pending_ack.now) {
             return;
         }
         let Some(leader) = self.leader.filter(|leader| *leader != self.seat()) else { return };
@@ -252,7 +257,7 @@ impl Raft {
         let (verified, durable) = (self.verified, self.durable());
         let received = if self.store.is_behind() { verified.min(durable) } else { verified };
         let outcome = Outcome::Matched { received, durable: durable.min(received) };
-        let ack = Ack { term: self.hard.term, round: self.owed.round, outcome };
+        let ack = Ack { term: self.hard.term, round: self.pending_ack.round, outcome };
         self.send(leader, Message::Ack(ack), out);
     }
 
@@ -262,11 +267,11 @@ impl Raft {
 }
 
 impl Append {
-    /// True if a leader may send this: whole entries that follow each other.
-    fn is_sound(&self) -> bool {
+    /// Returns `true` if the append is well formed: its entries are complete and contiguous.
+    fn is_valid(&self) -> bool {
         let mut last = self.prev;
         self.runs.iter().all(|run| {
-            let follows = run.is_sound()
+            let follows = run.is_valid()
                 && run.first == last.index.next()
                 && run.term >= last.term
                 && run.term <= self.term;
@@ -284,16 +289,12 @@ mod tests {
     use super::*;
     use crate::{
         core::{Core as _, Outbox},
-        ids::PeerId,
-        raft::{Config, Event, Lineage, Membership, Role, SeatId, Stored, Ticket, Voters},
+        fixtures::seat,
+        raft::{Config, Event, Lineage, Membership, Role, Stored, Ticket, Voters},
         rng::Rng,
     };
 
-    fn seat(n: u8) -> Seat {
-        Seat { peer: PeerId::from_bytes([n; 32]), id: SeatId([n; 16]) }
-    }
-
-    /// A voter in a set of three that follows seat 2.
+    /// Returns one of three voters, which follows replica 2.
     fn follower() -> Raft {
         follower_with(false)
     }
@@ -332,7 +333,7 @@ mod tests {
 
     /// RAFT-20: the leader's window stays closed while the store has too much to write.
     #[test]
-    fn raft_20_who_cannot_write_what_it_has_confirms_no_more() {
+    fn raft_20_a_follower_with_a_write_backlog_acknowledges_no_more() {
         let (mut raft, mut out) = (follower_with(true), Outbox::new());
         let data = bytes::Bytes::from(alloc::vec![0; crate::limits::STORE_BACKLOG_BYTES / 4]);
         let (mut tickets, mut confirmed) = (Vec::new(), Vec::new());
@@ -370,9 +371,9 @@ mod tests {
         assert_eq!(last.last(), Some(all));
     }
 
-    /// RAFT-04: a large message on a slow path topples no leader, however long it takes.
+    /// RAFT-04: a large message on a slow path does not trigger an election, however long it takes.
     #[test]
-    fn raft_04_who_receives_entries_hears_the_leader() {
+    fn raft_04_receiving_entries_prevents_an_election() {
         for (from, votes, acks) in [(Some(2), 0, 20), (Some(3), 0, 0), (None, 2, 0)] {
             let (mut raft, mut out) = (follower(), Outbox::new());
             let mut asked = (0, 0);
@@ -391,9 +392,9 @@ mod tests {
         }
     }
 
-    /// RAFT-04: a new leader asks whether logs agree before it sends what takes long.
+    /// RAFT-04: a new leader probes a follower's log before it sends a large entry.
     #[test]
-    fn raft_04_a_large_entry_comes_behind_a_word_of_the_leader() {
+    fn raft_04_a_probe_precedes_a_large_entry() {
         let mut raft = follower();
         let (mut out, from, mut now) = (Outbox::new(), seat(2), Instant::ZERO);
         let (term, index) = (Term(1), LogIndex(0));
@@ -403,7 +404,7 @@ mod tests {
         let append = Append { term, prev, runs: alloc::vec![run], commit: index, round: 2 };
         let message = Message::Append(append);
         raft.handle(now, Event::Message { from, message }, &mut out);
-        // Seat 3, whose log is empty, elects this member.
+        // Replica 3, whose log is empty, elects this member.
         let from = seat(3);
         while raft.role() != Role::Leader {
             now = now + Duration::from_millis(100);

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::{Kind, LogIndex, Origin, Position, Run, Term};
 use crate::{limits, streams::item};
 
-/// The number of newest runs to look through before the log is searched.
-const NEWEST: usize = 8;
+/// The number of most recent runs to scan linearly before searching the whole log.
+const LINEAR_SCAN_RUNS: usize = 8;
 
-/// Entries from behind the snapshot to the last one. A run's bytes are shared with the messages
-/// that carry it; nothing here copies an entry.
+/// The log entries after the snapshot. A run's bytes are shared with the messages that carry it, so
+/// entries are never copied.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     runs: VecDeque<Run>,
@@ -23,7 +23,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// A log that begins behind a snapshot with this many commands.
+    /// Creates an empty log that follows a snapshot containing `commands` commands.
     #[must_use]
     pub fn behind(base: Position, commands: u64) -> Self {
         Self { base, last: base, commands, ..Self::default() }
@@ -35,31 +35,31 @@ impl Log {
         self.base
     }
 
-    /// The last entry.
+    /// Returns the term and index of the last entry.
     #[must_use]
     pub const fn last(&self) -> Position {
         self.last
     }
 
-    /// Commands from the beginning of the log to its end, those in the snapshot included.
+    /// Returns the total number of commands, including those covered by the snapshot.
     #[must_use]
     pub const fn commands(&self) -> u64 {
         self.commands
     }
 
-    /// Payload bytes kept.
+    /// Returns the total payload bytes of the entries in the log.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Bytes of memory that the log costs, about: payload, and what each run needs besides.
+    /// Returns the approximate memory use of the log in bytes: payload plus per-run overhead.
     #[must_use]
     pub fn weight(&self) -> u64 {
         self.bytes + (self.runs.len() * limits::RUN_COST) as u64
     }
 
-    /// The last entry that can go if `bytes` of the log are to stay.
+    /// Returns the last index that can be compacted while keeping `bytes` of the log.
     #[must_use]
     pub fn before_tail(&self, bytes: u64) -> LogIndex {
         let mut kept = 0;
@@ -73,12 +73,12 @@ impl Log {
         self.base.index
     }
 
-    /// The runs that are kept.
+    /// Returns the runs of the log, oldest first.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter()
     }
 
-    /// The runs that are kept, the last first.
+    /// Returns the runs of the log, newest first.
     pub fn runs_from_the_end(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter().rev()
     }
@@ -95,39 +95,39 @@ impl Log {
         self.run_of(index).map(|at| self.runs[at].term)
     }
 
-    /// The run that holds an entry.
+    /// Returns the position of the run that contains an entry.
     fn run_of(&self, index: LogIndex) -> Option<usize> {
         if index <= self.base.index || index > self.last.index {
             return None;
         }
         // Most callers ask for one of the newest entries; a search would touch all of the log.
-        let mut newest = self.runs.iter().enumerate().rev().take(NEWEST);
+        let mut newest = self.runs.iter().enumerate().rev().take(LINEAR_SCAN_RUNS);
         match newest.find(|(_, run)| run.first <= index) {
             Some((at, _)) => Some(at),
             None => self.runs.partition_point(|run| run.first <= index).checked_sub(1),
         }
     }
 
-    /// Appends a run behind the last entry.
+    /// Appends a run after the last entry.
     ///
     /// # Panics
-    /// If the run does not follow, or its term is below that of the last entry.
+    /// If the run is not contiguous with the log, or its term is lower than that of the last entry.
     pub fn append(&mut self, run: Run) {
         assert!(run.first == self.last.index.next(), "runs are contiguous");
-        assert!(run.term >= self.last.term, "terms do not fall");
+        assert!(run.term >= self.last.term, "terms in the log must not decrease");
         self.last = run.end();
         self.bytes += run.data.len() as u64;
         self.commands += run.commands();
         self.runs.push_back(run);
     }
 
-    /// Cuts off the entries from `index` on.
+    /// Removes the entries from `index` onwards.
     pub fn truncate(&mut self, index: LogIndex) {
         while let Some(newest) = self.runs.back() {
             if newest.end().index < index {
                 break;
             }
-            let run = self.runs.pop_back().expect("there is one");
+            let run = self.runs.pop_back().expect("the log is not empty");
             self.bytes -= run.data.len() as u64;
             self.commands -= run.commands();
             if run.first < index {
@@ -141,21 +141,21 @@ impl Log {
         self.last = self.runs.back().map_or(self.base, Run::end);
     }
 
-    /// Drops the entries up to `index`, which a snapshot replaces; whole runs only, so that what is
-    /// still kept may begin a little earlier. Returns where it begins now.
+    /// Removes the entries up to `index`, which a snapshot covers. Only whole runs are removed, so
+    /// some may remain. Returns the new base of the log.
     pub fn compact(&mut self, index: LogIndex) -> Position {
         while let Some(oldest) = self.runs.front() {
             if oldest.end().index > index {
                 break;
             }
-            let run = self.runs.pop_front().expect("there is one");
+            let run = self.runs.pop_front().expect("the log is not empty");
             self.bytes -= run.data.len() as u64;
             self.base = run.end();
         }
         self.base
     }
 
-    /// The entries from `from` to `to`, both included, as far as `bytes` reach; at least one.
+    /// Returns the entries in `from..=to` that fit in `bytes`, and at least one.
     #[must_use]
     pub fn slice(&self, from: LogIndex, to: LogIndex, bytes: usize) -> Vec<Run> {
         let mut runs = Vec::new();
@@ -193,7 +193,7 @@ impl Log {
         }
     }
 
-    /// The last entry at or before `index` whose term is at most `term`.
+    /// Returns the last entry at or before `index` whose term is at most `term`.
     pub(super) fn last_within(&self, index: LogIndex, term: Term) -> Position {
         let index = index.min(self.last.index);
         let Some(mut at) = self.run_of(index) else { return self.base };
@@ -211,14 +211,14 @@ impl Log {
 }
 
 /// The origin of entries that hold no commands.
-const NOBODY: Origin = Origin { session: 0, number: 0 };
+const NO_ORIGIN: Origin = Origin { session: 0, number: 0 };
 
 impl Origin {
     /// The session of control entries that a restore appends. Their number is a count of skipped
     /// command indexes (STORE-27).
     pub(crate) const RESTORE: u64 = 1 << 61;
 
-    /// The origin of the command that comes `count` commands later.
+    /// Returns the origin of the command that comes `count` commands later in the same session.
     #[must_use]
     pub const fn behind(self, count: u32) -> Self {
         Self { number: self.number.wrapping_add(count as u64), ..self }
@@ -226,13 +226,13 @@ impl Origin {
 }
 
 impl Run {
-    /// A run of one entry without content.
+    /// Creates a run of one entry with no payload.
     #[must_use]
     pub const fn empty(term: Term, first: LogIndex, kind: Kind) -> Self {
-        Self { term, first, count: 1, kind, origin: NOBODY, data: Bytes::new() }
+        Self { term, first, count: 1, kind, origin: NO_ORIGIN, data: Bytes::new() }
     }
 
-    /// The run's last entry.
+    /// Returns the term and index of the run's last entry.
     #[must_use]
     pub const fn end(&self) -> Position {
         Position { term: self.term, index: LogIndex(self.first.0 + self.count as u64 - 1) }
@@ -251,13 +251,13 @@ impl Run {
         if skips { self.origin.number.min(limits::RESTORE_INDEX) } else { 0 }
     }
 
-    /// The entries behind `index`, which is one of them but not the last.
+    /// Returns the entries after `index`, which must be in the run and not its last entry.
     pub(super) fn behind(self, index: LogIndex) -> Self {
         let count = (index.0 + 1 - self.first.0) as u32;
         self.split(count).1
     }
 
-    /// The number of entries that fit into so many bytes.
+    /// Returns how many of the run's entries fit in `bytes`.
     fn fitting(&self, bytes: usize) -> u32 {
         if self.kind != Kind::Commands {
             return u32::from(self.data.len() <= bytes);
@@ -273,10 +273,10 @@ impl Run {
         fits
     }
 
-    /// The first `count` entries, and the others.
+    /// Splits the run after its first `count` entries.
     ///
     /// # Panics
-    /// Unless both parts have entries: only runs of commands have several.
+    /// If either part would be empty. Only runs of commands have several entries.
     fn split(self, count: u32) -> (Self, Self) {
         assert!(count > 0 && count < self.count, "both parts have entries");
         let end = item::prefix(&self.data, 0, u64::from(count), u64::MAX, usize::MAX)
@@ -293,8 +293,8 @@ impl Run {
         (head, tail)
     }
 
-    /// True if a peer may send this run: whole entries, as many as `count` says.
-    pub(super) fn is_sound(&self) -> bool {
+    /// Returns `true` if the run is well formed: it has exactly `count` complete entries.
+    pub(super) fn is_valid(&self) -> bool {
         let whole = match self.kind {
             Kind::Commands => {
                 item::prefix(&self.data, 0, u64::from(self.count), u64::MAX, usize::MAX)
@@ -353,7 +353,7 @@ mod tests {
         assert_eq!(slice(1, 7, 24), [(1, 2)]);
         assert_eq!(slice(1, 7, 37 + limits::RUN_COST), [(1, 3), (4, 4)]);
         assert_eq!(slice(1, 7, 36 + limits::RUN_COST), [(1, 3)], "nothing is left of the budget");
-        assert_eq!(slice(6, 7, 5), [(6, 6)], "one goes whatever its size");
+        assert_eq!(slice(6, 7, 5), [(6, 6)], "at least one entry is returned");
         assert_eq!(slice(8, 9, 100), []);
     }
 
@@ -372,7 +372,7 @@ mod tests {
 
     /// Entries without content cost memory too.
     #[test]
-    fn the_tail_is_measured_in_what_it_costs() {
+    fn the_tail_is_measured_by_memory_use() {
         let log = log();
         let run = limits::RUN_COST as u64;
         assert_eq!(log.weight(), log.bytes() + 3 * run);
@@ -404,7 +404,7 @@ mod tests {
             let (mut next, mut bytes) = (LogIndex(1), 0);
             while next <= log.last().index {
                 let slice = log.slice(next, log.last().index, budget);
-                prop_assert!(!slice.is_empty() && slice.iter().all(Run::is_sound));
+                prop_assert!(!slice.is_empty() && slice.iter().all(Run::is_valid));
                 for run in slice {
                     prop_assert_eq!(run.first, next);
                     next = run.end().index.next();

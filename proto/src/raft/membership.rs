@@ -1,4 +1,4 @@
-//! Changes of voters: the leader fills seats, replaces lost voters, lets others leave.
+//! Membership changes: the leader promotes learners, replaces lost voters and removes leaving ones.
 
 use super::{
     Action, Founders, Kind, Membership, Message, Raft, Run, Seat, State, Voters,
@@ -6,54 +6,55 @@ use super::{
 };
 use crate::{core::Outbox, time::Instant};
 
-/// In a set of up to this size, a silent voter stays until there is another to replace it.
-const SPARE: usize = 3;
+/// The voter count at or below which an unresponsive voter is only replaced, never just removed.
+const MIN_VOTERS_KEPT: usize = 3;
 
 impl Raft {
-    /// Begins, or completes, a change of voters if one is called for. True if an entry was appended.
+    /// Starts or completes a membership change if one is needed. Returns `true` if an entry was
+    /// appended.
     ///
-    /// RAFT-10: one change at a time, and none before an entry of this term is committed: otherwise
-    /// two leaders could each count a majority of their own (dissertation §4.1).
+    /// RAFT-10: only one change runs at a time, and none before an entry of this term is committed.
+    /// Otherwise two leaders could have disjoint quorums (dissertation §4.1).
     pub(super) fn change_voters(&mut self, now: Instant) -> bool {
         let State::Leader(leader) = &mut self.state else { return false };
         // A successor must have the whole log, so the log does not grow now (RAFT-17).
-        if !leader.unsettled || leader.transfer.is_some() {
+        if !leader.membership_dirty || leader.transfer.is_some() {
             return false;
         }
-        let settled = self.history.is_settled(self.commit.0);
+        let settled = self.memberships.is_settled(self.commit.0);
         let led = self.log.term_at(self.commit) == Some(self.hard.term);
         if !settled || !led {
             return false;
         }
-        leader.unsettled = false;
-        // RAFT-11: a set of one is left by its voter alone. No other leader could know whether this
-        // voter wrote the change; without it, the voter might lead again.
-        if !self.history.latest().lists(&self.config.seat) {
+        leader.membership_dirty = false;
+        // RAFT-11: only the sole voter itself may change a single-voter membership. No other leader
+        // could know whether that voter stored the change; without it, the voter might lead again.
+        if !self.memberships.latest().lists(&self.config.seat) {
             return false;
         }
-        let membership = match self.history.latest().final_set() {
+        let membership = match self.memberships.latest().final_set() {
             Some(last) => last,
-            None => match self.wanted(now) {
-                Some(voters) => Membership::change(&self.history.latest().voters, voters),
+            None => match self.next_voters(now) {
+                Some(voters) => Membership::change(&self.memberships.latest().voters, voters),
                 None => return false,
             },
         };
         let (term, first) = (self.hard.term, self.log.last().index.next());
         let data = encode(&membership);
         self.append(Run { data, ..Run::empty(term, first, Kind::Membership) });
-        self.survey(now);
+        self.sync_members(now);
         true
     }
 
     /// The voter set to change to, if it differs from the present one.
-    fn wanted(&self, now: Instant) -> Option<Voters> {
-        // The second voter enters with the first command: until then the sole voter may drop the
-        // lineage without asking anybody.
+    fn next_voters(&self, now: Instant) -> Option<Voters> {
+        // The second voter is added with the first command. Until then the sole voter may abandon
+        // the cluster on its own.
         if self.log.commands() == 0 {
             return None;
         }
         let State::Leader(leader) = &self.state else { return None };
-        let current = &self.history.latest().voters;
+        let current = &self.memberships.latest().voters;
         let timeout = self.config.election_timeout;
         let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
         let unreachable =
@@ -72,14 +73,14 @@ impl Raft {
             .filter(|member| member.caught_up)
             .map(|member| member.seat)
             .collect();
-        // A peer that lost its store comes back under a new seat, in place of the old one.
+        // A peer that lost its storage returns with a new replica id, which replaces the old one.
         for seat in &mut wanted {
             if let Some(at) = ready.iter().position(|new| new.peer == seat.peer) {
                 *seat = ready.swap_remove(at);
             }
         }
         ready.retain(|new| !wanted.iter().any(|seat| seat.peer == new.peer));
-        // Candidates are taken from the end, so the founders that were named go last.
+        // Candidates are taken from the end, so the named initial members are sorted last.
         ready.sort_unstable_by_key(|seat| (self.config.founders.names(&seat.peer), *seat));
         let dead = |seat: &Seat| {
             let lost = leader.member(seat).and_then(|member| member.lost);
@@ -94,7 +95,7 @@ impl Raft {
                 wanted[at] = new;
             } else if !dead(&wanted[at]) {
                 at += 1;
-            } else if wanted.len() > SPARE {
+            } else if wanted.len() > MIN_VOTERS_KEPT {
                 wanted.remove(at);
             } else {
                 at += 1;
@@ -112,13 +113,13 @@ impl Raft {
 
     /// RAFT-19: drops the unreachable voters that would endanger the quorum of a new set.
     fn drop_silent(&self, wanted: &mut alloc::vec::Vec<Seat>, leader: &Leader, now: Instant) {
-        let (timeout, current) = (self.config.election_timeout, &self.history.latest().voters);
+        let (timeout, current) = (self.config.election_timeout, &self.memberships.latest().voters);
         let other = |seat: &Seat| leader.member(seat).filter(|_| *seat != self.config.seat);
         let unreachable =
             |seat: &Seat| other(seat).is_some_and(|it| it.is_unreachable(timeout, now));
         // An even set needs one vote less without its silent voter, whose replacement may have come first.
         let silent = |seat: &Seat| other(seat).is_some_and(|it| now.since(it.heard) > timeout);
-        if wanted.len() > SPARE
+        if wanted.len() > MIN_VOTERS_KEPT
             && wanted.len().is_multiple_of(2)
             && let Some(at) = wanted.iter().position(silent)
         {
@@ -133,7 +134,7 @@ impl Raft {
         }
     }
 
-    /// The linked members that have caught up with this leader.
+    /// Returns the connected members that have caught up with this leader.
     pub(crate) fn caught_up(&self) -> impl Iterator<Item = Seat> + '_ {
         let members = match &self.state {
             State::Leader(leader) => &leader.members[..],
@@ -142,7 +143,8 @@ impl Raft {
         members.iter().filter(|member| member.linked && member.caught_up).map(|member| member.seat)
     }
 
-    /// RAFT-14: true if the change that follows the first command can list the founders.
+    /// RAFT-14: returns `true` if the founders (initial members) are ready to become voters with
+    /// the first command.
     #[must_use]
     pub fn founders_are_here(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
@@ -165,20 +167,22 @@ impl Raft {
         let Some(to) = to.or_else(|| self.successor()) else { return };
         let State::Leader(leader) = &mut self.state else { return };
         let able = leader.member(&to).is_some_and(Progress::may_lead);
-        if to == self.config.seat || !able || !self.history.latest().lists(&to) {
+        if to == self.config.seat || !able || !self.memberships.latest().lists(&to) {
             return;
         }
         leader.transfer = Some((to, now + self.config.election_timeout));
-        self.hand_over_if_ready(to, out);
+        self.transfer_if_ready(to, out);
     }
 
-    /// RAFT-17: true while this leader takes no entries and waits for its successor.
+    /// RAFT-17: returns `true` during a leadership transfer, while this leader accepts no
+    /// proposals.
     #[must_use]
     pub const fn is_handing_over(&self) -> bool {
         matches!(&self.state, State::Leader(leader) if leader.transfer.is_some())
     }
 
-    /// The linked voter that has most of the log, and most of it durable.
+    /// Returns the connected voter with the most up-to-date log, as the target of a leadership
+    /// transfer.
     fn successor(&self) -> Option<Seat> {
         let State::Leader(leader) = &self.state else { return None };
         let others = leader
@@ -189,7 +193,7 @@ impl Raft {
     }
 
     /// Asks the chosen successor to campaign once it has the whole log.
-    pub(super) fn hand_over_if_ready(&mut self, seat: Seat, out: &mut Outbox<Action>) {
+    pub(super) fn transfer_if_ready(&mut self, seat: Seat, out: &mut Outbox<Action>) {
         let last = self.log.last().index;
         let State::Leader(leader) = &self.state else { return };
         let wanted = leader.transfer.is_some_and(|(to, _)| to == seat);
@@ -200,17 +204,17 @@ impl Raft {
 
     /// Steps down if the committed voter set does not list this leader any more (§4.2.2).
     pub(super) fn resign_if_removed(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        if !matches!(self.state, State::Leader(_)) || self.history.lists(&self.config.seat) {
+        if !matches!(self.state, State::Leader(_)) || self.memberships.lists(&self.config.seat) {
             return;
         }
-        if !self.history.is_settled(self.commit.0) {
+        if !self.memberships.is_settled(self.commit.0) {
             return;
         }
-        self.make_room(now, out);
+        self.step_down_to_successor(now, out);
     }
 
     /// Steps down, and asks the best successor to campaign, so that no election timeout is lost.
-    pub(super) fn make_room(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn step_down_to_successor(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if let Some(successor) = self.successor() {
             self.send(successor, Message::Campaign { term: self.hard.term }, out);
         }

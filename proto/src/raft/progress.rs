@@ -4,64 +4,74 @@ use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use super::{Lag, LogIndex, Seat};
-use crate::{limits, time::Instant};
+use crate::{limits, meter::Meter, time::Instant};
 
 /// How the leader sends entries to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
-    /// Nobody knows yet where the two logs agree: one message at a time.
+pub(super) enum ReplicationMode {
+    /// The match index is unknown, so the leader sends one message at a time.
     Probe {
         /// When the unanswered message was sent, if there is one.
         asked: Option<Instant>,
     },
-    /// The logs agree: messages follow each other without waiting, within the window.
-    Stream,
+    /// The logs match, so the leader pipelines messages within the window.
+    Pipeline,
     /// The next entries are only in a snapshot, which the member fetches.
     Snapshot,
 }
 
-/// The view that the leader has of one member.
+/// The leader's view of one member's replication progress.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) seat: Seat,
     pub(super) can_vote: bool,
     pub(super) linked: bool,
     pub(super) voter: bool,
-    /// True if the member's peer is present under another seat (RAFT-09).
+    /// True if the member's peer is connected with a different replica id (RAFT-09).
     pub(super) superseded: bool,
     /// True if an operator asked to remove this voter, and it has not responded since.
     pub(super) evicted: bool,
-    /// True if the last of many quick commits did not need this voter (RAFT-22).
+    /// True if this voter was outside the quorum of the last of many fast commits, so that its
+    /// entries may be batched (RAFT-22).
     pub(super) spare: bool,
-    /// True if the last messages left no entry unsent: the member is not catching up.
-    pub(super) level: bool,
-    pub(super) pace: Pace,
+    /// True if the member has been sent all available entries, and so is not catching up.
+    pub(super) up_to_date: bool,
+    pub(super) mode: ReplicationMode,
     /// The next entry to send.
     pub(super) next: LogIndex,
     pub(super) received: LogIndex,
     pub(super) durable: LogIndex,
-    /// The commit index that the member was told last.
-    pub(super) told: LogIndex,
-    /// The last entry whose commit the member waits for.
+    /// The commit index that was last sent to the member.
+    pub(super) commit_sent: LogIndex,
+    /// The last entry that the member proposed. It is notified as soon as that entry commits.
     pub(super) awaits: LogIndex,
-    /// The latest round that the member answered.
+    /// The latest heartbeat round that the member acknowledged.
     pub(super) round: u64,
-    /// When the member answered last.
+    /// When the member last responded.
     pub(super) heard: Instant,
     /// When a message was last sent to the member.
     pub(super) sent: Instant,
-    /// Since when the member cannot be reached.
+    /// When the member disconnected, or `None` while it is connected.
     pub(super) lost: Option<Instant>,
-    /// Messages under way: the last entry of each, and its bytes.
-    flying: VecDeque<(LogIndex, usize)>,
+    /// The appends in flight: the last index and the size of each.
+    in_flight: VecDeque<(LogIndex, usize)>,
     bytes: usize,
-    /// The entry that a learner must reach within an election timeout, and since when.
+    /// Measures the bytes that the member acknowledges.
+    meter: Meter,
+    /// The bytes that may be in flight (WIN-11).
+    window: usize,
+    /// The minimum round-trip time to the member, if it is high enough for the window to grow.
+    pub(super) rtt: Option<Duration>,
+    /// The free room in bytes in the member's channel (WIN-12).
+    pub(super) channel_room: usize,
+    /// The entry that a learner must store within an election timeout to count as caught up, and
+    /// when that period began.
     goal: Option<(LogIndex, Instant)>,
     pub(super) caught_up: bool,
 }
 
 impl Progress {
-    /// True if the member is linked, and would lead if asked.
+    /// Returns `true` if the member is connected and eligible to become leader.
     pub(super) const fn may_lead(&self) -> bool {
         self.linked && self.can_vote
     }
@@ -71,7 +81,8 @@ impl Progress {
         !self.linked || now.since(self.heard) > timeout
     }
 
-    /// A member of which nothing is known yet; `last` is the first guess at where the logs agree.
+    /// Creates the progress of a member with an unknown log. `last` is the first guess at the match
+    /// index.
     pub(super) fn new(seat: Seat, last: LogIndex, now: Instant) -> Self {
         Self {
             seat,
@@ -81,25 +92,37 @@ impl Progress {
             superseded: false,
             evicted: false,
             spare: false,
-            level: false,
-            pace: Pace::Probe { asked: None },
+            up_to_date: false,
+            mode: ReplicationMode::Probe { asked: None },
             next: last.next(),
             received: LogIndex(0),
             durable: LogIndex(0),
-            told: LogIndex(0),
+            commit_sent: LogIndex(0),
             awaits: LogIndex(0),
             round: 0,
             heard: now,
             sent: now,
             lost: Some(now),
-            flying: VecDeque::new(),
+            in_flight: VecDeque::new(),
             bytes: 0,
+            meter: Meter::default(),
+            window: limits::APPEND_WINDOW,
+            rtt: None,
+            channel_room: usize::MAX,
             goal: None,
             caught_up: false,
         }
     }
 
-    /// Notes whether the member can be reached. Messages may be lost, so it is probed again.
+    /// Sets the initial send allowance in bytes, which applies until the channel reports its free
+    /// room.
+    pub(super) const fn with_channel_room(mut self, bytes: usize) -> Self {
+        self.channel_room = bytes;
+        self
+    }
+
+    /// Records whether the member is connected. Messages may have been lost, so its log is probed
+    /// again.
     pub(super) fn link(&mut self, linked: bool, now: Instant) {
         self.linked = linked;
         self.lost = if linked { None } else { Some(self.lost.unwrap_or(now)) };
@@ -107,40 +130,57 @@ impl Progress {
         self.restart(if nothing_known { self.next } else { self.received.next() });
     }
 
-    /// Sends from `next` on, one message at a time until logs are known to agree.
+    /// Restarts replication at `next`, with one message at a time until the logs are known to
+    /// match.
     pub(super) fn restart(&mut self, next: LogIndex) {
-        self.pace = Pace::Probe { asked: None };
+        self.mode = ReplicationMode::Probe { asked: None };
         self.next = next;
-        self.flying.clear();
+        self.in_flight.clear();
         self.bytes = 0;
     }
 
-    /// Allows another probe after `patience`: not every host's links are reliable.
-    pub(super) fn ask_again(&mut self, patience: Duration, now: Instant) {
-        if let Pace::Probe { asked } = &mut self.pace {
-            asked.take_if(|at| now.since(*at) >= patience);
+    /// Allows another probe after `timeout`, because a host may lose messages.
+    pub(super) fn retry_probe(&mut self, timeout: Duration, now: Instant) {
+        if let ReplicationMode::Probe { asked } = &mut self.mode {
+            asked.take_if(|at| now.since(*at) >= timeout);
         }
     }
 
-    /// True if one more message may go.
+    /// Returns `true` if another append may be sent to the member.
     pub(super) fn has_room(&self) -> bool {
-        match self.pace {
-            Pace::Probe { asked } => asked.is_none(),
-            Pace::Stream => {
-                self.flying.len() < limits::APPENDS_IN_FLIGHT && self.bytes < limits::APPEND_WINDOW
+        match self.mode {
+            ReplicationMode::Probe { asked } => asked.is_none(),
+            ReplicationMode::Pipeline => {
+                let spaced =
+                    self.rtt.map_or(0, |rtt| rtt.as_micros() / limits::APPEND_SPACING.as_micros());
+                let messages = (spaced as usize)
+                    .clamp(limits::APPENDS_IN_FLIGHT, limits::APPENDS_IN_FLIGHT_MAX);
+                // With nothing in flight the channel is empty, whatever was last reported of it.
+                self.in_flight.is_empty()
+                    || self.in_flight.len() < messages
+                        && self.bytes < self.window
+                        && self.channel_room > 0
             }
-            Pace::Snapshot => false,
+            ReplicationMode::Snapshot => false,
         }
     }
 
-    /// Notes a message with entries up to `last`, of `bytes` in all.
+    /// Returns the bytes of entries that the next message may carry.
+    pub(super) fn message_bytes(&self) -> usize {
+        self.channel_room.clamp(limits::APPEND_BYTES_MIN, limits::APPEND_BYTES)
+    }
+
+    /// Records a sent append of `bytes` bytes with entries up to `last`.
     pub(super) fn send(&mut self, last: LogIndex, bytes: usize, now: Instant) {
         self.sent = now;
-        match &mut self.pace {
-            Pace::Probe { asked } => *asked = Some(now),
-            Pace::Stream | Pace::Snapshot => {
+        if self.channel_room != usize::MAX {
+            self.channel_room = self.channel_room.saturating_sub(bytes);
+        }
+        match &mut self.mode {
+            ReplicationMode::Probe { asked } => *asked = Some(now),
+            ReplicationMode::Pipeline | ReplicationMode::Snapshot => {
                 if last >= self.next {
-                    self.flying.push_back((last, bytes));
+                    self.in_flight.push_back((last, bytes));
                     self.bytes += bytes;
                     self.next = last.next();
                 }
@@ -148,44 +188,53 @@ impl Progress {
         }
     }
 
-    /// Notes that the member has every entry up to `received`, and on disk up to `durable`.
+    /// Records that the member has received the entries up to `received`, and stored those up to
+    /// `durable`.
     pub(super) fn matched(&mut self, received: LogIndex, durable: LogIndex) {
         self.received = self.received.max(received);
         self.durable = self.durable.max(durable);
-        while let Some((last, bytes)) = self.flying.front().copied() {
+        let in_flight = self.bytes;
+        while let Some((last, bytes)) = self.in_flight.front().copied() {
             if last > self.received {
                 break;
             }
-            self.flying.pop_front();
+            self.in_flight.pop_front();
             self.bytes -= bytes;
         }
+        let needed = self.meter.window((in_flight - self.bytes) as u64, self.rtt, self.heard);
+        self.window = (needed.min(limits::APPEND_WINDOW_MAX) as usize).max(limits::APPEND_WINDOW);
         // RAFT-15: an answer to a heartbeat, or one that is sent while a probe still arrives, does
         // not answer the probe.
-        if matches!(self.pace, Pace::Probe { .. }) && received < self.next.prev() {
+        if matches!(self.mode, ReplicationMode::Probe { .. }) && received < self.next.prev() {
             return;
         }
         self.next = self.next.max(self.received.next());
-        if self.pace != Pace::Stream {
+        if self.mode != ReplicationMode::Pipeline {
             self.restart(self.received.next());
-            self.pace = Pace::Stream;
+            self.mode = ReplicationMode::Pipeline;
         }
     }
 
-    /// RAFT-12: a learner is caught up when it got, within an election timeout, what was committed
-    /// when that time began (dissertation §4.2.1).
-    pub(super) fn judge(&mut self, commit: LogIndex, patience: Duration, now: Instant) -> bool {
+    /// RAFT-12: updates whether a learner is caught up, which means that within one election
+    /// timeout it stored everything that was committed at its start (dissertation §4.2.1).
+    pub(super) fn update_caught_up(
+        &mut self,
+        commit: LogIndex,
+        timeout: Duration,
+        now: Instant,
+    ) -> bool {
         let (goal, since) = *self.goal.get_or_insert((commit, now));
         if self.durable >= goal {
-            self.caught_up = now.since(since) < patience || self.durable >= commit;
+            self.caught_up = now.since(since) < timeout || self.durable >= commit;
             self.goal = Some((commit, now));
         }
         self.caught_up
     }
 
-    /// RAFT-12: a learner that was silent for `patience` may be gone, linked or not, and does not
-    /// count as caught up any more.
-    pub(super) fn doubt(&mut self, patience: Duration, now: Instant) {
-        if now.since(self.heard) > patience {
+    /// RAFT-12: stops counting a learner as caught up if it has been silent for `timeout`, even if
+    /// it is still connected.
+    pub(super) fn expire_caught_up(&mut self, timeout: Duration, now: Instant) {
+        if now.since(self.heard) > timeout {
             (self.caught_up, self.goal) = (false, None);
         }
     }

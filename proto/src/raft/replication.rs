@@ -1,4 +1,5 @@
-//! Leading: entries go out, answers come in, the commit index follows.
+//! The leader role: replicating entries, processing acknowledgements and advancing the commit
+//! index.
 
 use alloc::vec::Vec;
 
@@ -7,8 +8,8 @@ use bytes::Bytes;
 use super::{
     Ack, Action, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Position,
     Raft, Refused, Run, Seat, State, Voters,
-    progress::{Pace, Progress},
-    thrift::Streak,
+    deferred_replication::Streak,
+    progress::{Progress, ReplicationMode},
     vocabulary::encode,
     voters::agreed,
 };
@@ -17,23 +18,25 @@ use crate::{core::Outbox, limits, time::Instant};
 /// State that only a leader has.
 #[derive(Debug)]
 pub(super) struct Leader {
-    /// Every voter, every linked member and itself, sorted by seat.
+    /// The progress of every voter, every connected member and the leader itself, sorted by replica
+    /// id.
     pub(super) members: Vec<Progress>,
-    /// The voter sets in force, as places in `members`.
+    /// The effective voter sets, as indexes into `members`.
     sets: Vec<Vec<usize>>,
-    /// The latest round: a question to all members whether this one still leads.
+    /// The latest heartbeat round, which confirms this member's leadership.
     pub(super) round: u64,
     pub(super) heartbeat_at: Instant,
-    /// The successor that is to take over, and when the attempt ends.
+    /// The target and the deadline of a leadership transfer.
     pub(super) transfer: Option<(Seat, Instant)>,
-    /// True if something happened that may call for other voters.
-    pub(super) unsettled: bool,
-    /// The last entry whose commit every member hears of at once.
+    /// True if the membership may need to change.
+    pub(super) membership_dirty: bool,
+    /// The last entry whose commit is announced to every member immediately.
     pub(super) urgent: LogIndex,
-    /// When the commit index rose last.
+    /// When the commit index last advanced.
     advanced: Instant,
-    /// When to tell idle members of the commit index, or to send what is held for spare voters.
-    word_at: Option<Instant>,
+    /// When to send the commit index to idle members, or the batched entries to voters outside the
+    /// fastest quorum.
+    commit_notice_at: Option<Instant>,
     streak: Streak,
 }
 
@@ -45,29 +48,29 @@ impl Leader {
             round: 0,
             heartbeat_at: now + config.heartbeat,
             transfer: None,
-            unsettled: true,
+            membership_dirty: true,
             urgent: LogIndex(0),
             advanced: now,
-            word_at: None,
+            commit_notice_at: None,
             streak: Streak::default(),
         }
     }
 
     pub(super) fn deadline(&self) -> Instant {
         let transfer = self.transfer.map(|(_, at)| at);
-        let others = transfer.into_iter().chain(self.word_at);
+        let others = transfer.into_iter().chain(self.commit_notice_at);
         others.fold(self.heartbeat_at, Instant::min)
     }
 
-    /// True if idle members are to hear of the commit index now. The timer is moved only when it
-    /// fires: to move it with every commit would cost more than the message.
-    fn word_is_due(&mut self, now: Instant) -> bool {
-        if self.word_at.take_if(|at| *at <= now).is_none() {
+    /// Returns `true` if idle members should be sent the commit index now. The timer is moved only
+    /// when it fires, because moving it on every commit would cost more than the message.
+    fn commit_notice_is_due(&mut self, now: Instant) -> bool {
+        if self.commit_notice_at.take_if(|at| *at <= now).is_none() {
             return false;
         }
         let due = self.advanced + limits::COMMIT_WORD;
         if due > now {
-            self.word_at = Some(due);
+            self.commit_notice_at = Some(due);
         }
         due <= now
     }
@@ -88,11 +91,11 @@ impl Leader {
 }
 
 impl Raft {
-    /// Brings the list of members up to date: who votes, who is linked, who is superseded.
-    pub(super) fn survey(&mut self, now: Instant) {
+    /// Rebuilds the list of members with their voter, connected and superseded flags.
+    pub(super) fn sync_members(&mut self, now: Instant) {
         let State::Leader(leader) = &mut self.state else { return };
         let mut known = core::mem::take(&mut leader.members);
-        let mut seats = self.history.latest().seats();
+        let mut seats = self.memberships.latest().seats();
         seats.extend(self.peers.keys().copied());
         seats.push(self.config.seat);
         seats.sort_unstable();
@@ -103,7 +106,7 @@ impl Raft {
             let at = known.iter().position(|member| member.seat == seat);
             let mut member = match at {
                 Some(at) => known.swap_remove(at),
-                None => Progress::new(seat, last, now),
+                None => Progress::new(seat, last, now).with_channel_room(self.first_channel_room),
             };
             let peer = self.peers.get(&seat);
             let linked = peer.is_some();
@@ -111,7 +114,7 @@ impl Raft {
                 member.link(linked, now);
             }
             member.can_vote = peer.map_or(member.can_vote, |peer| peer.can_vote);
-            member.voter = self.history.latest().lists(&seat);
+            member.voter = self.memberships.latest().lists(&seat);
             member.superseded = self.is_superseded(&seat);
             if seat == self.config.seat {
                 member.lost = None;
@@ -124,11 +127,11 @@ impl Raft {
             let place = |seat: &Seat| members.iter().position(|member| member.seat == *seat);
             set.iter().filter_map(place).collect()
         };
-        let sets: Vec<Vec<usize>> = self.history.latest().sets().map(places).collect();
+        let sets: Vec<Vec<usize>> = self.memberships.latest().sets().map(places).collect();
         if let State::Leader(leader) = &mut self.state {
             leader.members = members;
             leader.sets = sets;
-            leader.unsettled = true;
+            leader.membership_dirty = true;
             // RAFT-17: a successor that is gone ends the transfer, and commands are taken again.
             let able = |(to, _)| leader.member(&to).is_some_and(Progress::may_lead);
             if !leader.transfer.is_none_or(able) {
@@ -137,12 +140,12 @@ impl Raft {
         }
     }
 
-    /// Appends the first entry of a term. In a new lineage it is the membership, so that every copy
-    /// of the log says who votes.
+    /// Appends the first entry of a term. In a new cluster it is the membership, so that every copy
+    /// of the log names the voters.
     pub(super) fn append_first(&mut self) {
         let (term, first) = (self.hard.term, self.log.last().index.next());
         let run = if first == LogIndex(1) {
-            let data = encode(self.history.latest());
+            let data = encode(self.memberships.latest());
             Run { data, ..Run::empty(term, first, Kind::Membership) }
         } else {
             Run::empty(term, first, Kind::Noop)
@@ -158,24 +161,27 @@ impl Raft {
         data: Bytes,
         out: &mut Outbox<Action>,
     ) {
-        assert!(matches!(kind, Kind::Commands | Kind::Control), "the others are ours");
+        assert!(
+            matches!(kind, Kind::Commands | Kind::Control),
+            "the host may propose only command and control entries"
+        );
         if let Some(refused) = self.refusal(kind) {
             return out.push(Action::Refused(refused));
         }
         let (term, index) = (self.hard.term, self.log.last().index.next());
         let run = Run { term, first: index, count, kind, origin, data };
-        assert!(run.is_sound(), "the host proposes whole entries");
+        assert!(run.is_valid(), "the host must propose only complete entries");
         if self.log.commands() == 0
             && let State::Leader(leader) = &mut self.state
         {
-            leader.unsettled = true;
+            leader.membership_dirty = true;
         }
         self.append(run);
         out.push(Action::Accepted { first: Position { term, index }, count });
     }
 
-    /// Notes that `asker` waits for the last entry.
-    pub(super) fn await_word(&mut self, asker: Option<Seat>) {
+    /// Records that `asker` must be notified as soon as the last entry commits.
+    pub(super) fn notify_on_commit(&mut self, asker: Option<Seat>) {
         let last = self.log.last().index;
         let State::Leader(leader) = &mut self.state else { return };
         if let Some(member) = asker.and_then(|asker| leader.member_mut(&asker)) {
@@ -185,7 +191,8 @@ impl Raft {
 
     fn refusal(&self, kind: Kind) -> Option<Refused> {
         let State::Leader(leader) = &self.state else { return Some(Refused::NotLeader) };
-        // RAFT-20: a leader whose store is behind takes nothing new, and hands over if it can.
+        // RAFT-20: a leader with a write backlog accepts no proposals, and transfers leadership if
+        // it can.
         if leader.transfer.is_some() || self.store.is_behind() {
             return Some(Refused::Transferring);
         }
@@ -196,7 +203,7 @@ impl Raft {
         (first && !self.founders_are_here()).then_some(Refused::Founders)
     }
 
-    /// Work of a leader at the end of every step.
+    /// Runs the leader's work at the end of each step: membership changes, commits and replication.
     pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Action>) {
         loop {
             let changed = self.change_voters(now);
@@ -206,11 +213,12 @@ impl Raft {
             }
         }
         self.begin_round(now, out);
-        self.feed_all(now, out);
+        self.replicate(now, out);
         self.resign_if_removed(now, out);
     }
 
-    /// RAFT-08: commits what a majority of every set holds, by counting only entries of this term.
+    /// RAFT-08: advances the commit index to the last entry of this term that a quorum of every
+    /// voter set has stored.
     fn advance(&mut self, now: Instant, out: &mut Outbox<Action>) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let me = self.config.seat;
@@ -220,10 +228,10 @@ impl Raft {
             let at = |place: usize| &leader.members[set[place]];
             agreed(set.len(), |place| value(at(place)).0, |place| at(place).superseded)
         };
-        // RAFT-11: a change that leaves a set of one counts for nothing before that voter has it on
-        // its disk: after a crash it would vote alone again, and elect itself without what others have.
-        // Earlier entries wait too, so that the first command is never committed on that voter alone.
-        if self.leaves_one_unwritten() {
+        // RAFT-11: a change from a single voter does not count until that voter has stored it.
+        // Otherwise it could crash and elect itself without the others' entries. Earlier entries
+        // wait too, so that the first command is never committed on that voter alone.
+        if self.sole_voter_change_pending() {
             return false;
         }
         let agreed = LogIndex(leader.sets.iter().map(in_set).min().unwrap_or(0));
@@ -234,7 +242,7 @@ impl Raft {
         self.commit_to(agreed, out);
         if let State::Leader(leader) = &mut self.state {
             // A change that is committed may call for the next.
-            leader.unsettled |= self.history.is_settled(agreed.0);
+            leader.membership_dirty |= self.memberships.is_settled(agreed.0);
             if self.thrifty {
                 leader.streak.on_commit(agreed, now.since(leader.advanced), &mut leader.members);
             }
@@ -243,76 +251,86 @@ impl Raft {
         true
     }
 
-    /// Sends every member what it lacks, and the commit index to those that lack nothing else.
-    fn feed_all(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    /// Sends every member its missing entries, or the commit index if it is missing none.
+    fn replicate(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
-        let due = leader.word_is_due(now);
+        let due = leader.commit_notice_is_due(now);
         let mut members = core::mem::take(&mut leader.members);
         let (round, urgent) = (leader.round, leader.urgent);
         let may_hold = now < leader.advanced + limits::COMMIT_WORD && leader.transfer.is_none();
-        let (me, mut owed) = (self.config.seat, false);
+        let (me, mut pending) = (self.config.seat, false);
         for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
-            if may_hold && member.is_held(urgent, now) {
-                owed = true;
+            if may_hold && member.is_deferred(urgent, now) {
+                pending = true;
                 continue;
             }
-            self.feed(member, round, now, out);
-            let idle = member.pace == Pace::Stream && member.next > self.limit_of(member);
-            member.level = idle;
-            if !idle || member.told >= self.commit {
+            self.replicate_to(member, round, now, out);
+            let idle =
+                member.mode == ReplicationMode::Pipeline && member.next > self.limit_of(member);
+            member.up_to_date = idle;
+            if !idle || member.commit_sent >= self.commit {
                 continue;
             }
             // RAFT-08: a message for the commit index alone costs as much as an entry, and the next
             // entry has the index as well.
-            if due || member.told < member.awaits.max(urgent) {
-                member.told = self.commit;
+            if due || member.commit_sent < member.awaits.max(urgent) {
+                member.commit_sent = self.commit;
                 let (term, commit) = (self.hard.term, self.commit);
                 self.send(member.seat, Message::Commit { term, commit }, out);
             } else {
-                owed = true;
+                pending = true;
             }
         }
         if let State::Leader(leader) = &mut self.state {
             leader.members = members;
-            if owed {
-                leader.word_at.get_or_insert(now + limits::COMMIT_WORD);
+            if pending {
+                leader.commit_notice_at.get_or_insert(now + limits::COMMIT_WORD);
             }
         }
     }
 
-    /// The last entry that a member may be sent. RAFT-12: a learner gets committed entries only.
-    /// RAFT-11: the change that leaves a set of one is sent when it is durable here.
+    /// Returns the last index that a member may be sent. A learner gets committed entries only
+    /// (RAFT-12), and a change from a single voter is sent only once it is durable here (RAFT-11).
     fn limit_of(&self, member: &Progress) -> LogIndex {
         if !member.voter {
             return self.commit;
         }
-        if self.leaves_one_unwritten() {
-            LogIndex(self.history.latest_at()).prev()
+        if self.sole_voter_change_pending() {
+            LogIndex(self.memberships.latest_at()).prev()
         } else {
             self.log.last().index
         }
     }
 
-    /// True if the change in force leaves a set of one voter, which has not written it yet.
-    fn leaves_one_unwritten(&self) -> bool {
-        LogIndex(self.history.latest_at()) > self.durable() && self.history.leaves_one()
+    /// Returns `true` if the latest membership change starts from a single voter and is not durable
+    /// here yet.
+    fn sole_voter_change_pending(&self) -> bool {
+        LogIndex(self.memberships.latest_at()) > self.durable()
+            && self.memberships.changes_from_sole_voter()
     }
 
-    fn feed(&self, member: &mut Progress, round: u64, now: Instant, out: &mut Outbox<Action>) {
+    fn replicate_to(
+        &self,
+        member: &mut Progress,
+        round: u64,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) {
         let limit = self.limit_of(member);
         if !member.voter && member.next > limit.next() {
             member.next = limit.next();
         }
-        let mut probing = matches!(member.pace, Pace::Probe { asked: None });
+        let mut probing = matches!(member.mode, ReplicationMode::Probe { asked: None });
         while member.has_room() && (member.next <= limit || probing) {
             probing = false;
             if member.next <= self.log.base().index {
-                member.pace = Pace::Snapshot;
+                member.mode = ReplicationMode::Snapshot;
                 return self.point_to_snapshot(member, round, now, out);
             }
-            let mut runs = self.log.slice(member.next, limit, limits::APPEND_BYTES);
+            let mut runs = self.log.slice(member.next, limit, member.message_bytes());
             let mut bytes = runs.iter().map(|run| run.data.len()).sum();
-            if bytes > limits::APPEND_BYTES && matches!(member.pace, Pace::Probe { .. }) {
+            if bytes > limits::APPEND_BYTES && matches!(member.mode, ReplicationMode::Probe { .. })
+            {
                 // RAFT-04: a member that is probed may know of no leader yet, and a large message
                 // would keep it waiting.
                 (runs, bytes) = (Vec::new(), 0);
@@ -323,7 +341,7 @@ impl Raft {
         }
     }
 
-    /// Sends entries that follow `index`.
+    /// Sends a member an append with the entries after `index`.
     fn send_append(
         &self,
         member: &mut Progress,
@@ -332,9 +350,9 @@ impl Raft {
         round: u64,
         out: &mut Outbox<Action>,
     ) {
-        let term = self.log.term_at(index).expect("what is behind the base is known");
+        let term = self.log.term_at(index).expect("every index after the log's base has a term");
         let prev = Position { term, index };
-        member.told = self.commit;
+        member.commit_sent = self.commit;
         let append = Append { term: self.hard.term, prev, runs, commit: self.commit, round };
         out.push(Action::Send { to: member.seat, message: Message::Append(append) });
     }
@@ -351,8 +369,8 @@ impl Raft {
         out.push(Action::Send { to: member.seat, message });
     }
 
-    /// Sends a heartbeat to the members that heard nothing lately, or to all if a new round asks.
-    pub(super) fn beat(&mut self, all: bool, now: Instant, out: &mut Outbox<Action>) {
+    /// Sends a heartbeat to idle members, or to all members if `all` is set.
+    pub(super) fn send_heartbeats(&mut self, all: bool, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
         let mut members = core::mem::take(&mut leader.members);
         let (round, me) = (leader.round, self.config.seat);
@@ -364,24 +382,24 @@ impl Raft {
             member.spare = false;
             // The log may have been compacted past the entry that the member needs next.
             if member.next <= self.log.base().index {
-                member.pace = Pace::Snapshot;
+                member.mode = ReplicationMode::Snapshot;
             }
-            match member.pace {
-                Pace::Snapshot => self.point_to_snapshot(member, round, now, out),
-                Pace::Probe { .. } => {
-                    member.ask_again(self.config.election_timeout, now);
+            match member.mode {
+                ReplicationMode::Snapshot => self.point_to_snapshot(member, round, now, out),
+                ReplicationMode::Probe { .. } => {
+                    member.retry_probe(self.config.election_timeout, now);
                     if member.has_room() {
-                        self.feed(member, round, now, out);
+                        self.replicate_to(member, round, now, out);
                     } else {
-                        // RAFT-15: the heartbeat does not repeat the probe, which may be large. Its
-                        // second answer could also come when entries stream already, and would
-                        // begin them anew.
+                        // RAFT-15: the heartbeat does not repeat the probe, which may be large. A
+                        // second response could also arrive once entries are pipelined, and would
+                        // restart replication.
                         let agreed = member.received.max(self.log.base().index);
                         self.send_append(member, agreed, Vec::new(), round, out);
                         member.sent = now;
                     }
                 }
-                Pace::Stream => {
+                ReplicationMode::Pipeline => {
                     self.send_append(member, member.next.prev(), Vec::new(), round, out);
                     member.sent = now;
                 }
@@ -400,23 +418,25 @@ impl Raft {
         if leader.heartbeat_at <= now {
             leader.heartbeat_at = now + self.config.heartbeat;
             // A voter may have become unreachable without any event.
-            leader.unsettled = true;
+            leader.membership_dirty = true;
             for learner in leader.members.iter_mut().filter(|member| !member.voter) {
-                learner.doubt(self.config.election_timeout, now);
+                learner.expire_caught_up(self.config.election_timeout, now);
             }
-            if !self.is_heard(now) {
-                // A leader that hears nobody may still be heard, and hold up an election.
-                return self.make_room(now, out);
+            if !self.has_active_quorum(now) {
+                // A leader that receives nothing may still be heard by others, and would block an
+                // election.
+                return self.step_down_to_successor(now, out);
             }
-            self.beat(false, now, out);
+            self.send_heartbeats(false, now, out);
             if self.store.is_behind() && !self.is_handing_over() {
                 self.on_transfer(None, now, out);
             }
         }
     }
 
-    /// RAFT-04: a majority answered within the last election timeout (check-quorum, §6.2).
-    fn is_heard(&self, now: Instant) -> bool {
+    /// RAFT-04: returns `true` if a quorum responded within the last election timeout
+    /// (check-quorum, §6.2).
+    fn has_active_quorum(&self, now: Instant) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let me = self.config.seat;
         let recent = |seat: &Seat| {
@@ -425,7 +445,7 @@ impl Raft {
             })
         };
         let superseded = |seat: &Seat| leader.member(seat).is_some_and(|member| member.superseded);
-        self.history.latest().has_majority(recent, superseded)
+        self.memberships.latest().has_majority(recent, superseded)
     }
 
     pub(super) fn on_ack(&mut self, from: Seat, ack: Ack, now: Instant, out: &mut Outbox<Action>) {
@@ -439,11 +459,13 @@ impl Raft {
         }
         let round = leader.round;
         let Some(member) = leader.member_mut(&from) else { return };
-        let sound = match ack.outcome {
+        let valid = match ack.outcome {
             Outcome::Matched { received, durable } => received <= last && durable <= received,
-            Outcome::Conflict { at, hint } => hint.index <= at || member.pace == Pace::Snapshot,
+            Outcome::Conflict { at, hint } => {
+                hint.index <= at || member.mode == ReplicationMode::Snapshot
+            }
         };
-        if !sound || ack.round > round {
+        if !valid || ack.round > round {
             return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
         }
         member.heard = now;
@@ -454,27 +476,28 @@ impl Raft {
                 member.matched(received, durable);
                 let caught_up = member.caught_up;
                 if !member.voter
-                    && member.judge(self.commit, self.config.election_timeout, now) != caught_up
+                    && member.update_caught_up(self.commit, self.config.election_timeout, now)
+                        != caught_up
                 {
-                    leader.unsettled = true;
+                    leader.membership_dirty = true;
                 }
-                self.hand_over_if_ready(from, out);
+                self.transfer_if_ready(from, out);
             }
             Outcome::Conflict { at, hint } => self.on_conflict(from, at, hint, out),
         }
         self.finish_round(out);
     }
 
-    /// Steps back to where the logs may agree: a term at a time, not an entry (§5.3).
+    /// Moves a member's next index back after a conflict, by a whole term at a time (§5.3).
     fn on_conflict(&mut self, from: Seat, at: LogIndex, hint: Position, out: &mut Outbox<Action>) {
         let agree = self.log.last_within(hint.index, hint.term);
         let base = self.log.base();
         let State::Leader(leader) = &mut self.state else { return };
         let Some(member) = leader.member_mut(&from) else { return };
-        let late = match member.pace {
-            Pace::Snapshot => return,
-            Pace::Probe { .. } => at != member.next.prev(),
-            Pace::Stream => at <= member.received,
+        let late = match member.mode {
+            ReplicationMode::Snapshot => return,
+            ReplicationMode::Probe { .. } => at != member.next.prev(),
+            ReplicationMode::Pipeline => at <= member.received,
         };
         if at <= member.durable && at > LogIndex(0) {
             return out.push(Action::Faulty { seat: from, fault: Fault::LostStore });

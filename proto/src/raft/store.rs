@@ -1,4 +1,4 @@
-//! Writes under way, and the messages that wait for them.
+//! Pending writes to storage, and the messages that wait until they are durable.
 
 use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
@@ -6,38 +6,38 @@ use core::mem::take;
 use super::{Action, HardState, LogIndex, Message, Raft, Seat, State, Term, Ticket, Write};
 use crate::{core::Outbox, limits, time::Instant};
 
-/// Something to do when a write is done.
+/// An action that is deferred until a write is durable.
 #[derive(Debug)]
-pub(super) enum Held {
-    /// A message that promises what is being written.
+pub(super) enum Deferred {
+    /// A message that depends on the state being written.
     Send(Seat, Message),
-    /// The request for votes, which waits for our own vote.
+    /// The vote requests of an election, which wait until this member's own vote is durable.
     Campaign { term: Term, transfer: bool, now: Instant },
 }
 
-/// A write under way.
+/// A write that has not completed yet.
 #[derive(Debug)]
 struct Pending {
     ticket: Ticket,
-    /// The last log entry that the write makes durable; moves back when the log is cut.
+    /// The last index that the write makes durable; lowered if the log is truncated.
     last: LogIndex,
     /// Bytes of the entries in the write.
     bytes: usize,
     done: bool,
 }
 
-/// The store as this member knows it: what is under way, and what is done.
+/// Tracks this member's pending and completed writes to storage.
 #[derive(Debug)]
 pub(super) struct Store {
-    /// Changes of the present step that the store has not got yet.
+    /// The changes of the current step that have not been sent to storage yet.
     pub(super) write: Write,
     pending: VecDeque<Pending>,
-    held: VecDeque<(Ticket, Held)>,
-    /// Things that wait for the write of the present step.
-    fresh: VecDeque<Held>,
+    deferred: VecDeque<(Ticket, Deferred)>,
+    /// The actions that wait for the current step's write.
+    fresh: VecDeque<Deferred>,
     last_ticket: Ticket,
     durable: LogIndex,
-    /// Bytes of entries under way to the store.
+    /// The bytes of entries in pending writes.
     unwritten: usize,
 }
 
@@ -46,7 +46,7 @@ impl Store {
         Self {
             write: Write::default(),
             pending: VecDeque::new(),
-            held: VecDeque::new(),
+            deferred: VecDeque::new(),
             fresh: VecDeque::new(),
             last_ticket: Ticket(0),
             durable,
@@ -58,29 +58,30 @@ impl Store {
         self.durable
     }
 
-    /// RAFT-20: true if the store has so much to write that it gets no more.
+    /// RAFT-20: returns `true` if the write backlog is too large to accept more entries.
     pub(super) const fn is_behind(&self) -> bool {
         self.unwritten > limits::STORE_BACKLOG_BYTES
     }
 
-    /// Numbers writes on from those of `other`, so that late reports about these match none.
+    /// Continues the write numbering of `other`, so that its late completions match no new write.
     pub(super) const fn number_after(&mut self, other: &Self) {
         self.last_ticket = other.last_ticket;
     }
 
-    /// Notes that nothing of the log is written yet.
+    /// Marks the whole log as not yet durable.
     pub(super) const fn unwritten(&mut self) {
         self.durable = LogIndex(0);
     }
 
-    /// Cuts the log at `index`: writes of entries behind it do not count for their successors.
+    /// Truncates at `index`, so that pending writes of removed entries do not count for their
+    /// replacements.
     fn truncate(&mut self, index: LogIndex) {
         let kept = index.prev();
         self.durable = self.durable.min(kept);
         self.pending.iter_mut().for_each(|pending| pending.last = pending.last.min(kept));
         let cut = self.write.truncate.map_or(index, |cut| cut.min(index));
         self.write.truncate = Some(cut);
-        debug_assert!(self.write.runs.is_empty(), "a step cuts before it appends");
+        debug_assert!(self.write.runs.is_empty(), "a step must truncate the log before it appends");
     }
 }
 
@@ -92,27 +93,29 @@ impl Raft {
         }
     }
 
-    /// RAFT-05: does `held` when everything that the present step changes is durable.
-    pub(super) fn hold(&mut self, held: Held, out: &mut Outbox<Action>) {
+    /// RAFT-05: defers `deferred` until all changes of the current step are durable.
+    pub(super) fn defer(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
         if self.config.durable {
-            self.store.fresh.push_back(held);
+            self.store.fresh.push_back(deferred);
         } else {
-            self.release(held, out);
+            self.release(deferred, out);
         }
     }
 
-    fn release(&mut self, held: Held, out: &mut Outbox<Action>) {
-        match held {
-            // A promise of an earlier term is of no use to anybody.
-            Held::Send(to, message) if message.term() == self.hard.term => {
+    fn release(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
+        match deferred {
+            // A message from an earlier term is obsolete.
+            Deferred::Send(to, message) if message.term() == self.hard.term => {
                 self.send(to, message, out);
             }
-            Held::Send(..) => {}
-            Held::Campaign { term, transfer, now } => self.announce(term, transfer, now, out),
+            Deferred::Send(..) => {}
+            Deferred::Campaign { term, transfer, now } => {
+                self.request_votes(term, transfer, now, out)
+            }
         }
     }
 
-    /// Hands the step's changes to the store.
+    /// Emits the changes of the current step as one storage write.
     pub(super) fn flush(&mut self, out: &mut Outbox<Action>) {
         if !self.config.durable {
             return;
@@ -126,16 +129,17 @@ impl Raft {
             self.store.pending.push_back(Pending { ticket, last, bytes, done: false });
             out.push(Action::Persist { ticket, write });
         }
-        while let Some(held) = self.store.fresh.pop_front() {
+        while let Some(deferred) = self.store.fresh.pop_front() {
             if self.store.pending.is_empty() {
-                self.release(held, out);
+                self.release(deferred, out);
             } else {
-                self.store.held.push_back((self.store.last_ticket, held));
+                self.store.deferred.push_back((self.store.last_ticket, deferred));
             }
         }
     }
 
-    /// RAFT-06: a write counts when all before it are done, and only for what is still in the log.
+    /// RAFT-06: handles a completed write. It counts once all earlier writes are complete, and only
+    /// for entries still in the log.
     pub(super) fn on_persisted(&mut self, ticket: Ticket, now: Instant, out: &mut Outbox<Action>) {
         if let Some(pending) = self.store.pending.iter_mut().find(|p| p.ticket == ticket) {
             pending.done = true;
@@ -143,38 +147,39 @@ impl Raft {
         let before = self.store.durable;
         let mut done = Ticket(0);
         while self.store.pending.front().is_some_and(|pending| pending.done) {
-            let pending = self.store.pending.pop_front().expect("there is one");
+            let pending = self.store.pending.pop_front().expect("the queue is not empty");
             self.store.durable = self.store.durable.max(pending.last);
             self.store.unwritten -= pending.bytes;
             done = pending.ticket;
         }
-        while self.store.held.front().is_some_and(|(ticket, _)| *ticket <= done) {
-            let (_, mut held) = self.store.held.pop_front().expect("there is one");
-            if let Held::Campaign { now: at, .. } = &mut held {
+        while self.store.deferred.front().is_some_and(|(ticket, _)| *ticket <= done) {
+            let (_, mut deferred) =
+                self.store.deferred.pop_front().expect("the queue is not empty");
+            if let Deferred::Campaign { now: at, .. } = &mut deferred {
                 *at = now;
             }
-            self.release(held, out);
+            self.release(deferred, out);
         }
         if self.store.durable > before && matches!(self.state, State::Follower) {
-            self.owe_ack();
+            self.schedule_ack();
         }
     }
 
-    /// Cuts off the log from `index` on.
+    /// Truncates the log from `index` onwards.
     ///
     /// # Panics
-    /// INV-RAFT-5: if that would cut what is committed; callers check.
+    /// If that would remove committed entries (INV-RAFT-5). Callers check this first.
     pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
-        assert!(index > self.commit, "what is committed stays");
+        assert!(index > self.commit, "committed entries must never be truncated");
         self.log.truncate(index);
-        self.history.truncate(index.0);
+        self.memberships.truncate(index.0);
         if self.config.durable {
             self.store.truncate(index);
         }
         out.push(Action::Truncated(index));
     }
 
-    /// Replaces the log by what follows a snapshot.
+    /// Resets the stored log to start after a snapshot.
     pub(super) fn reset_store(&mut self, snapshot: super::Snapshot) {
         if self.config.durable {
             self.store.truncate(snapshot.last.index.next());

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use super::{Lineage, Membership, Seat, Voters};
 use crate::limits;
 
-/// A term: at most one leader each.
+/// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
 impl Term {
-    /// The next term. Saturates: nobody lives through 2^64 elections.
+    /// Returns the next term, saturating at the maximum.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -27,18 +27,19 @@ impl fmt::Debug for Term {
     }
 }
 
-/// The place of an entry in the log. The first is 1; 0 is before the first.
+/// The index of a log entry. The first entry has index 1, and 0 precedes it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
-    /// The next place. Saturates: places that peers claim are added to before they are checked.
+    /// Returns the next index. It saturates, because indexes from peers are incremented before they
+    /// are validated.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The previous place; 0 stays 0.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub const fn prev(self) -> Self {
         Self(self.0.saturating_sub(1))
@@ -51,12 +52,12 @@ impl fmt::Debug for LogIndex {
     }
 }
 
-/// An entry by term and place. Orders logs: a later term first, then the longer log (§5.4.1).
+/// The term and index of an entry. Logs are compared by term first, then by index (§5.4.1).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     /// The entry's term.
     pub term: Term,
-    /// The entry's place.
+    /// The entry's index.
     pub index: LogIndex,
 }
 
@@ -71,32 +72,32 @@ impl fmt::Debug for Position {
 pub enum Kind {
     /// An empty entry, the first of a leader's term.
     Noop,
-    /// A [`Membership`].
+    /// A membership change, which holds an encoded [`Membership`].
     Membership,
-    /// Commands of users, each with its length in front (see [`item`](crate::streams::item)).
+    /// Application commands, each with a length prefix (see [`item`](crate::streams::item)).
     Commands,
-    /// An entry of the host's own: opaque, alone in its run, not counted as a command.
+    /// An opaque control entry of the host. It is alone in its run and is not a command.
     Control,
 }
 
-/// The client session and number of a run's first command, by which the host applies nothing twice.
-/// Raft carries it, and counts on when it cuts a run in two.
+/// The client session and sequence number of a run's first command, which the host uses for
+/// deduplication. Raft only carries it, and adjusts it when it splits a run.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Origin {
-    /// The session, named by the place of the entry that opened it; 0 is none.
+    /// The session id, which is the index of the entry that opened it; 0 means none.
     pub session: u64,
     /// The number of the run's first command in the session.
     pub number: u64,
 }
 
-/// Entries of one term and kind that follow each other.
+/// Contiguous log entries with the same term and kind.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Run {
     /// The term of the entries.
     pub term: Term,
-    /// The place of the first entry.
+    /// The index of the first entry.
     pub first: LogIndex,
     /// The number of entries; more than one only for commands.
     pub count: u32,
@@ -124,10 +125,11 @@ pub struct HardState {
     pub vote: Option<Seat>,
 }
 
-/// A message between members. The envelope around it names the lineage.
+/// A Raft message between members. Its envelope carries the cluster id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Asks for the promise of a vote. Changes nothing at the voter (dissertation §9.6).
+    /// Asks whether the receiver would vote for the sender, without changing its state
+    /// (dissertation §9.6).
     PreVote {
         /// The term after the sender's.
         term: Term,
@@ -136,9 +138,9 @@ pub enum Message {
     },
     /// The answer to a [`PreVote`](Self::PreVote).
     PreVoteReply {
-        /// The term asked about if granted, else the voter's.
+        /// The requested term if the pre-vote is granted, and otherwise the voter's own term.
         term: Term,
-        /// True if the voter would vote for the asker.
+        /// True if the voter would vote for the requester.
         granted: bool,
     },
     /// Asks for a vote.
@@ -157,7 +159,7 @@ pub enum Message {
         /// True if the candidate got the vote.
         granted: bool,
     },
-    /// Entries, or a heartbeat without any.
+    /// Replicates entries (AppendEntries). Without entries it is a heartbeat.
     Append(Append),
     /// The answer to [`Append`](Self::Append).
     Ack(Ack),
@@ -173,9 +175,9 @@ pub enum Message {
     Behind {
         /// The leader's term.
         term: Term,
-        /// The leader's round.
+        /// The leader's heartbeat round.
         round: u64,
-        /// The last entry that is only in snapshots.
+        /// The last entry that the leader has compacted into a snapshot.
         base: Position,
     },
     /// Asks the receiver to begin an election at once (§3.10).
@@ -183,25 +185,26 @@ pub enum Message {
         /// The leader's term.
         term: Term,
     },
-    /// Asks up to where the sender must apply to serve a linearizable read (§6.4).
+    /// Asks the leader for a read index, up to which the sender must apply before a linearizable
+    /// read (§6.4).
     Read {
-        /// The asker's term.
+        /// The requester's term.
         term: Term,
-        /// The question's id.
+        /// The id of the request.
         id: u64,
     },
     /// The answer to a [`Read`](Self::Read).
     ReadReply {
         /// The leader's term.
         term: Term,
-        /// The question's id.
+        /// The id of the request that this answers.
         id: u64,
-        /// The entry up to which the asker must apply.
+        /// The read index: the requester must apply the log up to this entry.
         index: LogIndex,
     },
 }
 
-/// Entries for a follower.
+/// An AppendEntries request from the leader to a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The leader's term.
@@ -212,51 +215,51 @@ pub struct Append {
     pub runs: Vec<Run>,
     /// The leader's commit index.
     pub commit: LogIndex,
-    /// The leader's round, returned by the answer: a majority for a round proves that the leader led
-    /// when it began.
+    /// The leader's heartbeat round, which the acknowledgement echoes. A quorum for a round
+    /// confirms leadership as of its start.
     pub round: u64,
 }
 
-/// A follower's answer.
+/// A follower's response to an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
     /// The follower's term.
     pub term: Term,
     /// The round of the [`Append`].
     pub round: u64,
-    /// The follower's verdict.
+    /// Whether the follower's log matched.
     pub outcome: Outcome,
 }
 
-/// A follower's verdict on an [`Append`].
+/// Whether a follower's log matched an [`Append`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The logs agree.
+    /// The follower's log matches the leader's.
     Matched {
         /// The last entry up to which the logs agree.
         received: LogIndex,
-        /// The last of these entries that survives a crash of the follower.
+        /// The last matching entry that the follower has stored durably.
         durable: LogIndex,
     },
     /// The follower lacks the entry before the first of the message.
     Conflict {
-        /// The place of the missing entry.
+        /// The index of the missing entry.
         at: LogIndex,
-        /// The follower's last entry up to `at` that may agree, by its term.
+        /// The follower's last entry up to `at` whose term may match the leader's log.
         hint: Position,
     },
 }
 
-/// The number of a write to the store. Numbers rise.
+/// The sequence number of a write to storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// Changes for the store, made in the order of the fields, all or none.
+/// Changes to storage, applied atomically in the order of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Write {
-    /// Replace everything by a log that begins behind this snapshot.
+    /// Replace the whole log with one that starts after this snapshot.
     pub reset: Option<Snapshot>,
-    /// Cut off the entries from here on.
+    /// Truncate the log from this index onwards.
     pub truncate: Option<LogIndex>,
     /// Append these entries.
     pub runs: Vec<Run>,
@@ -265,8 +268,8 @@ pub struct Write {
 }
 
 impl Message {
-    /// The term in which the sender speaks; for a [`PreVote`](Self::PreVote) and its answer the
-    /// term of the election that it is about.
+    /// Returns the sender's term or, for a [`PreVote`](Self::PreVote) and its reply, the term of
+    /// the proposed election.
     #[must_use]
     pub const fn term(&self) -> Term {
         match self {
@@ -294,47 +297,48 @@ impl Write {
     }
 }
 
-/// The snapshot that a log begins behind.
+/// The metadata of the snapshot that precedes a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The lineage of the log.
+    /// The id of the cluster that the log belongs to.
     pub lineage: Lineage,
     /// The last entry that the snapshot covers.
     pub last: Position,
-    /// The membership in force at `last`.
+    /// The membership in effect at `last`.
     pub membership: Membership,
     /// The number of commands up to `last`.
     pub commands: u64,
 }
 
-/// Settings of a member, the same for all members but for those that name one of them.
+/// The configuration of a member. Apart from member-specific fields, all members use the same.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The seat of this member.
+    /// This member's replica id.
     pub seat: Seat,
-    /// The lineage that this member takes part in.
+    /// The id of the cluster that this member belongs to.
     pub lineage: Lineage,
     /// True if this member may vote and lead. Otherwise it stays a learner.
     pub can_vote: bool,
-    /// True if this member has a store: then it waits for its writes. Without one the log is only
-    /// in memory, and a crash makes the member a new seat.
+    /// True if this member persists its log and waits for its writes. Otherwise the log is in
+    /// memory, and the member gets a new replica id after a crash.
     pub durable: bool,
-    /// Silence of the leader after which a follower asks for votes, at least.
+    /// The minimum time without hearing the leader after which a follower starts an election.
     pub election_timeout: Duration,
-    /// Added at random to `election_timeout`, so that two seldom ask at once.
+    /// The maximum random addition to `election_timeout`, which avoids split votes.
     pub election_jitter: Duration,
-    /// How often an idle leader is heard.
+    /// The interval between an idle leader's heartbeats.
     pub heartbeat: Duration,
-    /// Silence after which a voter is replaced, or dropped if enough others are left.
+    /// How long a voter may be unresponsive before it is replaced, or removed if enough voters
+    /// remain.
     pub dead_voter_timeout: Duration,
     /// The number of voters that the leader tries to have.
     pub max_voters: usize,
-    /// Founders to wait for: commands are refused until the first change of voters can list them.
+    /// The initial members. Commands are refused until they can all become voters.
     pub founders: Founders,
 }
 
 impl Config {
-    /// The defaults for a seat.
+    /// Returns the default configuration for a replica.
     #[must_use]
     pub const fn new(seat: Seat) -> Self {
         Self {
@@ -352,19 +356,19 @@ impl Config {
     }
 }
 
-/// Members that must be present before the first command is taken.
+/// The initial members that must be present before the first command is accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Founders {
-    /// No member besides the first.
+    /// The first member can accept commands alone.
     Anybody,
-    /// At least so many voters, the first included.
+    /// At least this many voters must be present, including the first.
     Count(usize),
-    /// Each of these peers.
+    /// All of these peers must be present.
     Named(alloc::collections::BTreeSet<crate::ids::PeerId>),
 }
 
 impl Founders {
-    /// True if the peer is one of the founders that were named.
+    /// Returns `true` if the peer is one of the named initial members.
     pub(super) fn names(&self, peer: &crate::ids::PeerId) -> bool {
         matches!(self, Self::Named(named) if named.contains(peer))
     }
@@ -375,33 +379,33 @@ impl Founders {
 pub enum Event {
     /// A deadline may have passed.
     Timeout,
-    /// A member of this lineage can be reached: messages to it arrive in order, until it cannot. Said
-    /// again when `can_vote` changes.
+    /// A member of this cluster is connected, and messages to it arrive in order. Repeated when its
+    /// `can_vote` changes.
     Linked {
-        /// The member's seat.
+        /// The member's replica id.
         seat: Seat,
         /// True if the member may vote and lead. A voter that may not any more wants to leave.
         can_vote: bool,
     },
-    /// A member cannot be reached any more. Messages under way to it may be lost.
+    /// A member has disconnected. Messages in flight to it may be lost.
     Unlinked(Seat),
-    /// All seats under which peers can be reached, in this lineage or any other; replaces the last
-    /// such list. A voter whose peer is there under another seat is superseded (RAFT-09). Linked
-    /// members need not be named.
+    /// The replica ids of all connected peers in any cluster, replacing the previous list. A voter
+    /// whose peer has a different id is superseded (RAFT-09). Members reported as `Linked` may be
+    /// omitted.
     Met(Vec<Seat>),
-    /// A message of a linked member arrived.
+    /// A message from a connected member arrived.
     Message {
-        /// The sender.
+        /// The member that sent the message.
         from: Seat,
-        /// The message.
+        /// The received message.
         message: Message,
     },
-    /// Part of a long message of a linked member arrived, which shows that the member is alive. The
-    /// host repeats this now and then until the rest is there.
+    /// Part of a large message from a connected member arrived, which shows that the member is
+    /// alive. The host repeats this periodically until the message is complete.
     Receiving(Seat),
-    /// A write is done; so are all with lower tickets once they were reported as well.
+    /// A write is durable. It takes effect once all earlier writes are reported too.
     Persisted(Ticket),
-    /// The host wants entries in the log. Only a leader takes them.
+    /// Proposes entries for the log. Only a leader accepts them.
     Propose {
         /// [`Kind::Commands`] or [`Kind::Control`].
         kind: Kind,
@@ -411,38 +415,38 @@ pub enum Event {
         origin: Origin,
         /// The content of the entries.
         data: Bytes,
-        /// The member that waits for them: it hears at once that they are committed (RAFT-08).
+        /// The proposing member, which is notified as soon as the entries commit (RAFT-08).
         asker: Option<Seat>,
     },
-    /// The host wants to know up to where it must apply for a linearizable read.
+    /// Requests a read index, up to which the host must apply the log before a linearizable read.
     Read {
         /// The read's id, which is not used again.
         id: u64,
     },
-    /// The host has a snapshot up to this entry, which is applied.
+    /// Compact the log: the host has a snapshot up to this applied entry.
     Compact(LogIndex),
     /// The host replaced its state by a snapshot.
     Install {
         /// The term of the member that the snapshot comes from, when it was taken.
         term: Term,
-        /// The snapshot that the log begins behind from now on.
+        /// The snapshot that the log now starts after.
         snapshot: Snapshot,
     },
-    /// This member may vote and lead from now on, or wants to do neither: then its removal is
-    /// committed, if another voter stays.
+    /// Sets whether this member may vote and lead. If not, it is removed from the voters, provided
+    /// that another one remains.
     CanVote(bool),
-    /// The host wants another member to lead: this one, or else the most advanced.
+    /// Transfer leadership to this member, or else to the one with the most up-to-date log.
     Transfer(Option<Seat>),
 }
 
-/// A request of a Raft member to its host.
+/// An action that a Raft member asks its host to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a message to a linked member.
+    /// Send a message to a connected member.
     Send {
-        /// The receiver.
+        /// The member to send the message to.
         to: Seat,
-        /// The message.
+        /// The message to send.
         message: Message,
     },
     /// Write to the store, and report with [`Event::Persisted`].
@@ -459,7 +463,7 @@ pub enum Action {
         /// The number of entries.
         count: u32,
     },
-    /// The last [`Event::Propose`] or [`Event::Read`] changed nothing.
+    /// The last [`Event::Propose`] or [`Event::Read`] was refused, and changed nothing.
     Refused(Refused),
     /// Apply these entries, which are committed and follow those applied so far.
     Apply(Run),
@@ -470,11 +474,11 @@ pub enum Action {
         /// The last entry that must be applied first.
         index: LogIndex,
     },
-    /// Entries from this one on are gone from the log; they were not committed.
+    /// The uncommitted entries from this index onwards were removed from the log.
     Truncated(LogIndex),
     /// Fetch a snapshot that holds this entry, and report with [`Event::Install`].
     Fetch {
-        /// The leader, which has it; any other member that has it will do.
+        /// The leader, which has the snapshot. Any other member that has it may serve it too.
         from: Seat,
         /// The last entry that the snapshot must hold at least.
         base: Position,
@@ -488,7 +492,7 @@ pub enum Action {
         /// The leader that the member follows; the member itself if it leads.
         leader: Option<Seat>,
     },
-    /// A member broke the protocol, or lost what it had acknowledged: refuse to speak with it.
+    /// A member violated the protocol or lost acknowledged entries, and must be disconnected.
     Faulty {
         /// The faulty member.
         seat: Seat,
@@ -497,23 +501,23 @@ pub enum Action {
     },
 }
 
-/// Why a proposal or read was not taken. Nothing changed.
+/// Why a proposal or read was refused. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// This member does not lead.
-    #[error("another member leads, or none does")]
+    #[error("this member is not the leader")]
     NotLeader,
-    /// Leadership is being handed over.
-    #[error("leadership is being handed over")]
+    /// A leadership transfer is in progress.
+    #[error("a leadership transfer is in progress")]
     Transferring,
-    /// The founders are not all there.
-    #[error("not all founders are there")]
+    /// Not all initial members (founders) have joined yet.
+    #[error("the group is waiting for its initial members (founders) to join")]
     Founders,
-    /// The log holds as much as it may; a snapshot makes room.
+    /// The log has reached its size limit, until a snapshot compacts it.
     #[error("the log is full")]
     LogFull,
-    /// Too many reads wait.
-    #[error("too many reads wait")]
+    /// Too many linearizable reads are pending.
+    #[error("too many linearizable reads are pending")]
     TooManyReads,
 }
 
@@ -522,9 +526,9 @@ pub enum Refused {
 pub enum Fault {
     /// The member's entries contradict what is committed here.
     ContradictsCommit,
-    /// The member acknowledged less than before: its store lost something.
+    /// The member acknowledged fewer entries than before, so its storage has lost data.
     LostStore,
-    /// The member sent what no correct member sends.
+    /// The member sent an invalid message.
     Nonsense,
 }
 
@@ -544,7 +548,7 @@ pub enum Role {
 /// Progress of one member, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lag {
-    /// The member's seat.
+    /// The member's replica id.
     pub seat: Seat,
     /// True if the member is listed as a voter.
     pub voter: bool,
@@ -552,17 +556,17 @@ pub struct Lag {
     pub linked: bool,
     /// The last entry that the member acknowledged.
     pub received: LogIndex,
-    /// The last entry that survives a crash of the member.
+    /// The last entry that the member has stored durably.
     pub durable: LogIndex,
 }
 
-/// Encodes a membership as its log entry holds it.
+/// Encodes a membership as the payload of a log entry.
 pub(super) fn encode(membership: &Membership) -> Bytes {
     crate::wire::encode(membership)
 }
 
 pub(super) fn decode(data: &[u8]) -> Option<Membership> {
-    crate::wire::decode::<Membership>(data).ok().filter(Membership::is_sound)
+    crate::wire::decode::<Membership>(data).ok().filter(Membership::is_valid)
 }
 
 /// The membership of a group with one voter.

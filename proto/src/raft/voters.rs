@@ -1,4 +1,4 @@
-//! Voter sets and what a majority of them is.
+//! Replica ids, cluster ids, voter sets and quorum calculation.
 
 use alloc::{vec, vec::Vec};
 use core::fmt;
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ids::PeerId, limits, time::UnixMillis};
 
-/// One store of one peer. An empty store is a new seat, so a peer that lost its disk is never taken
-/// for the voter that it was.
+/// A replica id, which identifies one store of one peer. An empty store gets a new id, so a peer
+/// that lost its disk is never mistaken for the voter that it was.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Seat {
     /// The peer that owns the store.
     pub peer: PeerId,
-    /// The store's id, drawn when it is created.
+    /// The store's id, generated randomly when it is created.
     pub id: SeatId,
 }
 
-/// 128 random bits that name a store.
+/// The random 128-bit id of one instance of a member's storage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SeatId(pub [u8; 16]);
 
@@ -34,10 +34,10 @@ impl fmt::Debug for Seat {
 }
 
 /// Marks an id that contains its creation time. Ids of released versions are entirely random.
-const DATED: [u8; 3] = *b"age";
+const TIMESTAMP_MARKER: [u8; 3] = *b"age";
 
-/// Identifies one Raft cluster of a group, from its bootstrap on. Members of different lineages never count
-/// each other's votes or entries.
+/// The id of one Raft cluster of a group, assigned at bootstrap. Members of different lineages
+/// never count each other's votes or entries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage(pub [u8; 16]);
 
@@ -45,20 +45,21 @@ impl Lineage {
     /// The latest creation time that fits into an id.
     pub(crate) const LATEST: UnixMillis = UnixMillis((1 << 48) - 1);
 
-    /// A new id: the first seven bytes of `random`, a marker, and the creation time. The time decides
-    /// which of two equally large clusters continues when they meet (GRP-14).
+    /// Creates an id from the first seven bytes of `random`, a marker, and the creation time. After
+    /// a split brain, the time decides which of two equally large clusters continues (GRP-14).
     #[must_use]
     pub fn new(mut random: [u8; 16], created: UnixMillis) -> Self {
-        random[7..10].copy_from_slice(&DATED);
+        random[7..10].copy_from_slice(&TIMESTAMP_MARKER);
         random[10..].copy_from_slice(&created.min(Self::LATEST).0.to_be_bytes()[2..]);
         Self(random)
     }
 
-    /// The creation time by the founder's clock; the Unix epoch for ids without one, which count as oldest.
+    /// Returns the creation time, by the clock of the member that bootstrapped the cluster. Ids
+    /// without one return the Unix epoch, and count as oldest.
     #[must_use]
     pub fn created(&self) -> UnixMillis {
         let mut millis = [0; 8];
-        if self.0[7..10] == DATED {
+        if self.0[7..10] == TIMESTAMP_MARKER {
             millis[2..].copy_from_slice(&self.0[10..]);
         }
         UnixMillis(u64::from_be_bytes(millis))
@@ -77,12 +78,12 @@ impl fmt::Display for Lineage {
     }
 }
 
-/// Seats that vote together: sorted, each once.
+/// A set of voters, as sorted and unique replica ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters(Vec<Seat>);
 
 impl Voters {
-    /// The set of these seats.
+    /// Creates a voter set from these replicas.
     #[must_use]
     pub fn new(seats: impl IntoIterator<Item = Seat>) -> Self {
         let mut seats: Vec<_> = seats.into_iter().collect();
@@ -91,47 +92,46 @@ impl Voters {
         Self(seats)
     }
 
-    /// True if the set has the seat.
+    /// Returns `true` if this replica is in the set.
     #[must_use]
     pub fn contains(&self, seat: &Seat) -> bool {
         self.0.binary_search(seat).is_ok()
     }
 
-    /// The number of seats.
+    /// Returns the number of voters.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// True if the set has no seat.
+    /// Returns `true` if the set has no voters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The seats, sorted.
+    /// Returns the voters in sorted order.
     pub fn iter(&self) -> core::slice::Iter<'_, Seat> {
         self.0.iter()
     }
 
-    /// True if a peer may send this set: not empty, sorted, each seat once, within
-    /// [`limits::VOTERS`].
-    fn is_sound(&self) -> bool {
+    /// Returns `true` if the set is valid: non-empty, sorted, unique and within [`limits::VOTERS`].
+    fn is_valid(&self) -> bool {
         (1..=limits::VOTERS).contains(&self.len()) && self.0.is_sorted_by(|a, b| a < b)
     }
 
-    /// The highest value that a majority has reached, given the value of each seat.
+    /// Returns the highest value that a quorum has reached, given each voter's value.
     ///
-    /// RAFT-09: exactly half of an even set counts as a majority if every other seat is superseded.
+    /// RAFT-09: exactly half of an even set is a quorum if all other voters are superseded.
     pub fn agreed(&self, value: impl Fn(&Seat) -> u64, superseded: impl Fn(&Seat) -> bool) -> u64 {
         agreed(self.len(), |at| value(&self.0[at]), |at| superseded(&self.0[at]))
     }
 }
 
-/// The highest value that a majority of `len` seats has reached.
+/// Returns the highest value that a quorum of `len` voters has reached.
 ///
-/// RAFT-09: exactly half of an even set counts as a majority if every other seat of the set is
-/// superseded. Safe only because every other change of voters is joint.
+/// RAFT-09: exactly half of an even set is a quorum if all other voters are superseded. This is
+/// safe only because every other membership change uses joint consensus.
 pub(super) fn agreed(
     len: usize,
     value: impl Fn(usize) -> u64,
@@ -158,12 +158,12 @@ pub(super) fn agreed(
     if gone * 2 == len { majority.max(half) } else { majority }
 }
 
-/// The voters in force: one set, or two while a change is under way, each of which must agree.
+/// The cluster's voters: one set, or two during joint consensus, when both must have a quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// The set that is being left, if a joint change is under way.
+    /// The old voter set, during joint consensus.
     pub leaving: Option<Voters>,
-    /// The only set, or the one that a joint change enters.
+    /// The current voter set, or the new one during joint consensus.
     pub voters: Voters,
 }
 
@@ -174,24 +174,24 @@ impl Membership {
         Self { leaving: None, voters }
     }
 
-    /// True while both sets must agree.
+    /// Returns `true` during joint consensus.
     #[must_use]
     pub const fn is_joint(&self) -> bool {
         self.leaving.is_some()
     }
 
-    /// True if one of the sets lists the seat.
+    /// Returns `true` if this replica is a voter in either set.
     #[must_use]
     pub fn lists(&self, seat: &Seat) -> bool {
         self.voters.contains(seat) || self.leaving.as_ref().is_some_and(|set| set.contains(seat))
     }
 
-    /// The sets that must agree.
+    /// Returns the voter sets that each need a quorum.
     pub fn sets(&self) -> impl Iterator<Item = &Voters> {
         self.leaving.iter().chain([&self.voters])
     }
 
-    /// Every seat that is listed, once, sorted.
+    /// Returns the voters of both sets, sorted and without duplicates.
     #[must_use]
     pub fn seats(&self) -> Vec<Seat> {
         let mut all = self.sets().flat_map(Voters::iter).copied().collect::<Vec<_>>();
@@ -200,13 +200,14 @@ impl Membership {
         all
     }
 
-    /// The highest value that every set agrees on; see [`Voters::agreed`].
+    /// Returns the highest value that a quorum of every voter set has reached; see
+    /// [`Voters::agreed`].
     pub fn agreed(&self, value: impl Fn(&Seat) -> u64, superseded: impl Fn(&Seat) -> bool) -> u64 {
         let agreed = |set: &Voters| set.agreed(&value, &superseded);
         self.sets().map(agreed).min().unwrap_or(0)
     }
 
-    /// True if every set has a majority of seats for which this holds.
+    /// Returns `true` if `holds` is true for a quorum of every voter set.
     pub fn has_majority(
         &self,
         holds: impl Fn(&Seat) -> bool,
@@ -215,43 +216,44 @@ impl Membership {
         self.agreed(|seat| u64::from(holds(seat)), superseded) == 1
     }
 
-    /// True if a peer may send this membership.
-    pub(crate) fn is_sound(&self) -> bool {
-        self.sets().all(Voters::is_sound)
+    /// Returns `true` if every voter set is valid.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.sets().all(Voters::is_valid)
     }
 
-    /// The entry that follows a joint one, or `None`.
+    /// Returns the final membership that ends joint consensus, or `None` if this one is not joint.
     pub(super) fn final_set(&self) -> Option<Self> {
         self.is_joint().then(|| Self::single(self.voters.clone()))
     }
 
-    /// The change from one set to another. A set of one is left in one step (RAFT-11): only that
-    /// voter can lead before the entry, and any later leader holds it.
+    /// Returns the membership that starts a change from `from` to `to`. A change from a single
+    /// voter skips joint consensus (RAFT-11): only that voter can lead before the entry, and any
+    /// later leader has it.
     pub(super) fn change(from: &Voters, to: Voters) -> Self {
         let alone = from.len() == 1;
         Self { leaving: if alone { None } else { Some(from.clone()) }, voters: to }
     }
 }
 
-/// The voter sets of a log from the last one known committed onwards: the first is in force for
-/// what is committed, the last for what is not.
+/// The memberships in a log, from the last committed one to the latest.
 #[derive(Clone, Debug)]
-pub(super) struct History {
-    /// Sets by the index of their entry; never empty. Index 0 stands for "before the log".
+pub(super) struct MembershipLog {
+    /// The memberships with their log indexes; never empty. Index 0 stands for "before the log".
     entries: Vec<(u64, Membership)>,
 }
 
-impl History {
+impl MembershipLog {
     pub(super) fn new(index: u64, membership: Membership) -> Self {
         Self { entries: vec![(index, membership)] }
     }
 
-    /// The membership in force: the last in the log, committed or not (dissertation §4.1).
+    /// Returns the effective membership: the latest in the log, committed or not (dissertation
+    /// §4.1).
     pub(super) fn latest(&self) -> &Membership {
         self.entries.last().map(|(_, membership)| membership).expect("never empty")
     }
 
-    /// The index of the entry in force.
+    /// Returns the log index of the effective membership.
     pub(super) fn latest_at(&self) -> u64 {
         self.entries.last().map_or(0, |(index, _)| *index)
     }
@@ -260,36 +262,37 @@ impl History {
         self.entries.push((index, membership));
     }
 
-    /// Drops the sets of entries from `index` on, which were cut off the log.
+    /// Drops the memberships from `index` onwards, after the log was truncated there.
     pub(super) fn truncate(&mut self, index: u64) {
         while self.entries.len() > 1 && self.latest_at() >= index {
             self.entries.pop();
         }
     }
 
-    /// Drops the sets that went out of force when the log was committed up to `index`.
+    /// Drops the memberships that are obsolete once the log is committed up to `index`.
     pub(super) fn commit(&mut self, index: u64) {
         let committed = self.entries.partition_point(|(at, _)| *at <= index);
         self.entries.drain(..committed.saturating_sub(1));
     }
 
-    /// True if the log is committed up to the set in force: no change is under way.
+    /// Returns `true` if the effective membership is committed.
     pub(super) fn is_settled(&self, commit: u64) -> bool {
         self.latest_at() <= commit
     }
 
-    /// True if the change in force leaves a set of one voter, in one step (RAFT-11).
-    pub(super) fn leaves_one(&self) -> bool {
+    /// Returns `true` if the latest change started from a single voter, without joint consensus
+    /// (RAFT-11).
+    pub(super) fn changes_from_sole_voter(&self) -> bool {
         let before = self.entries.len().checked_sub(2).map(|at| &self.entries[at].1);
         before.is_some_and(|before| before.voters.len() == 1) && !self.latest().is_joint()
     }
 
-    /// RAFT-07: true if any set from the last one known committed onwards lists the seat.
+    /// RAFT-07: returns `true` if the last committed membership or a later one lists this replica.
     pub(super) fn lists(&self, seat: &Seat) -> bool {
         self.entries.iter().any(|(_, membership)| membership.lists(seat))
     }
 
-    /// The membership in force at an index that is not below the last commit.
+    /// Returns the membership in effect at `index`, which must not be below the commit index.
     pub(super) fn at(&self, index: u64) -> &Membership {
         let known = self.entries.partition_point(|(at, _)| *at <= index).max(1);
         &self.entries[known - 1].1
@@ -299,16 +302,13 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    pub(crate) fn seat(n: u8) -> Seat {
-        Seat { peer: PeerId::from_bytes([n; 32]), id: SeatId([n; 16]) }
-    }
+    use crate::fixtures::seat;
 
     fn set(seats: &[u8]) -> Voters {
         Voters::new(seats.iter().map(|n| seat(*n)))
     }
 
-    /// The value that a set agrees on when seat `n` has value `values[n]`.
+    /// Returns the quorum value of a set in which voter `n` has `values[n]`.
     fn agreed(seats: &[u8], values: &[u64], superseded: &[u8]) -> u64 {
         set(seats).agreed(
             |seat| values[usize::from(seat.id.0[0])],
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn raft_09_half_is_enough_if_the_others_are_superseded() {
         assert_eq!(agreed(&[0, 1], &[7, 0], &[1]), 7);
-        assert_eq!(agreed(&[0, 1], &[7, 0], &[0]), 0, "the other half is not ours to count");
+        assert_eq!(agreed(&[0, 1], &[7, 0], &[0]), 0, "the remaining voter has stored nothing");
         assert_eq!(agreed(&[0, 1, 2, 3], &[7, 5, 0, 0], &[2, 3]), 5);
         assert_eq!(agreed(&[0, 1, 2, 3], &[7, 5, 0, 0], &[3]), 0, "one of them is only silent");
         assert_eq!(agreed(&[0, 1, 2, 3], &[7, 0, 0, 0], &[1, 2, 3]), 0, "less than half is left");
@@ -344,17 +344,17 @@ mod tests {
     }
 
     #[test]
-    fn history_follows_the_log() {
-        let mut history = History::new(0, Membership::single(set(&[0])));
-        history.push(4, Membership::single(set(&[0, 1])));
-        history.push(9, Membership::single(set(&[0, 2])));
-        assert!(history.lists(&seat(1)) && history.at(8).lists(&seat(1)));
-        history.truncate(9);
-        assert_eq!(history.latest_at(), 4);
-        history.push(7, Membership::single(set(&[0, 2])));
-        history.commit(6);
-        assert!(history.lists(&seat(1)), "the last one committed still counts");
-        history.commit(7);
-        assert!(!history.lists(&seat(1)));
+    fn memberships_follow_the_log() {
+        let mut memberships = MembershipLog::new(0, Membership::single(set(&[0])));
+        memberships.push(4, Membership::single(set(&[0, 1])));
+        memberships.push(9, Membership::single(set(&[0, 2])));
+        assert!(memberships.lists(&seat(1)) && memberships.at(8).lists(&seat(1)));
+        memberships.truncate(9);
+        assert_eq!(memberships.latest_at(), 4);
+        memberships.push(7, Membership::single(set(&[0, 2])));
+        memberships.commit(6);
+        assert!(memberships.lists(&seat(1)), "the last one committed still counts");
+        memberships.commit(7);
+        assert!(!memberships.lists(&seat(1)));
     }
 }

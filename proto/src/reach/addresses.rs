@@ -1,59 +1,63 @@
-//! The node's own addresses, by where each comes from.
+//! The node's own addresses by source: configured, interface, port-mapped and observed by peers.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
+    address_votes::{Seen, Vote, is_private},
     neighbours::{Neighbour, Neighbours},
     status::Way,
-    votes::{Seen, Vote, is_private},
 };
 use crate::limits;
 
 /// The addresses at which this node may be reached.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    pub(super) stated: BTreeSet<SocketAddr>,
+    pub(super) configured: BTreeSet<SocketAddr>,
     pub(super) interfaces: BTreeSet<SocketAddr>,
     pub(super) mapped: Option<SocketAddr>,
     pub(super) seen: Seen,
 }
 
 impl Addresses {
-    pub(super) fn new(stated: BTreeSet<SocketAddr>, interfaces: BTreeSet<SocketAddr>) -> Self {
-        Self { stated, interfaces, ..Self::default() }
+    pub(super) fn new(configured: BTreeSet<SocketAddr>, interfaces: BTreeSet<SocketAddr>) -> Self {
+        Self { configured, interfaces, ..Self::default() }
     }
 
-    /// True if peers see the node at an address that no interface has.
+    /// Returns true if the node is behind a NAT: peers observe an address that no local interface
+    /// has.
     pub(super) fn is_translated(&self) -> bool {
         self.seen.varies || self.translated().next().is_some()
     }
 
-    /// The public addresses that a NAT gives the node.
+    /// Returns the public addresses that a NAT has assigned to the node.
     pub(super) fn translated(&self) -> impl Iterator<Item = SocketAddr> {
         self.seen.public.iter().copied().filter(|addr| !self.interfaces.contains(addr))
     }
 
-    /// True for a neighbour beyond our local network.
+    /// Returns true if a neighbour is outside our local network.
     pub(super) fn is_outside(&self, neighbour: &Neighbour) -> bool {
         neighbour
-            .sees
+            .observed
             .is_some_and(|addr| !is_private(addr.ip()) || !self.interfaces.contains(&addr))
     }
 
-    /// The vote of a neighbour. One on our own network knows nothing of the outside.
+    /// Returns a neighbour's vote on our public address. Neighbours on the local network have no
+    /// vote.
     pub(super) fn vote(&self, neighbour: &Neighbour) -> Option<Vote> {
-        let (voter, addr) = (neighbour.elsewhere()?.ip(), neighbour.sees?);
-        // A round between two NATs may have left from a port that the gateway gave to it alone.
+        let (voter, addr) = (neighbour.external_remote()?.ip(), neighbour.observed?);
+        // Hole punching between two NATs may use a port that is mapped for that peer only.
         let plain = neighbour.way == Way::Direct || !neighbour.access.nat;
         (plain && self.is_outside(neighbour)).then_some(Vote { voter, addr })
     }
 
-    /// REACH-02: counts the votes. Without any the last result stands.
+    /// Recomputes the observed public addresses. Without votes the previous result is kept
+    /// (REACH-02).
     pub(super) fn count(&mut self, neighbours: &Neighbours) {
         let mut votes: Vec<_> = neighbours.iter().filter_map(|(_, it)| self.vote(it)).collect();
-        // Peers that came through a forwarded port do not show what the NAT does by itself.
-        let own = |vote: &Vote| !self.stated.contains(&vote.addr) && self.mapped != Some(vote.addr);
+        // Peers that connected through a forwarded port do not reveal the NAT's own mapping.
+        let own =
+            |vote: &Vote| !self.configured.contains(&vote.addr) && self.mapped != Some(vote.addr);
         if votes.iter().any(own) {
             votes.retain(own);
         }
@@ -62,23 +66,27 @@ impl Addresses {
         }
     }
 
-    /// REACH-03: the address that a peer with this vote can check, which is on the host at which it sees us.
+    /// Returns the address that this voter can check, which must have the IP address that it
+    /// observes (REACH-03).
     pub(super) fn checkable(&self, vote: Vote) -> Option<SocketAddr> {
-        let all = self.stated.iter().chain(&self.mapped).chain(&self.seen.public);
+        let all = self.configured.iter().chain(&self.mapped).chain(&self.seen.public);
         all.copied().find(|addr| addr.ip() == vote.addr.ip())
     }
 
-    /// True while the node has a reason to take this address for its own.
+    /// Returns true if the address is still configured, mapped or observed.
     pub(super) fn has(&self, addr: &SocketAddr) -> bool {
-        self.stated.contains(addr) || self.mapped == Some(*addr) || self.seen.public.contains(addr)
+        self.configured.contains(addr)
+            || self.mapped == Some(*addr)
+            || self.seen.public.contains(addr)
     }
 
-    /// REACH-04: the addresses for the entry. One of a NAT is among them only once it passed a check (INV-REACH-1).
+    /// Returns the addresses to advertise (REACH-04). A NAT's address is included only after it has
+    /// passed a reachability check (INV-REACH-1).
     pub(super) fn dialable(
         &self,
         checked: impl Iterator<Item = SocketAddr>,
     ) -> BTreeSet<SocketAddr> {
-        let mut addrs = self.stated.clone();
+        let mut addrs = self.configured.clone();
         for addr in checked.chain(self.interfaces.iter().copied()) {
             if addrs.len() < limits::ADDRS_PER_PEER {
                 addrs.insert(addr);

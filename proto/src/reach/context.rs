@@ -1,8 +1,8 @@
-//! The surroundings of one step, and the timers of reach.
+//! The timers of the NAT traversal core, and the context passed to its event handlers.
 
 use serde::Serialize;
 
-use super::vocabulary::{Action, Env, Report};
+use super::events::{Action, Env, Report};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId, PeerId},
@@ -12,23 +12,23 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// Draw conclusions from what changed.
+    /// Recompute the node's addresses, relays and status.
     Review,
-    /// Ask a peer to dial us.
+    /// Request a reachability check from a peer.
     Check,
-    /// Try the next way to this peer.
+    /// Advance the connection attempt to this peer.
     Attempt(PeerId),
-    /// Look for a better link than the present one.
+    /// Try to replace the link to this peer with a better one.
     Improve(PeerId),
-    /// Stop wanting a link that was needed for a call.
+    /// Release a link that was kept for an introduction.
     Lease(PeerId),
-    /// Dial for the round of this call.
+    /// Start hole punching for the peer that was introduced on this signalling channel.
     Punch(ChannelId),
-    /// The present stage of this call had its time.
+    /// The current stage of this introduction has timed out.
     Call(ChannelId),
 }
 
-/// The facts of one step, and the place for its actions.
+/// The environment, current time and outbox for handling one event.
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) now: Instant,

@@ -1,18 +1,21 @@
-//! The flow of data to a dialler, whose sudden end may mean that the dialler has another address.
+//! Detects when steady incoming traffic stops, which may mean that the dialling end's NAT mapping
+//! has changed.
 //!
-//! A listener follows its dialler with the first packet from the new address. A dialler that only receives would send none
-//! before its next keep-alive, and cannot know that its NAT has moved; so it sends one when a steady flow stops.
+//! The listener migrates as soon as a packet arrives from the new address. A dialler that only
+//! receives would send none before its next keep-alive, so it sends a ping when steady traffic
+//! stops.
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
-/// Silence after which a steady flow has stopped.
-const LULL: Duration = Duration::from_millis(120);
-/// A flow is steady once it has lasted this long without a gap as long. Heartbeats and gossip are not.
+/// The silence after which steady traffic counts as stopped.
+const SILENCE: Duration = Duration::from_millis(120);
+/// Traffic is steady once it has lasted this long without a gap of the same length. Heartbeats and
+/// gossip are too sparse to count.
 const STEADY: Duration = Duration::from_millis(250);
 
-/// The latest run of arrivals on a link.
+/// Tracks the current burst of incoming data on a link, to detect when it stops.
 #[derive(Debug, Default)]
 pub struct Flow {
     first: Instant,
@@ -21,20 +24,21 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// Notes that data arrived. Returns the moment for [`on_time`](Self::on_time), unless one is set.
+    /// Records that data arrived. Returns when to call [`on_time`](Self::on_time) if the traffic
+    /// has just become steady.
     pub fn arrived(&mut self, now: Instant) -> Option<Instant> {
         if now.since(core::mem::replace(&mut self.last, now)) >= STEADY {
             self.first = now;
         }
         let begins = !self.watched && now.since(self.first) >= STEADY;
         self.watched |= begins;
-        begins.then(|| now + LULL)
+        begins.then(|| now + SILENCE)
     }
 
-    /// The next moment to look; `None` if the flow has stopped.
+    /// Returns when to check again, or `None` if the traffic has stopped.
     pub fn on_time(&mut self, now: Instant) -> Option<Instant> {
-        self.watched = self.last + LULL > now;
-        self.watched.then_some(self.last + LULL)
+        self.watched = self.last + SILENCE > now;
+        self.watched.then_some(self.last + SILENCE)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The frames of reach: three on control channels, five on the channels of calls.
+//! The wire frames of NAT traversal: three on control channels and five on signalling channels.
 
 use core::net::SocketAddr;
 
@@ -10,24 +10,25 @@ use crate::{
     wire::{self, CloseCode, Frame},
 };
 
-/// The address from which the sender gets the receiver's packets.
+/// The frame that tells a peer from which address its packets arrive.
 pub(super) const SEEN: u8 = 48;
-/// A port at which the sender asks to be dialled.
+/// The frame that requests a reachability check of a port.
 pub(super) const CHECK: u8 = 49;
-/// A [`Checked`].
+/// The frame that carries the result of a reachability check, as a [`Checked`].
 pub(super) const CHECKED: u8 = 50;
-/// A [`Party`], from the caller to the introducer; it names the callee.
+/// The caller's request for an introduction, with a [`Party`] that names the callee.
 pub(super) const CALL: u8 = 51;
-/// A [`Party`], from the introducer to the callee; it names the caller.
+/// The introducer's notification to the callee, with a [`Party`] that names the caller.
 pub(super) const RING: u8 = 52;
-/// A [`Party`], from the callee to the caller; it names the callee.
+/// The callee's response to the caller, with a [`Party`] that names the callee.
 pub(super) const ANSWER: u8 = 53;
-/// The start of a round; true if the callee is to give the caller a head start.
+/// The frame that starts hole punching. Its payload is true if the callee must let the caller dial
+/// first.
 pub(super) const GO: u8 = 54;
-/// A packet of the connection inside a tunnel.
+/// The frame that carries one QUIC packet of a relayed connection.
 pub(super) const PACKET: u8 = 55;
 
-/// The longest payload of our frames on a control channel.
+/// Returns the maximum payload size of a NAT traversal frame on a control channel.
 pub(crate) const fn control_limit(kind: u8) -> Option<u32> {
     match kind {
         SEEN | CHECK | CHECKED => Some(32),
@@ -35,7 +36,7 @@ pub(crate) const fn control_limit(kind: u8) -> Option<u32> {
     }
 }
 
-/// The longest payload of frames on the channel of a call.
+/// Returns the maximum payload size of a frame on a signalling channel.
 pub(super) const fn call_limit(kind: u8) -> Option<u32> {
     match kind {
         CALL | RING | ANSWER => Some(96),
@@ -45,24 +46,25 @@ pub(super) const fn call_limit(kind: u8) -> Option<u32> {
     }
 }
 
-/// The result of a check.
+/// The result of a reachability check.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Checked {
     pub(super) addr: SocketAddr,
     pub(super) open: bool,
 }
 
-/// One end of a call. The introducer overwrites `peer`, `seen` and `relayed` with what it knows itself.
+/// Describes the caller or the callee of an introduction. The introducer overwrites `peer`, `seen`
+/// and `relayed` with its own knowledge.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Party {
     pub(super) peer: PeerId,
-    /// The address at which the introducer sees this end.
+    /// The address at which the introducer observes this peer.
     pub(super) seen: Option<SocketAddr>,
-    /// True if the introducer passes packets on.
+    /// True if the introducer is willing to relay packets.
     pub(super) relayed: bool,
-    /// True if the end's NAT gives each destination another port.
+    /// True if this peer's NAT uses a different port for each destination.
     pub(super) varies: bool,
-    /// True if the end keeps its address to itself.
+    /// True if this peer's address must not be revealed.
     pub(super) hidden: bool,
 }
 

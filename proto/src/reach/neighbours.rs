@@ -1,15 +1,15 @@
-//! Neighbours: the peers with an admitted link, and the way of each link.
+//! Tracks the node's neighbours (peers with an admitted link) and the path of each link.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
     Reach,
-    bucket::Bucket,
     context::{Cx, Timer},
+    events::{Action, Counter, Report, Route},
     frames,
     status::Way,
-    vocabulary::{Action, Counter, Report, Route},
+    token_bucket::Bucket,
 };
 use crate::{
     discovery::{Abilities, Access, PeerEntry},
@@ -27,19 +27,19 @@ pub(super) struct Neighbour {
     pub(super) side: Side,
     pub(super) route: Route,
     pub(super) way: Way,
-    /// True if the peer reads the frames of reach.
-    pub(super) able: bool,
+    /// True if the peer supports the NAT traversal frames.
+    pub(super) supported: bool,
     pub(super) access: Access,
-    /// The address at which the peer sees us.
-    pub(super) sees: Option<SocketAddr>,
-    /// The moment since which the link's path is taken for gone.
+    /// The address at which the peer observes this node.
+    pub(super) observed: Option<SocketAddr>,
+    /// The time since which the link's path is presumed broken.
     pub(super) stale: Option<Instant>,
-    /// The peer's share of calls and checks.
+    /// The rate limit for the peer's introduction and check requests.
     requests: Bucket,
 }
 
 impl Neighbour {
-    /// The peer's address; `None` if the link is relayed.
+    /// Returns the peer's address, or `None` if the link is relayed.
     pub(super) const fn remote(&self) -> Option<SocketAddr> {
         match self.route {
             Route::Direct { remote, .. } => Some(remote),
@@ -47,19 +47,19 @@ impl Neighbour {
         }
     }
 
-    /// The peer's address, if it is on another host.
-    pub(super) fn elsewhere(&self) -> Option<SocketAddr> {
+    /// Returns the peer's address if the link is direct and not over loopback.
+    pub(super) fn external_remote(&self) -> Option<SocketAddr> {
         self.remote().filter(|remote| !remote.ip().is_loopback())
     }
 
-    /// Charges the peer for work that it causes. False if it has used up its share.
-    pub(super) fn affords(&mut self, cost: Duration, now: Instant) -> bool {
+    /// Charges a request to the peer's rate limit. Returns false if the limit is exceeded.
+    pub(super) fn try_charge(&mut self, cost: Duration, now: Instant) -> bool {
         self.requests.take(cost, limits::INTRODUCTION_SPACING * limits::INTRODUCTIONS_AT_ONCE, now)
     }
 
-    /// REACH-01: tells the peer where we see it.
-    fn tell(&self, cx: &mut Cx<'_>) {
-        if let Some(remote) = self.elsewhere().filter(|_| self.able) {
+    /// Tells the peer at which address we observe it (REACH-01).
+    fn send_observed(&self, cx: &mut Cx<'_>) {
+        if let Some(remote) = self.external_remote().filter(|_| self.supported) {
             cx.send(self.link, frames::SEEN, &remote);
         }
     }
@@ -67,24 +67,24 @@ impl Neighbour {
 
 /// A connection that is not admitted yet.
 #[derive(Debug)]
-struct Arriving {
+struct PendingLink {
     peer: PeerId,
     side: Side,
     route: Route,
     way: Way,
-    /// True if the connection is there because this node wanted one.
+    /// True if this node was trying to connect to the peer.
     wanted: bool,
     since: Instant,
 }
 
-/// All connections of a node.
+/// The node's admitted and not yet admitted connections.
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
     all: BTreeMap<PeerId, Neighbour>,
     by_link: BTreeMap<LinkId, PeerId>,
-    arriving: BTreeMap<LinkId, Arriving>,
-    /// Addresses that completed a handshake and then carried nothing (REACH-10).
-    mute: BTreeMap<PeerId, SocketAddr>,
+    arriving: BTreeMap<LinkId, PendingLink>,
+    /// For each peer, an address that completed a handshake but then went silent (REACH-10).
+    silent_addrs: BTreeMap<PeerId, SocketAddr>,
     /// The best introducers on other hosts, as of the last review.
     pub(super) nearest: Vec<PeerId>,
 }
@@ -98,9 +98,10 @@ impl Neighbours {
         self.all.get_mut(peer)
     }
 
-    /// The neighbour, if a call can run over its link. Tunnels are never nested.
+    /// Returns the neighbour if its link can carry an introduction. Relayed links cannot, because
+    /// tunnels are never nested.
     pub(super) fn usable(&self, peer: &PeerId) -> Option<&Neighbour> {
-        self.all.get(peer).filter(|it| it.able && it.remote().is_some() && it.stale.is_none())
+        self.all.get(peer).filter(|it| it.supported && it.remote().is_some() && it.stale.is_none())
     }
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&PeerId, &Neighbour)> {
@@ -111,14 +112,15 @@ impl Neighbours {
         self.all.iter_mut()
     }
 
-    /// The address that the next attempt leaves out.
-    pub(super) fn take_mute(&mut self, peer: &PeerId) -> Option<SocketAddr> {
-        self.mute.remove(peer)
+    /// Removes and returns the silent address that the next attempt should skip.
+    pub(super) fn take_silent_addr(&mut self, peer: &PeerId) -> Option<SocketAddr> {
+        self.silent_addrs.remove(peer)
     }
 }
 
 impl Reach {
-    /// Notes the way of a new connection, and tells links if it is welcome although they did not ask for it (REACH-15).
+    /// Records the path of a new connection, and tells the links core to keep it even if it did not
+    /// request it (REACH-15).
     pub(super) fn on_arriving(
         &mut self,
         link: LinkId,
@@ -129,7 +131,7 @@ impl Reach {
     ) {
         let way = match route {
             Route::Direct { .. } if self.rounds.is_running(&peer, cx.now) => {
-                self.rounds.got_through(peer);
+                self.rounds.on_success(peer);
                 Way::Punched
             }
             Route::Direct { .. } => Way::Direct,
@@ -144,12 +146,12 @@ impl Reach {
         let wanted = self.attempts.contains_key(&peer);
         self.neighbours
             .arriving
-            .insert(link, Arriving { peer, side, route, way, wanted, since: cx.now });
+            .insert(link, PendingLink { peer, side, route, way, wanted, since: cx.now });
         if side == Side::Listener {
             return;
         }
         let present = self.neighbours.get(&peer);
-        let unasked = way != Way::Direct || self.attempts.get(&peer).is_some_and(|it| !it.owed);
+        let unasked = way != Way::Direct || self.attempts.get(&peer).is_some_and(|it| !it.awaited);
         let welcome = present.map_or(unasked, |present| {
             present.stale.is_some()
                 || present.remote().is_none() && matches!(route, Route::Direct { .. })
@@ -159,32 +161,42 @@ impl Reach {
             cx.out.push(Action::Steer(Steer::Invite { link, replaces }));
             self.timers.set(Timer::Improve(peer), replaces.map(|_| cx.now + limits::ROUND));
         }
-        // The connection is the answer that links waited for.
+        // This connection completes the attempt.
         self.attempts.remove(&peer);
         self.timers.cancel(&Timer::Attempt(peer));
     }
 
     pub(super) fn on_connected(&mut self, link: LinkId, entry: &PeerEntry, cx: &mut Cx<'_>) {
-        let Some(Arriving { peer, side, route, way, wanted, .. }) =
+        let Some(PendingLink { peer, side, route, way, wanted, .. }) =
             self.neighbours.arriving.remove(&link)
         else {
             return;
         };
-        let (able, access) = (entry.abilities().has(Abilities::REACH), entry.access());
+        let (supported, access) = (entry.abilities().has(Abilities::REACH), entry.access());
         let requests = Bucket::default();
-        let neighbour =
-            Neighbour { link, side, route, way, able, access, sees: None, stale: None, requests };
-        neighbour.tell(cx);
+        let neighbour = Neighbour {
+            link,
+            side,
+            route,
+            way,
+            supported,
+            access,
+            observed: None,
+            stale: None,
+            requests,
+        };
+        neighbour.send_observed(cx);
         self.neighbours.all.insert(peer, neighbour);
         self.neighbours.by_link.insert(link, peer);
         if way == Way::Punched {
-            // In a round chance decides who dials, so it is the caller that ends the link when it is idle (LINK-07).
+            // Either end may win a hole punch, so the caller is the one that closes the link when
+            // idle (LINK-07).
             let ours = wanted || self.calls.pending(peer).is_some();
             cx.out.push(Action::Steer(Steer::Own { link, ours }));
             cx.report(Report::Count(Counter::RoundWon));
         }
         if let Way::Relayed { by } = way {
-            tracing::info!(%peer, relay = %by, "no direct way to this peer: the link runs through a relay");
+            tracing::info!(%peer, relay = %by, "no direct path to the peer; connected through a relay");
         } else {
             self.rounds.forget(&peer);
             if way == Way::Punched || self.attempts.contains_key(&peer) {
@@ -195,7 +207,7 @@ impl Reach {
         self.review_soon(cx);
     }
 
-    /// REACH-09: the dialler of a relayed link goes on with rounds.
+    /// Schedules the next hole punch if this node dialled a link that is relayed (REACH-09).
     pub(super) fn plan_round(&mut self, peer: PeerId, cx: &Cx<'_>) {
         if let Some(linked) = self.neighbours.get(&peer).filter(|it| it.remote().is_none()) {
             let next = (linked.side == Side::Dialer).then(|| self.rounds.next(&peer, cx.now));
@@ -220,23 +232,23 @@ impl Reach {
         self.review_soon(cx);
     }
 
-    /// Forgets a connection that was never admitted.
+    /// Removes a connection that closed before it was admitted.
     pub(super) fn on_closed(&mut self, link: LinkId, cx: &Cx<'_>) {
         let Some(gone) = self.neighbours.arriving.remove(&link) else { return };
         let silent = gone.side == Side::Dialer && cx.now.since(gone.since) >= limits::ROUND;
         match gone.route {
             Route::Tunnel(channel) => self.linger(channel, cx.now + limits::FAREWELL),
             Route::Direct { remote, .. } if silent && !remote.ip().is_loopback() => {
-                if self.neighbours.mute.len() >= limits::LOST_PEERS {
-                    self.neighbours.mute.pop_first();
+                if self.neighbours.silent_addrs.len() >= limits::LOST_PEERS {
+                    self.neighbours.silent_addrs.pop_first();
                 }
-                self.neighbours.mute.insert(gone.peer, remote);
+                self.neighbours.silent_addrs.insert(gone.peer, remote);
             }
             Route::Direct { .. } => {}
         }
     }
 
-    /// REACH-01: tells a peer that we see it elsewhere now.
+    /// Handles a peer's migration by telling it its new observed address (REACH-01).
     pub(super) fn on_migrated(&mut self, link: LinkId, to: SocketAddr, cx: &mut Cx<'_>) {
         let peer = self.neighbours.by_link.get(&link);
         let Some(neighbour) = peer.and_then(|peer| self.neighbours.all.get_mut(peer)) else {
@@ -244,8 +256,8 @@ impl Reach {
         };
         if let Route::Direct { remote, .. } = &mut neighbour.route {
             *remote = to;
-            if neighbour.affords(limits::CHECK_SPACING, cx.now) {
-                neighbour.tell(cx);
+            if neighbour.try_charge(limits::CHECK_SPACING, cx.now) {
+                neighbour.send_observed(cx);
             }
         }
     }

@@ -1,16 +1,16 @@
-//! The middle of a call: introducing two neighbours to each other, and passing their packets on.
+//! The introducer's role: introduces two neighbours to each other and relays their packets.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{
     Reach,
-    bucket::Bucket,
     context::{Cx, Timer},
+    events::{Counter, Report},
     frames::{self, Party},
-    legs::Legs,
+    signalling::Legs,
     status::{RelayMode, Way},
-    vocabulary::{Counter, Report},
+    token_bucket::Bucket,
 };
 use crate::{
     ids::{ChannelId, PeerId, Side},
@@ -19,21 +19,21 @@ use crate::{
     wire::{CloseCode, Frame},
 };
 
-/// One direction of a pair.
+/// The forwarding state for one direction of an introduced pair.
 #[derive(Debug)]
 struct Splice {
     to: ChannelId,
-    /// The one kind of frame besides packets that may still come.
+    /// The signalling frame that may still arrive in this direction.
     expected: Option<u8>,
-    /// True if packets are passed on.
+    /// True if packets are relayed for this pair.
     relayed: bool,
 }
 
-/// The pairs that a node has introduced.
+/// The pairs of peers that this node has introduced or is relaying for.
 #[derive(Debug)]
 pub(super) struct Relay {
     splices: BTreeMap<ChannelId, Splice>,
-    /// Bytes per second for all pairs; zero if the node relays for nobody.
+    /// The relay rate limit in bytes per second for all pairs together. Zero disables relaying.
     rate: u64,
     bucket: Bucket,
 }
@@ -51,14 +51,14 @@ impl Relay {
         self.splices.len() / 2
     }
 
-    /// Forgets the pair of a leg, and returns its other leg.
+    /// Removes the pair that a channel belongs to, and returns its other channel.
     pub(super) fn remove(&mut self, channel: ChannelId) -> Option<ChannelId> {
         let other = self.splices.remove(&channel)?.to;
         self.splices.remove(&other);
         Some(other)
     }
 
-    /// Sends all pairs to look for another relay, because this node ends.
+    /// Closes all pairs at shutdown with `MOVED`, so that the peers look for another relay.
     pub(super) fn close(&mut self, legs: &mut Legs, cx: &mut Cx<'_>) {
         self.rate = 0;
         for channel in core::mem::take(&mut self.splices).into_keys() {
@@ -66,14 +66,14 @@ impl Relay {
         }
     }
 
-    fn affords(&mut self, bytes: u32, now: Instant) -> bool {
+    fn try_charge(&mut self, bytes: u32, now: Instant) -> bool {
         let time = |bytes: u64| Duration::from_nanos(bytes * 1_000_000_000 / self.rate.max(1));
         self.bucket.take(time(bytes.into()), time(limits::RELAY_BURST), now)
     }
 }
 
 impl Reach {
-    /// REACH-07, REACH-12: passes a call on to the neighbour that it names.
+    /// Forwards an introduction request to the neighbour that it names (REACH-07, REACH-12).
     pub(super) fn introduce(
         &mut self,
         channel: ChannelId,
@@ -85,7 +85,8 @@ impl Reach {
             return Err(CloseCode::NOT_ADMITTED);
         }
         let Some(link) = self.neighbours.usable(&call.peer).map(|callee| callee.link) else {
-            // A hidden caller has no other way to an open peer; its next call finds the link.
+            // A relay-only caller has no other path to the peer, so connect to it for the caller's
+            // retry.
             if call.hidden && cx.env.catalog.get(&call.peer).is_some() {
                 self.lease(call.peer, cx);
             }
@@ -97,13 +98,13 @@ impl Reach {
             self.relay.splices.insert(from, Splice { to, expected: Some(kind), relayed });
         }
         self.timers.cancel(&Timer::Call(channel));
-        self.legs.send(other, frames::RING, &self.vouch(caller, call, relayed), cx);
+        self.legs.send(other, frames::RING, &self.verified_party(caller, call, relayed), cx);
         self.review_soon(cx);
         Ok(())
     }
 
-    /// REACH-11: passes a frame on to the other leg of its pair.
-    pub(super) fn pass_on(
+    /// Forwards a frame to the other channel of its pair (REACH-11).
+    pub(super) fn forward_frame(
         &mut self,
         channel: ChannelId,
         frame: Frame,
@@ -114,7 +115,7 @@ impl Reach {
         if frame.kind == frames::PACKET && relayed {
             let bytes = frame.payload.len() as u32;
             let sent =
-                self.relay.affords(bytes, cx.now) && self.legs.forward(to, frame.payload, cx);
+                self.relay.try_charge(bytes, cx.now) && self.legs.forward(to, frame.payload, cx);
             cx.report(Report::Count(if sent { Counter::Relayed(bytes) } else { Counter::Dropped }));
         } else if splice.expected.take() != Some(frame.kind) {
             return Err(CloseCode::PROTOCOL_VIOLATION);
@@ -122,13 +123,14 @@ impl Reach {
             self.legs.send(to, frames::GO, &frames::read::<bool>(&frame)?, cx);
         } else {
             let callee = self.legs.peer(channel).ok_or(CloseCode::UNEXPECTED)?;
-            let answer = self.vouch(callee, frames::read(&frame)?, relayed);
+            let answer = self.verified_party(callee, frames::read(&frame)?, relayed);
             self.legs.send(to, frames::ANSWER, &answer, cx);
         }
         Ok(())
     }
 
-    /// REACH-13: open nodes relay. To a caller that simply dialled it a node is open, whatever a check said.
+    /// Returns true if this node relays for `caller`: it must be publicly reachable, or have been
+    /// dialled directly by the caller (REACH-13).
     fn relays_for(&self, caller: &PeerId) -> bool {
         let came = self
             .neighbours
@@ -137,8 +139,9 @@ impl Reach {
         self.mode == RelayMode::Auto && self.relay.rate > 0 && (came || !self.is_closed())
     }
 
-    /// INV-REACH-3: puts the proved key and the seen address in the place of what an end claims.
-    fn vouch(&self, peer: PeerId, claimed: Party, relayed: bool) -> Party {
+    /// Replaces the id and address that a peer claims with its authenticated id and observed
+    /// address (INV-REACH-3).
+    fn verified_party(&self, peer: PeerId, claimed: Party, relayed: bool) -> Party {
         let seen = self.neighbours.get(&peer).and_then(|neighbour| neighbour.remote());
         Party { peer, seen: seen.filter(|_| !claimed.hidden), relayed, ..claimed }
     }

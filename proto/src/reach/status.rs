@@ -1,4 +1,4 @@
-//! Reach as operators see it: the mode that they set, and what the node believes.
+//! The relay mode that operators configure, and the reachability status that a node reports.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -12,18 +12,19 @@ use crate::{
     ids::{PeerId, trim},
 };
 
-/// A node's part in hole punching and relays (REACH-13).
+/// How a node takes part in hole punching and relaying (REACH-13).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RelayMode {
-    /// Uses relays where there is no direct way, and relays for others if they can dial this node.
+    /// Uses relays when there is no direct path, and relays for peers that can dial this node.
     #[default]
     Auto,
-    /// Uses relays and introduces others to each other, but carries nobody's packets.
+    /// Uses relays and introduces peers to each other, but does not relay their packets.
     Client,
-    /// Announces no address; only its relays and the peers that it begins with learn one.
+    /// Connects only through relays and advertises no address. Only its relays and seeds learn its
+    /// address.
     Only,
-    /// Has links by plain dials only, and introduces nobody.
+    /// Uses direct dials only, and does not introduce peers.
     Off,
 }
 
@@ -44,9 +45,9 @@ impl fmt::Display for RelayMode {
     }
 }
 
-/// The text names no [`RelayMode`].
+/// The error returned when a string is not a valid [`RelayMode`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no relay mode: expected auto, client, only or off")]
+#[error("invalid relay mode {0:?}: expected auto, client, only or off")]
 pub struct ParseRelayModeError(String);
 
 impl FromStr for RelayMode {
@@ -59,56 +60,58 @@ impl FromStr for RelayMode {
     }
 }
 
-/// The way of a link.
+/// The kind of network path that a link uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Way {
-    /// Direct: one end dialled the other.
+    /// A direct connection that one end dialled.
     Direct,
-    /// Direct, after a neighbour of both had them dial each other at the same moment.
+    /// A direct connection that was established by hole punching.
     Punched,
-    /// Through another member, which sees only ciphertext.
+    /// A connection relayed by another member, which sees only ciphertext.
     Relayed {
-        /// The relay.
+        /// The peer id of the relay.
         by: PeerId,
     },
 }
 
 impl Way {
-    /// True if no other member carries the packets.
+    /// Returns true if the link is not relayed.
     #[must_use]
     pub const fn is_direct(self) -> bool {
         !matches!(self, Self::Relayed { .. })
     }
 }
 
-/// A node's belief about how others reach it. As text: one line with the reason, and what to do if nobody can.
+/// A node's view of how peers can reach it. `Display` prints a one-line summary, with advice if the
+/// node is unreachable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reachability {
-    /// The node's part in relays.
+    /// The node's relay mode.
     pub mode: RelayMode,
-    /// Whether strangers can dial the node; `None` until a peer outside its local network has tried.
+    /// Whether the node accepts unsolicited connections, or `None` until a peer outside its local
+    /// network has checked.
     pub open: Option<bool>,
-    /// True if peers see the node at an address that no interface has.
+    /// True if the node is behind a NAT: peers observe an address that no local interface has.
     pub nat: bool,
-    /// True if the NAT gives each destination another port.
+    /// True if the NAT uses a different port for each destination (a symmetric NAT).
     pub varies: bool,
-    /// The addresses on the interfaces of the host.
+    /// The node's addresses on local network interfaces.
     pub interfaces: BTreeSet<SocketAddr>,
-    /// The addresses that the operator stated.
+    /// The external addresses that were configured explicitly.
     pub stated: BTreeSet<SocketAddr>,
-    /// The address that a gateway passes on at the node's request.
+    /// The external address obtained from the gateway by port mapping.
     pub mapped: Option<SocketAddr>,
-    /// The addresses at which peers outside the local network see the node.
+    /// The addresses at which peers outside the local network observe the node.
     pub public: BTreeSet<SocketAddr>,
-    /// The addresses at which a peer got through as a stranger.
+    /// The addresses that passed a reachability check.
     pub confirmed: BTreeSet<SocketAddr>,
-    /// The members through which others call the node.
+    /// The peers that introduce or relay connections to this node.
     pub via: Vec<PeerId>,
-    /// The way of each link.
+    /// The kind of path to each connected peer.
     pub links: BTreeMap<PeerId, Way>,
-    /// The number of pairs of other members that the node introduces or relays at the moment.
+    /// The number of peer pairs that the node is currently introducing or relaying for.
     pub relaying: usize,
 }
 
@@ -119,16 +122,16 @@ impl fmt::Display for Reachability {
             _ if self.mode == RelayMode::Only => f.write_str("hidden: the relay mode is `only`")?,
             Some(true) => write!(f, "open: a peer reached this node at {}", list(&self.confirmed))?,
             Some(false) if self.varies => {
-                f.write_str("closed: behind a NAT that gives each peer another port")?
+                f.write_str("closed: behind a NAT that uses a different port for each peer")?
             }
             Some(false) => write!(
                 f,
-                "closed: seen at {}, where {behind} lets no stranger in",
+                "closed: seen at {}, where {behind} blocks incoming connections",
                 list(&self.public)
             )?,
             None if !self.stated.is_empty() => write!(
                 f,
-                "taken for open: stated to be at {}, which no peer has checked",
+                "assumed open: no peer has checked the configured external address {}",
                 list(&self.stated)
             )?,
             None if !self.public.is_empty() => {
@@ -141,10 +144,10 @@ impl fmt::Display for Reachability {
             )?,
         }
         if self.open == Some(false) && self.via.is_empty() {
-            f.write_str("; no member relays for it: run one that others can dial, or forward a UDP port to this one and state it as its external address")?;
+            f.write_str("; no relay is available: run a publicly reachable node, or forward a UDP port to this node and configure it as the external address")?;
         } else if self.open == Some(false) {
             let via: Vec<_> = self.via.iter().copied().map(Short).collect();
-            write!(f, "; others call it through {}", list(&via))?;
+            write!(f, "; peers connect through {}", list(&via))?;
         }
         let count = |way| self.links.values().filter(|it| **it == way).count();
         let (direct, punched) = (count(Way::Direct), count(Way::Punched));

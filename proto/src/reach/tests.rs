@@ -1,4 +1,5 @@
-//! Reach among neighbours that lie, flood or break the rules. Honest ones meet in `sim/tests/worlds/reach.rs`.
+//! Tests of NAT traversal with neighbours that lie, flood or violate the protocol.
+//! `sim/tests/worlds/nat_traversal.rs` covers well-behaved ones.
 
 use alloc::{vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
@@ -15,8 +16,8 @@ use crate::{
     time::Now,
 };
 
-/// One core, with the neighbours 1 and 2.
-struct Rig {
+/// A NAT traversal core that is connected to neighbours 1 and 2.
+struct Harness {
     reach: Reach,
     catalog: Catalog,
     paths: Paths,
@@ -39,7 +40,7 @@ fn addr(n: u8) -> SocketAddr {
     ([198, n, 0, 1], 4_400).into()
 }
 
-/// A party that claims to be at the address of a bystander.
+/// Encodes a [`Party`] that claims the address of an unrelated host.
 fn party(n: u8) -> Bytes {
     wire::encode(&Party {
         peer: peer(n),
@@ -63,23 +64,23 @@ fn written(actions: Vec<Action>) -> Option<(ChannelId, Bytes)> {
     })
 }
 
-impl Rig {
+impl Harness {
     fn new() -> Self {
         let (reach, catalog) =
             (Reach::new(Rng::new([0; 32])), Catalog::new("reach".into(), peer(0)));
-        let mut rig =
+        let mut harness =
             Self { reach, catalog, paths: Paths::default(), now: Now::default(), accepted: 0 };
-        rig.step(Event::Request(Request::Start {
+        harness.step(Event::Request(Request::Start {
             config: Config::default(),
             interfaces: [addr(0)].into(),
         }));
         for n in [1, 2] {
             let (link, side) = (LinkId(n.into()), Side::Listener);
-            rig.arrive(n, side, Route::Direct { remote: addr(n), local: None });
-            rig.paths.set(peer(n), Some(Path { link, rtt: Duration::ZERO, side }));
-            rig.step(Event::Connected { link, entry: entry(n).signed().entry().clone() });
+            harness.arrive(n, side, Route::Direct { remote: addr(n), local: None });
+            harness.paths.set(peer(n), Some(Path { link, rtt: Duration::ZERO, side }));
+            harness.step(Event::Connected { link, entry: entry(n).signed().entry().clone() });
         }
-        rig
+        harness
     }
 
     fn step(&mut self, event: Event) -> Vec<Action> {
@@ -106,12 +107,12 @@ impl Rig {
     fn accept(&mut self, from: u8) -> (ChannelId, Vec<Action>) {
         self.accepted += 1;
         let channel = ChannelId::driver(self.accepted);
-        (channel, self.step(Event::Channel(channel, News::Accepted(peer(from)))))
+        (channel, self.step(Event::Channel(channel, ChannelEvent::Accepted(peer(from)))))
     }
 
     fn frame(&mut self, channel: ChannelId, kind: u8, payload: &[u8]) -> Vec<Action> {
         let bytes = [&wire::header(kind, payload.len() as u32), payload].concat();
-        self.step(Event::Channel(channel, News::Data(bytes.into())))
+        self.step(Event::Channel(channel, ChannelEvent::Data(bytes.into())))
     }
 
     fn control(&mut self, n: u8, kind: u8, payload: Bytes) -> Vec<Action> {
@@ -122,7 +123,8 @@ impl Rig {
         })
     }
 
-    /// Has 1 call 2. Returns both legs, and what 2 is told.
+    /// Makes peer 1 request an introduction to peer 2. Returns both channels and the RING payload
+    /// that peer 2 receives.
     fn pair(&mut self) -> (ChannelId, ChannelId, Party) {
         let (first, _) = self.accept(1);
         let (second, ring) = written(self.frame(first, frames::CALL, &party(2))).expect("it rings");
@@ -131,24 +133,25 @@ impl Rig {
 }
 
 #[test]
-fn reach_07_a_caller_cannot_aim_packets() {
-    let mut rig = Rig::new();
-    let (_, second, ring) = rig.pair();
+fn reach_07_the_introducer_overwrites_claimed_addresses() {
+    let mut harness = Harness::new();
+    let (_, second, ring) = harness.pair();
     assert_eq!((ring.peer, ring.seen), (peer(1), Some(addr(1))));
-    let (_, answer) = written(rig.frame(second, frames::ANSWER, &party(7))).expect("an answer");
+    let (_, answer) = written(harness.frame(second, frames::ANSWER, &party(7))).expect("an answer");
     let answer: Party = wire::decode(&answer).expect("a party");
     assert_eq!((answer.peer, answer.seen), (peer(2), Some(addr(2))));
     assert_eq!(
-        closed(&rig.frame(second, frames::ANSWER, &party(2))),
+        closed(&harness.frame(second, frames::ANSWER, &party(2))),
         [CloseCode::PROTOCOL_VIOLATION; 2]
     );
 }
 
 #[test]
-fn reach_03_checks_go_to_who_asks_and_are_few() {
-    let mut rig = Rig::new();
-    let checks: Vec<_> =
-        (0..100u16).flat_map(|port| rig.control(1, frames::CHECK, wire::encode(&port))).collect();
+fn reach_03_checks_only_dial_the_requester_and_are_rate_limited() {
+    let mut harness = Harness::new();
+    let checks: Vec<_> = (0..100u16)
+        .flat_map(|port| harness.control(1, frames::CHECK, wire::encode(&port)))
+        .collect();
     assert!((1..20).contains(&checks.len()));
     assert!(checks.iter().all(
         |it| matches!(it, Action::Report(Report::Check { addr: to, .. }) if to.ip() == addr(1).ip())
@@ -157,22 +160,22 @@ fn reach_03_checks_go_to_who_asks_and_are_few() {
 
 #[test]
 fn reach_03_only_the_peer_that_was_asked_is_believed() {
-    let mut rig = Rig::new();
-    rig.control(1, frames::SEEN, wire::encode(&addr(9)));
-    rig.wait(Duration::from_secs(1));
+    let mut harness = Harness::new();
+    harness.control(1, frames::SEEN, wire::encode(&addr(9)));
+    harness.wait(Duration::from_secs(1));
     for (from, closed) in [(2, true), (1, false)] {
-        rig.control(from, frames::CHECKED, wire::encode(&(addr(9), true)));
-        assert_eq!(rig.reach.is_closed(), closed);
+        harness.control(from, frames::CHECKED, wire::encode(&(addr(9), true)));
+        assert_eq!(harness.reach.is_closed(), closed);
     }
 }
 
 #[test]
-fn reach_04_a_peer_that_changes_its_mind_does_not_flood_the_network() {
-    let mut rig = Rig::new();
+fn reach_04_entry_updates_caused_by_a_peer_are_rate_limited() {
+    let mut harness = Harness::new();
     let mut adverts = 0;
     for n in 10..110 {
-        rig.control(1, frames::SEEN, wire::encode(&addr(n)));
-        let actions = rig.wait(Duration::from_millis(100));
+        harness.control(1, frames::SEEN, wire::encode(&addr(n)));
+        let actions = harness.wait(Duration::from_millis(100));
         adverts +=
             actions.iter().filter(|it| matches!(it, Action::Report(Report::Advertise(_)))).count();
     }
@@ -200,13 +203,13 @@ fn reach_04_access_travels_in_notes() {
 }
 
 #[test]
-fn reach_05_reach_10_a_mute_address_is_left_out_once() {
-    let mut rig = Rig::new();
-    rig.arrive(5, Side::Dialer, Route::Direct { remote: addr(5), local: None });
-    rig.wait(Duration::from_secs(5));
-    rig.step(Event::Closed(LinkId(5)));
+fn reach_05_reach_10_a_silent_address_is_skipped_once() {
+    let mut harness = Harness::new();
+    harness.arrive(5, Side::Dialer, Route::Direct { remote: addr(5), local: None });
+    harness.wait(Duration::from_secs(5));
+    harness.step(Event::Closed(LinkId(5)));
     for expected in [vec![addr(6)], vec![addr(5), addr(6)]] {
-        let actions = rig.step(Event::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
+        let actions = harness.step(Event::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
         assert!(
             matches!(&actions[..], [Action::Dial { addrs, .. }] if *addrs == expected),
             "{actions:?}"
@@ -216,11 +219,11 @@ fn reach_05_reach_10_a_mute_address_is_left_out_once() {
 
 #[test]
 fn reach_11_a_tunnel_takes_one_link_of_its_caller() {
-    let mut rig = Rig::new();
-    let (channel, _) = rig.accept(1);
-    rig.frame(channel, frames::RING, &party(5));
+    let mut harness = Harness::new();
+    let (channel, _) = harness.accept(1);
+    harness.frame(channel, frames::RING, &party(5));
     for (from, refused) in [(6, true), (5, false), (5, true)] {
-        let actions = rig.arrive(from, Side::Listener, Route::Tunnel(channel));
+        let actions = harness.arrive(from, Side::Listener, Route::Tunnel(channel));
         assert_eq!(matches!(actions[..], [Action::Steer(Steer::Refuse(_))]), refused);
     }
 }
@@ -229,13 +232,13 @@ fn reach_11_a_tunnel_takes_one_link_of_its_caller() {
 fn reach_12_a_relay_keeps_its_queue_and_its_rate() {
     let packet = [0; limits::TUNNEL_PACKET as usize];
     for (drained, limit) in [(0, limits::TUNNEL_DEBT), (u32::MAX, limits::RELAY_BURST)] {
-        let mut rig = Rig::new();
-        let (first, second, _) = rig.pair();
+        let mut harness = Harness::new();
+        let (first, second, _) = harness.pair();
         let mut passed = 0;
         for _ in 0..1_000 {
-            passed += written(rig.frame(first, frames::PACKET, &packet))
+            passed += written(harness.frame(first, frames::PACKET, &packet))
                 .map_or(0, |(_, body)| body.len() as u64);
-            rig.step(Event::Channel(second, News::Drained(drained)));
+            harness.step(Event::Channel(second, ChannelEvent::Drained(drained)));
         }
         assert!(passed.abs_diff(limit) <= packet.len() as u64, "{passed} of {limit}");
     }
@@ -243,56 +246,64 @@ fn reach_12_a_relay_keeps_its_queue_and_its_rate() {
 
 #[test]
 fn reach_12_a_flood_of_calls_is_refused_and_leaves_room_for_others() {
-    let mut rig = Rig::new();
-    let refused: Vec<_> = (0..300).flat_map(|_| closed(&rig.accept(1).1)).collect();
+    let mut harness = Harness::new();
+    let refused: Vec<_> = (0..300).flat_map(|_| closed(&harness.accept(1).1)).collect();
     assert_eq!(refused, [CloseCode::BUSY; 300 - limits::RELAY_PAIRS_PER_PEER]);
-    assert_eq!(closed(&rig.accept(2).1), []);
-    assert_eq!(closed(&rig.wait(2 * limits::TUNNEL_DIAL)).len(), limits::RELAY_PAIRS_PER_PEER + 1);
+    assert_eq!(closed(&harness.accept(2).1), []);
+    assert_eq!(
+        closed(&harness.wait(2 * limits::TUNNEL_DIAL)).len(),
+        limits::RELAY_PAIRS_PER_PEER + 1
+    );
 }
 
-/// Frames in any order, whole or damaged: each dial gets one answer, and no call outlives its channels.
+/// With random and corrupt frames, each dial still gets exactly one result and no introduction
+/// outlives its channels.
 #[test]
-fn nonsense_leaves_nothing_behind() {
+fn random_frames_leak_no_state() {
     let payloads =
         [party(0), party(1), party(2), party(5), wire::encode(&true), wire::encode(&addr(3))];
     for seed in 0..20 {
-        let (mut rig, mut rng) = (Rig::new(), Rng::new([seed; 32]));
-        let (mut channels, mut owed) = (vec![rig.accept(1).0], false);
+        let (mut harness, mut rng) = (Harness::new(), Rng::new([seed; 32]));
+        let (mut channels, mut awaited) = (vec![harness.accept(1).0], false);
         for turn in 0..500 {
             let channel =
                 channels[channels.len() - 1 - rng.below(channels.len().min(3) as u64) as usize];
             let mut payload = payloads[rng.below(6) as usize].clone();
             payload.truncate(rng.below(200) as usize);
             let actions = match if turn < 450 { rng.below(10) } else { 0 } {
-                0 => rig.wait(Duration::from_millis(rng.below(2_000))),
+                0 => harness.wait(Duration::from_millis(rng.below(2_000))),
                 1 => {
-                    channels.push(rig.accept(1 + rng.below(2) as u8).0);
+                    channels.push(harness.accept(1 + rng.below(2) as u8).0);
                     continue;
                 }
-                2 if !core::mem::replace(&mut owed, true) => {
-                    rig.step(Event::Dial { peer: peer(5), addrs: Vec::new() });
-                    rig.step(Event::DialFailed {
+                2 if !core::mem::replace(&mut awaited, true) => {
+                    harness.step(Event::Dial { peer: peer(5), addrs: Vec::new() });
+                    harness.step(Event::DialFailed {
                         peer: peer(5),
                         reason: crate::links::DialError::NoAddress,
                     })
                 }
-                3 => rig.control(1, frames::SEEN + rng.below(3) as u8, payload),
-                _ => rig.frame(channel, frames::CALL + rng.below(6) as u8, &payload),
+                3 => harness.control(1, frames::SEEN + rng.below(3) as u8, payload),
+                _ => harness.frame(channel, frames::CALL + rng.below(6) as u8, &payload),
             };
             for action in actions {
                 match action {
                     Action::Open { channel, .. } => channels.push(channel),
-                    Action::DialFailed { .. } => assert!(core::mem::take(&mut owed), "seed {seed}"),
+                    Action::DialFailed { .. } => {
+                        assert!(core::mem::take(&mut awaited), "seed {seed}")
+                    }
                     _ => {}
                 }
             }
         }
         for channel in channels {
-            rig.step(Event::Channel(channel, News::Down(DownReason::Lost)));
-            assert!(!rig.reach.calls.has(channel) && rig.reach.legs.peer(channel).is_none());
+            harness.step(Event::Channel(channel, ChannelEvent::Down(DownReason::Lost)));
+            assert!(
+                !harness.reach.calls.has(channel) && harness.reach.legs.peer(channel).is_none()
+            );
         }
         assert!(
-            !owed && rig.reach.attempts.is_empty() && rig.reach.relay.pairs() == 0,
+            !awaited && harness.reach.attempts.is_empty() && harness.reach.relay.pairs() == 0,
             "seed {seed}"
         );
     }

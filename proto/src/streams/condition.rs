@@ -7,7 +7,8 @@ use crate::discovery::PeerEntry;
 
 type PeerTest = Arc<dyn Fn(&PeerEntry) -> bool + Send + Sync>;
 
-/// Holds if at least so many connected peers pass all tests (or, inverted, if not).
+/// A condition that is met if enough connected peers satisfy all predicates, or the inverse of
+/// that.
 #[derive(Clone)]
 pub struct Condition {
     minimum: usize,
@@ -16,13 +17,13 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// At least `minimum` peers.
+    /// Creates a condition that requires at least `minimum` peers.
     #[must_use]
     pub const fn at_least(minimum: usize) -> Self {
         Self { minimum, inverted: false, tests: Vec::new() }
     }
 
-    /// With another minimum; replaces the one before.
+    /// Replaces the minimum number of peers.
     #[must_use]
     pub fn minimum_of(mut self, minimum: usize) -> Self {
         self.minimum = minimum;
@@ -39,7 +40,7 @@ impl Condition {
         self
     }
 
-    /// Inverts the condition: it holds when the rest does not. A second call changes nothing.
+    /// Inverts the condition. A second call has no further effect.
     #[must_use]
     pub fn unmet(mut self) -> Self {
         self.inverted = true;

@@ -1,7 +1,8 @@
-//! A local consumer: the producers that it follows, and the items for the application.
+//! A local consumer: its subscriptions to producers, and delivery to the application.
 
-mod moves;
-mod work;
+mod migration;
+mod window;
+mod worker;
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -11,15 +12,15 @@ use alloc::{
 
 use bytes::Bytes;
 
-use self::work::first_frame;
+use self::worker::first_frame;
 use super::{
     Action, Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Owner, State,
-    context::{Cx, Route, Timer, Way},
+    context::{Cx, Direction, Route, Timer},
     frames::{self, Accept, Credit, Position, Undecodable, Violation},
-    held::Held,
-    incoming::{Arrival, Incoming, Phase},
+    incoming_subscription::{Arrival, Incoming, Phase},
     item,
     reports::Report,
+    unacked_jobs::UnackedJobs,
 };
 use crate::{
     discovery::PeerEntry,
@@ -39,33 +40,40 @@ pub(super) struct Consumer {
     producers: BTreeMap<PeerId, Incoming>,
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: BTreeMap<SubscriptionId, PeerId>,
-    /// Positions in producers that left the catalog, should they come back; oldest first.
+    /// The resume positions for producers that left the catalog, oldest first.
     left: VecDeque<(PeerId, Position)>,
     online: bool,
-    /// True if our own node is followed as well (STR-26).
+    /// True if the consumer also subscribes to this node's producer (STR-26).
     own: bool,
-    /// The name under which it shares the items with others (STR-29).
-    crew: Option<String>,
+    /// The name of the consumer group, if the consumer is a worker (STR-29).
+    group: Option<String>,
     /// True if the host handles recalls and gated jobs (STR-34).
     tracked: bool,
+    /// True if the host asked that the window keep its configured size.
+    fixed_window: bool,
+    /// The window size in bytes that was last reported in a [`Report::Window`], or else the
+    /// configured one.
+    smallest_window: u64,
 }
 
 impl Consumer {
-    /// Opens a consumer and begins to follow all producers that are known.
+    /// Creates a consumer and subscribes to all known producers.
     pub(super) fn open(id: ConsumerId, mut config: ConsumerConfig, cx: &mut Cx<'_>) -> Self {
-        let crew = cx.shared.crews.remove(&id);
-        if crew.is_some() {
+        let group = cx.shared.groups.remove(&id);
+        if group.is_some() {
             config.window_items = config.window_items.min(limits::WORKER_JOBS_MAX);
         }
         let mut consumer = Self {
             id,
+            fixed_window: cx.shared.fixed_windows.remove(&id),
+            smallest_window: config.window_bytes,
             config,
             producers: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             left: VecDeque::new(),
             online: false,
             own: false,
-            crew,
+            group,
             tracked: cx.shared.tracked.remove(&id),
         };
         consumer.update_online(cx);
@@ -77,34 +85,40 @@ impl Consumer {
             .filter(|entry| cx.shared.types.find(entry, &stream).stream().is_some())
             .collect();
         for entry in known {
-            consumer.consider(&entry.id(), Some(entry), cx);
+            consumer.on_peer_changed(&entry.id(), Some(entry), cx);
         }
         consumer
     }
 
-    /// STR-26: begins to follow our own node as it does others.
+    /// STR-26: also subscribes to this node's own producer.
     pub(super) fn follow_own(&mut self, cx: &mut Cx<'_>) {
         self.own = true;
         let me = cx.env.catalog.local_id();
-        self.consider(&me, cx.entry(&me), cx);
+        self.on_peer_changed(&me, cx.entry(&me), cx);
     }
 
     const fn owner(&self) -> Owner {
         Owner::Consumer(self.id)
     }
 
-    /// True if the subscription to a peer is active; `None` if the peer is not followed.
+    /// Returns whether the subscription to a peer is active, or `None` if this consumer does not
+    /// subscribe to the peer.
     pub(super) fn state(&self, peer: &PeerId) -> Option<bool> {
         self.producers.get(peer).map(Incoming::is_active)
     }
 
-    /// The peers that this consumer follows.
+    /// Returns the peers that this consumer subscribes to.
     pub(super) fn peers(&self) -> impl Iterator<Item = PeerId> + '_ {
         self.producers.keys().copied()
     }
 
-    /// STR-02: looks at a peer anew: follow it, go on, or leave it.
-    pub(super) fn consider(&mut self, peer: &PeerId, entry: Option<&PeerEntry>, cx: &mut Cx<'_>) {
+    /// STR-02: re-evaluates a peer, and starts, keeps or ends the subscription to it.
+    pub(super) fn on_peer_changed(
+        &mut self,
+        peer: &PeerId,
+        entry: Option<&PeerEntry>,
+        cx: &mut Cx<'_>,
+    ) {
         if !self.own && *peer == cx.env.catalog.local_id() {
             return;
         }
@@ -125,7 +139,7 @@ impl Consumer {
             // STR-13: a producer that closes is not advertised any more but still sends what it
             // accepted; it ends the channel itself.
             (None, Some(incoming)) if incoming.channel().is_some() => return,
-            (None, Some(incoming)) if incoming.owed => incoming.stream,
+            (None, Some(incoming)) if incoming.needs_resume => incoming.stream,
             (None, _) => return self.leave(peer, EndReason::NotProduced, cx),
         };
         if !self.producers.contains_key(peer) {
@@ -156,31 +170,31 @@ impl Consumer {
         let position = known.and_then(|at| self.left.remove(at)).map(|(_, position)| position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
-        incoming.held = self.crew.is_some().then(|| Held::new(window));
+        incoming.unacked = self.group.is_some().then(|| UnackedJobs::new(window));
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
         cx.follow(peer, self.id);
     }
 
-    /// STR-12: leaves a peer that is not in the catalog any more, after a while: what it sent
-    /// before it left may still be under way. Should it come back, it continues where it stopped. A
-    /// producer that was lost with its link may expect us as long as that (STR-28).
+    /// STR-12: unsubscribes from a peer that left the catalog, after a delay for items still in
+    /// flight. If the peer returns, the subscription resumes. After a lost connection the delay is
+    /// as long as the producer waits for us (STR-28).
     fn on_gone(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get(peer) else { return };
-        let patience = match incoming.channel() {
+        let grace = match incoming.channel() {
             Some(_) => limits::FAREWELL,
-            None if incoming.owed => limits::RETURN,
+            None if incoming.needs_resume => limits::RETURN,
             None => return self.leave(peer, EndReason::UnknownPeer, cx),
         };
         let timer = Timer::Leave(self.id, *peer);
         if cx.shared.timers.at(&timer).is_none() {
-            cx.set_timer(timer, Some(cx.now() + patience));
+            cx.set_timer(timer, Some(cx.now() + grace));
         }
     }
 
-    /// TKT-04: leaves a producer because of its tickets, and tells it why.
+    /// TKT-04: unsubscribes from a producer with invalid tickets, and sends it the reason.
     fn refuse(&mut self, peer: &PeerId, entry: &PeerEntry, refusal: Refusal, cx: &mut Cx<'_>) {
-        cx.refused((Way::In, self.config.stream, *peer), By::Us, refusal.code());
+        cx.refused((Direction::In, self.config.stream, *peer), By::Us, refusal.code());
         let code = refusal.code_for(entry, CloseCode::STREAM_NOT_ALLOWED);
         self.leave_with(peer, EndReason::NotAllowed, code, cx);
         if refusal.may_pass() {
@@ -189,18 +203,20 @@ impl Consumer {
         }
     }
 
-    /// Subscribes if there is a link; else waits for one.
+    /// Subscribes to a producer if it is connected, or else waits for the connection.
     pub(super) fn attempt(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if incoming.channel().is_some() {
             return;
         }
-        if self.crew.is_some() && !frames::shares(&incoming.entry) {
+        if self.group.is_some() && !frames::supports_groups(&incoming.entry) {
             return self.refuse_unshared(peer, cx);
         }
+        self.prepare_window(peer, cx);
+        let Some(incoming) = self.producers.get_mut(peer) else { return };
         let timer = Timer::Attempt(self.id, *peer);
         if !incoming.can_take() {
-            // The application still has a window full; `on_consumed` tries again.
+            // The application's window is still full; `on_consumed` retries.
             incoming.phase = Phase::Waiting;
             return cx.set_timer(timer, Some(cx.now() + limits::RESUBSCRIBE_MAX));
         }
@@ -209,18 +225,18 @@ impl Consumer {
             return cx.set_timer(timer, None);
         };
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        let (head, body) = first_frame(incoming, &self.config, self.crew.as_ref(), self.tracked);
+        let (head, body) = first_frame(incoming, &self.config, self.group.as_ref(), self.tracked);
         cx.write(channel, head, body);
         cx.set_timer(timer, Some(cx.now() + limits::SUBSCRIBE_TIMEOUT));
     }
 
-    /// Serves the attempt timer of a peer: the answer is overdue, or the wait is over.
+    /// Handles the end of a subscription attempt's timeout or backoff.
     pub(super) fn on_attempt_timer(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get(peer) else { return };
         match incoming.phase {
             Phase::Subscribing(channel, _) => {
                 cx.close(channel, CloseCode::TIMEOUT);
-                cx.refused((Way::In, self.config.stream, *peer), By::Us, CloseCode::TIMEOUT);
+                cx.refused((Direction::In, self.config.stream, *peer), By::Us, CloseCode::TIMEOUT);
                 self.interrupted(peer, EndReason::TimedOut, cx);
             }
             Phase::Waiting | Phase::Unlinked => self.attempt(peer, cx),
@@ -228,18 +244,18 @@ impl Consumer {
         }
     }
 
-    /// Notes that a producer closed the channel.
+    /// Handles a channel that the producer closed.
     pub(super) fn on_channel_down(&mut self, peer: &PeerId, reason: DownReason, cx: &mut Cx<'_>) {
-        if reason.is_move() && self.begin_move(peer, cx) {
+        if reason.is_move() && self.begin_migration(peer, cx) {
             return;
         }
         if let DownReason::Closed(code) = reason {
-            cx.refused((Way::In, self.config.stream, *peer), By::Them, code);
+            cx.refused((Direction::In, self.config.stream, *peer), By::Them, code);
         }
         self.interrupted(peer, reason.into(), cx);
     }
 
-    /// Notes that the link to a producer is gone; its channels ended before.
+    /// Handles a lost connection to a producer. Its channels have already been reported as closed.
     pub(super) fn on_disconnected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if incoming.channel().is_none() {
@@ -248,7 +264,7 @@ impl Consumer {
         }
     }
 
-    /// Reads a frame from a producer.
+    /// Handles a frame from a producer.
     pub(super) fn on_frame(&mut self, peer: &PeerId, kind: u8, payload: Bytes, cx: &mut Cx<'_>) {
         let result = match kind {
             frames::ACCEPT => self.on_accept(peer, &payload, cx),
@@ -256,6 +272,7 @@ impl Consumer {
             frames::JOBS => self.on_jobs(peer, payload, cx),
             frames::ORDER => self.on_order(peer, &payload, cx),
             frames::SPANS => self.on_spans(peer, &payload, cx),
+            frames::RESIZED => self.on_resized(peer),
             frames::ASK => self.on_ask(peer, cx),
             _ => Err(Violation),
         };
@@ -264,7 +281,8 @@ impl Consumer {
         }
     }
 
-    /// Ends the channel to a producer that broke the protocol, and waits before the next attempt.
+    /// Closes the channel to a producer that violated the protocol, and resubscribes after a
+    /// backoff.
     pub(super) fn on_violation(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         cx.out.push(Action::Count(Counter::Violation(self.config.stream)));
         if let Some(channel) = self.producers.get(peer).and_then(Incoming::channel) {
@@ -273,7 +291,7 @@ impl Consumer {
         self.interrupted(peer, EndReason::Violation, cx);
     }
 
-    /// The reader of the channel to a producer.
+    /// Returns the frame reader of the channel to a producer.
     pub(super) fn reader(&mut self, peer: &PeerId) -> Option<&mut FrameReader> {
         match &mut self.producers.get_mut(peer)?.phase {
             Phase::Subscribing(_, reader) | Phase::Active(_, reader) => Some(reader),
@@ -293,58 +311,58 @@ impl Consumer {
         }
         let accept = frames::read::<Accept>(payload).map_err(|_| Violation)?;
         let arrival = incoming.accepted(accept)?;
-        if let Some(held) = incoming.held.as_mut().filter(|_| arrival.restarted) {
-            held.clear();
+        if let Some(unacked) = incoming.unacked.as_mut().filter(|_| arrival.restarted) {
+            unacked.clear();
         }
         let phase = core::mem::replace(&mut incoming.phase, Phase::Unlinked);
         if let Phase::Subscribing(channel, reader) = phase {
             incoming.phase = Phase::Active(channel, reader);
         }
-        if core::mem::take(&mut incoming.moving) {
-            cx.set_timer(Timer::ProducerMoved(self.id, *peer), None);
+        if core::mem::take(&mut incoming.migrating) {
+            cx.set_timer(Timer::ProducerMigration(self.id, *peer), None);
         }
         cx.set_timer(Timer::Attempt(self.id, *peer), None);
-        cx.shared.refusals.forget(&(Way::In, self.config.stream, *peer));
+        cx.shared.refusals.forget(&(Direction::In, self.config.stream, *peer));
         self.list(peer, cx);
         self.report(peer, arrival, cx);
         self.update_online(cx);
         self.regrant(peer, cx);
-        self.say(peer, cx);
+        self.send_control(peer, cx);
         Ok(())
     }
 
-    /// STR-05: sends a new grant, if what the application took makes it worth a frame.
+    /// STR-05: sends a credit grant if the application has consumed enough.
     fn regrant(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
-        if let (Some(grant), Some(channel)) = (incoming.regrant(), incoming.channel()) {
-            let (head, body) = frames::message(frames::CREDIT, &grant);
-            incoming.owe(head.len() + body.len());
+        if let (Some((head, body)), Some(channel)) = (incoming.next_grant(), incoming.channel()) {
+            incoming.add_undrained(head.len() + body.len());
             cx.write(channel, head, body);
         }
     }
 
-    /// Notes that the transport took bytes of ours: there may be room for a grant that had to wait.
+    /// Records that the transport accepted bytes, and sends any frames that were waiting for room.
     pub(super) fn on_drained(&mut self, peer: &PeerId, bytes: u32, cx: &mut Cx<'_>) {
         if let Some(incoming) = self.producers.get_mut(peer) {
             incoming.drained(bytes);
             self.regrant(peer, cx);
-            self.say(peer, cx);
+            self.send_control(peer, cx);
         }
     }
 
-    /// STR-24: answers a producer that asks what we have, which covers all that it sent before.
+    /// STR-24: responds to an `ASK` frame, acknowledging all items that the producer sent before
+    /// it.
     fn on_ask(&mut self, peer: &PeerId, cx: &mut Cx<'_>) -> Result<(), Violation> {
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         // A producer that asks again before it was answered could make us write without end.
-        if !incoming.is_active() || incoming.asked || incoming.held.is_some() {
+        if !incoming.is_active() || incoming.asked || incoming.unacked.is_some() {
             return Err(Violation);
         }
         incoming.asked = true;
-        self.say(peer, cx);
+        self.send_control(peer, cx);
         Ok(())
     }
 
-    /// STR-25: notes that the application could not decode items.
+    /// STR-25: records that the application could not decode items, and notifies the producer.
     pub(super) fn on_undecodable(
         &mut self,
         subscription: SubscriptionId,
@@ -355,15 +373,14 @@ impl Consumer {
         let Some(incoming) = self.producers.get_mut(&peer) else { return };
         incoming.undecodable.items += more.items;
         incoming.undecodable.last = more.last;
-        self.say(&peer, cx);
+        self.send_control(&peer, cx);
     }
 
-    /// Tells a producer what it has to know besides grants, if it reads that and the transport
-    /// takes it.
-    fn say(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+    /// Sends the pending control frames other than grants, as far as the channel has room.
+    fn send_control(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
-        while let Some((channel, (head, body))) = incoming.next_word() {
-            incoming.owe(head.len() + body.len());
+        while let Some((channel, (head, body))) = incoming.next_control_frame() {
+            incoming.add_undrained(head.len() + body.len());
             cx.write(channel, head, body);
         }
     }
@@ -383,7 +400,7 @@ impl Consumer {
         cx: &mut Cx<'_>,
     ) -> Result<(), Violation> {
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
-        if !incoming.is_active() || incoming.held.is_some() {
+        if !incoming.is_active() || incoming.unacked.is_some() {
             return Err(Violation);
         }
         let (first, items, data) = frames::read_items(payload).map_err(|_| Violation)?;
@@ -400,7 +417,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Notes how much the application took: running totals of one subscription.
+    /// Records the total items and bytes that the application has consumed from one subscription.
     pub(super) fn on_consumed(
         &mut self,
         subscription: SubscriptionId,
@@ -410,21 +427,25 @@ impl Consumer {
         let Some(peer) = self.subscriptions.get(&subscription).copied() else { return };
         let Some(incoming) = self.producers.get_mut(&peer) else { return };
         let could_take = incoming.can_take();
-        incoming.consumed(total);
+        let taken = incoming.consumed(total);
         let again = !could_take && incoming.can_take() && matches!(incoming.phase, Phase::Waiting);
+        if incoming.auto.is_some() {
+            self.tune(&peer, taken, cx);
+        }
         self.regrant(&peer, cx);
         if again {
             self.attempt(&peer, cx);
         }
     }
 
-    /// STR-11: leaves a producer whose tickets are over, or says when to look again.
+    /// STR-11: unsubscribes from a producer whose tickets have expired, or schedules the next
+    /// check.
     pub(super) fn check_tickets(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         if self.config.validators.is_empty() {
             return;
         }
         let Some(incoming) = self.producers.get(peer) else {
-            return self.consider(peer, cx.entry(peer), cx);
+            return self.on_peer_changed(peer, cx.entry(peer), cx);
         };
         match cx.tickets(&self.config.validators, &incoming.entry) {
             Ok(verdict) => {
@@ -438,12 +459,12 @@ impl Consumer {
         }
     }
 
-    /// Stops following a peer.
+    /// Ends the subscription to a peer.
     pub(super) fn leave(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
         self.leave_with(peer, reason, reason.code(), cx);
     }
 
-    /// Stops following a peer, which is told this code.
+    /// Ends the subscription to a peer with this close code.
     fn leave_with(&mut self, peer: &PeerId, reason: EndReason, code: CloseCode, cx: &mut Cx<'_>) {
         if let Some(channel) = self.producers.get(peer).and_then(Incoming::channel) {
             cx.close(channel, code);
@@ -451,8 +472,8 @@ impl Consumer {
         self.hide(peer, reason, cx);
         if let Some(incoming) = self.producers.remove(peer) {
             self.subscriptions.remove(&incoming.subscription);
-            // STR-12: the position is kept, also in a producer that does not fit any more: it may
-            // fit again, and must not send anything twice, whatever the replay of a first visit.
+            // STR-12: keep the position even for a producer that no longer qualifies. If it
+            // qualifies again it must not send duplicates, whatever the replay setting.
             if let Some(position) = incoming.position() {
                 if self.left.len() >= limits::REMEMBERED_PRODUCERS {
                     self.left.pop_front();
@@ -463,28 +484,30 @@ impl Consumer {
             cx.set_timer(Timer::Attempt(self.id, *peer), None);
             cx.set_timer(Timer::ProducerTickets(self.id, *peer), None);
             cx.set_timer(Timer::Ack(self.id, *peer), None);
+            cx.set_timer(Timer::Window(self.id, *peer), None);
             cx.unfollow(*peer, self.id);
             self.update_online(cx);
         }
     }
 
-    /// Leaves all producers, because the handle is gone or the node ends.
+    /// Ends all subscriptions, because the handle was dropped or the node is shutting down.
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         for peer in self.peers().collect::<Vec<_>>() {
-            self.take_leave(&peer, cx);
+            self.unsubscribe_gracefully(&peer, cx);
         }
     }
 
-    /// Gives up the channel to a producer, which is hidden and tried again after a while (STR-10).
+    /// Marks a subscription as disconnected, and retries it after a backoff (STR-10).
     fn interrupted(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
-        if let Some(held) = &mut incoming.held {
-            held.lose();
+        if let Some(unacked) = &mut incoming.unacked {
+            unacked.lose();
         }
         let stream = incoming.stream;
-        incoming.owed = reason == EndReason::LinkLost && (incoming.is_active() || incoming.owed);
-        let owed = incoming.owed;
-        let advertised = |entry: &PeerEntry| entry.produces(&stream) || owed;
+        incoming.needs_resume =
+            reason == EndReason::LinkLost && (incoming.is_active() || incoming.needs_resume);
+        let needs_resume = incoming.needs_resume;
+        let advertised = |entry: &PeerEntry| entry.produces(&stream) || needs_resume;
         let over = cx.shared.timers.at(&Timer::Leave(self.id, *peer)).is_some()
             || !cx.entry(peer).is_some_and(advertised);
         if over {
@@ -498,22 +521,25 @@ impl Consumer {
         incoming.failures = incoming.failures.saturating_add(1);
         let at = cx.now() + wait;
         incoming.phase = Phase::Waiting;
+        incoming.account();
         cx.set_timer(Timer::Attempt(self.id, *peer), Some(at));
         self.hide(peer, reason, cx);
         self.update_online(cx);
     }
 
-    /// Shows a subscription to the application as it is now.
+    /// Publishes the current state of a subscription to the application.
     fn list(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let owner = self.owner();
-        let Some(incoming) = self.producers.get_mut(peer).filter(|it| !it.moving) else { return };
+        let Some(incoming) = self.producers.get_mut(peer).filter(|it| !it.migrating) else {
+            return;
+        };
         let subscription = incoming.subscription;
         let active = incoming.is_active();
         let state = if active { State::Connected } else { State::Connecting };
         let (peer, terms) = (incoming.entry.clone(), incoming.terms.filter(|_| active));
         cx.publish(Change::Channel { owner, subscription, peer, state, terms });
         let fresh = !core::mem::replace(&mut incoming.listed, true);
-        // A subscription that is shown again goes on with the counts that it had.
+        // A subscription that is listed again keeps its previous counts.
         let Credit { items, bytes } = incoming.delivered;
         if let Some(position) = incoming.position().filter(|_| fresh && items > 0) {
             let next = position.next;
@@ -521,12 +547,12 @@ impl Consumer {
         }
     }
 
-    /// Hides a subscription from the application, and says why (STR-21).
+    /// Removes a subscription from the application's view, with the reason (STR-21).
     fn hide(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
         let owner = self.owner();
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         let subscription = incoming.subscription;
-        incoming.moving = false;
+        incoming.migrating = false;
         if core::mem::replace(&mut incoming.listed, false) {
             cx.publish(Change::ChannelGone { owner, subscription, reason });
         }
@@ -544,7 +570,7 @@ impl Consumer {
     }
 
     fn update_online(&mut self, cx: &mut Cx<'_>) {
-        let connected = self.producers.values().filter(|it| it.is_active() || it.moving);
+        let connected = self.producers.values().filter(|it| it.is_active() || it.migrating);
         let online = self.config.online_when.is_met(connected.map(|incoming| &incoming.entry));
         if online != self.online {
             self.online = online;

@@ -1,4 +1,5 @@
-//! The context that producers and consumers share within a step: timers, channels, wants.
+//! The context that producers and consumers share within a step: timers, channels and connection
+//! requests.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -9,52 +10,59 @@ use bytes::Bytes;
 
 use super::{
     Action, Change, DeadJob, Env, Report,
-    namesakes::Types,
-    own::{OwnChannels, is_own},
+    loopback::{LoopbackChannels, is_loopback},
     reports::Reports,
+    type_matching::Types,
 };
 use crate::{
+    budget::Budget,
     by_peer::ByPeer,
-    channels::{Desk, Forwarded},
+    channels::{ChannelTable, Forwarded},
     core::Outbox,
     discovery::{PeerEntry, PeerInfo},
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     refusals::{By, Refusals},
     rng::Rng,
-    tickets::{Leases, Refusal, TicketValidator, Verdict},
+    tickets::{Refusal, TicketDeadlines, TicketValidator, Verdict},
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
 
-/// The timers of streams.
+/// The timers of the streams core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A consumer of ours may have stalled for too long.
+    /// A subscriber of a local producer may have exceeded the lag timeout.
     Lag(ProducerId, SubscriptionId),
-    /// A consumer of ours whose link was lost did not come back.
-    Absent(ProducerId, SubscriptionId),
-    /// A consumer of ours whose link was replaced did not subscribe on the new one.
-    ConsumerMoved(ProducerId, SubscriptionId),
-    /// A producer whose link was replaced did not accept us on the new one.
-    ProducerMoved(ConsumerId, PeerId),
-    /// Items of a producer's workers are due again, or a crew was away for long.
-    Crews(ProducerId),
-    /// Tickets of a consumer of ours are to be looked at.
+    /// A disconnected subscriber did not reconnect in time.
+    DisconnectedConsumer(ProducerId, SubscriptionId),
+    /// A subscriber did not resubscribe after a connection migration.
+    ConsumerMigration(ProducerId, SubscriptionId),
+    /// A producer did not accept the subscription after a connection migration.
+    ProducerMigration(ConsumerId, PeerId),
+    /// Jobs are due for redelivery, or a consumer group has been empty for too long.
+    ConsumerGroups(ProducerId),
+    /// Re-validate the tickets of a subscriber.
     ConsumerTickets(ProducerId, SubscriptionId),
-    /// A subscription of ours waits to be tried again, or for its answer.
+    /// The backoff or the timeout of a subscription attempt ends.
     Attempt(ConsumerId, PeerId),
     /// The acknowledgement deadline of a job from this producer passes.
     Ack(ConsumerId, PeerId),
-    /// A producer left the catalog; what it had sent has had its time to arrive.
+    /// The grace period for the in-flight items of a producer that left the catalog ends.
     Leave(ConsumerId, PeerId),
-    /// Tickets of a producer that we consume from are to be looked at.
+    /// Re-validate the tickets of a remote producer.
     ProducerTickets(ConsumerId, PeerId),
+    /// A consumer's grown window is compared with its recent throughput.
+    Window(ConsumerId, PeerId),
+    /// A producer stops keeping a grown replay buffer for consumers that left.
+    ReplayBuffer(ProducerId),
+    /// Windows and replay buffers are shrunk, because the memory budget was short.
+    Reclaim,
 }
 
-/// The direction in which items would go.
+/// Whether a subscription is incoming or outgoing, by the direction of its items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Way {
+pub(super) enum Direction {
     In,
     Out,
 }
@@ -62,11 +70,11 @@ pub(super) enum Way {
 /// The owner of a channel.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
-    /// A consumer of a producer of ours.
+    /// The channel serves a subscriber of a local producer.
     Producer(ProducerId, SubscriptionId),
-    /// A producer that a consumer of ours follows.
+    /// The channel connects a local consumer to a producer.
     Consumer(ConsumerId, PeerId),
-    /// Functions: the peer calls on it.
+    /// The channel carries a peer's function calls, or belongs to an eventual collection.
     Calls,
 }
 
@@ -74,27 +82,32 @@ pub(super) enum Route {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) timers: TimerQueue<Timer>,
-    pub(super) channels: Desk<Route>,
+    pub(super) channels: ChannelTable<Route>,
     pub(super) rng: Rng,
+    pub(super) budget: Budget,
     pub(super) types: Types,
-    pub(super) refusals: Refusals<(Way, StreamId, PeerId)>,
-    pub(super) own: OwnChannels,
+    pub(super) refusals: Refusals<(Direction, StreamId, PeerId)>,
+    pub(super) loopback: LoopbackChannels,
     pub(super) reports: Reports,
-    /// The consumers that follow a peer: they want a link to it.
+    /// The local consumers that need a connection to each peer.
     pub(super) followers: ByPeer<ConsumerId>,
-    /// The subscriptions that a peer has, or lost with its link, at producers here.
+    /// Each peer's current and disconnected subscriptions to local producers.
     pub(super) subscribers: ByPeer<(ProducerId, SubscriptionId)>,
-    /// Names under which consumers that are about to be opened share the items.
-    pub(super) crews: BTreeMap<ConsumerId, String>,
-    /// Workers about to be opened whose host tracks jobs.
+    /// The consumer group names of workers that are about to be opened.
+    pub(super) groups: BTreeMap<ConsumerId, String>,
+    /// The workers that are about to be opened with job tracking enabled (STR-34).
     pub(super) tracked: BTreeSet<ConsumerId>,
-    /// Reports for workers that the host has not taken, in order; the workers' windows bound them.
+    /// Consumers about to be opened whose window must keep its configured size.
+    pub(super) fixed_windows: BTreeSet<ConsumerId>,
+    /// Pending reports to the host about jobs and window sizes, in order. The workers' windows and
+    /// the number of subscriptions bound how many one step adds.
     pub(super) jobs: VecDeque<Report>,
-    /// Dead letters that the host has not taken; [`limits::JOBS`] bounds those of a step.
+    /// Dead letters that have not been reported to the host yet. One step adds at most
+    /// [`limits::JOBS`].
     pub(super) dead: VecDeque<DeadJob>,
-    leases: Leases,
+    ticket_deadlines: TicketDeadlines,
     next_subscription: u64,
-    /// Events of channels on which peers call functions, for the core of these.
+    /// Events of incoming RPC channels, to forward to the functions core.
     pub(super) calls: VecDeque<Forwarded>,
 }
 
@@ -102,26 +115,28 @@ impl Shared {
     pub(super) const fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
-            channels: Desk::new(Protocol::Stream, limits::SUBSCRIBE_TIMEOUT),
+            channels: ChannelTable::new(Protocol::Stream, limits::SUBSCRIBE_TIMEOUT),
             rng,
+            budget: Budget::NONE,
             types: Types::new(),
             refusals: Refusals::new(),
-            own: OwnChannels::new(),
+            loopback: LoopbackChannels::new(),
             reports: Reports::new(),
             followers: ByPeer::new(),
             subscribers: ByPeer::new(),
-            crews: BTreeMap::new(),
+            groups: BTreeMap::new(),
             tracked: BTreeSet::new(),
+            fixed_windows: BTreeSet::new(),
             jobs: VecDeque::new(),
             dead: VecDeque::new(),
-            leases: Leases::new(),
+            ticket_deadlines: TicketDeadlines::new(),
             next_subscription: 0,
             calls: VecDeque::new(),
         }
     }
 }
 
-/// One step: facts to look at, state that streams share, and the place for its actions.
+/// The context of one step: the read-only environment, the shared state and the outbox.
 #[derive(Debug)]
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
@@ -130,8 +145,8 @@ pub(super) struct Cx<'a> {
 }
 
 impl Shared {
-    /// Passes an event of a channel on which a peer calls on to functions. A host that has this core alone never takes
-    /// any: then they are dropped.
+    /// Queues an event of an incoming RPC channel for the functions core. It is dropped if the host
+    /// never drains the queue.
     pub(super) fn call(&mut self, event: Forwarded) {
         if self.calls.len() < limits::STREAM_REPORTS {
             self.calls.push_back(event);
@@ -140,23 +155,23 @@ impl Shared {
 }
 
 impl<'a> Cx<'a> {
-    /// Notes that one end refused the other, or cut it off. Logged once.
+    /// Records that one end refused or disconnected the other, and logs it once.
     pub(super) fn refused(
         &mut self,
-        (way, stream, peer): (Way, StreamId, PeerId),
+        (direction, stream, peer): (Direction, StreamId, PeerId),
         by: By,
         code: CloseCode,
     ) {
-        let Some(refusal) = self.shared.refusals.note((way, stream, peer), by, code) else {
+        let Some(refusal) = self.shared.refusals.note((direction, stream, peer), by, code) else {
             return;
         };
         let name = self.shared.types.name(&stream);
-        match way {
-            Way::In => {
-                tracing::info!(%peer, stream = %name, "nothing is consumed from this peer: {refusal}")
+        match direction {
+            Direction::In => {
+                tracing::info!(%peer, stream = %name, "cannot subscribe to this producer: {refusal}")
             }
-            Way::Out => {
-                tracing::info!(%peer, stream = %name, "nothing is sent to this peer: {refusal}")
+            Direction::Out => {
+                tracing::info!(%peer, stream = %name, "not sending to this consumer: {refusal}")
             }
         }
     }
@@ -178,7 +193,7 @@ impl<'a> Cx<'a> {
         SubscriptionId(self.shared.next_subscription)
     }
 
-    /// The entry of a peer that is visible now, or our own.
+    /// Returns the visible record of a peer, or this node's own.
     pub(super) fn entry(&self, peer: &PeerId) -> Option<&'a PeerEntry> {
         match self.env.catalog.local() {
             Some(ours) if ours.id() == *peer => Some(ours.entry()),
@@ -186,10 +201,10 @@ impl<'a> Cx<'a> {
         }
     }
 
-    /// Opens a channel to a peer under an id of streams, if there is a link; to ourselves there always is.
+    /// Opens a stream channel to a connected peer, or a loopback channel to this node.
     pub(super) fn open(&mut self, peer: &PeerId, route: Route) -> Option<ChannelId> {
         let channel = if *peer == self.env.catalog.local_id() {
-            self.shared.own.open()
+            self.shared.loopback.open()
         } else {
             let link = self.env.paths.get(peer)?.link;
             let channel = self.shared.channels.open(route);
@@ -201,55 +216,56 @@ impl<'a> Cx<'a> {
     }
 
     pub(super) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
-        if is_own(channel) {
-            self.shared.own.write(channel, head, body);
+        if is_loopback(channel) {
+            self.shared.loopback.write(channel, head, body);
         } else {
             self.out.push(Action::Write { channel, head, body });
         }
     }
 
-    /// Ends a channel, whoever owns it.
+    /// Closes a channel and removes it from the channel table.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) {
         self.shared.channels.end(channel);
-        if is_own(channel) {
-            self.shared.own.close(channel, code);
+        if is_loopback(channel) {
+            self.shared.loopback.close(channel, code);
         } else {
             self.out.push(Action::Close { channel, code });
         }
     }
 
-    /// Notes that a consumer follows a peer, and asks for a link, unless the peer is ourselves.
+    /// Records that a consumer subscribes to a peer, and requests a connection unless the peer is
+    /// this node.
     pub(super) fn follow(&mut self, peer: PeerId, consumer: ConsumerId) {
         if self.shared.followers.add(peer, consumer) && peer != self.env.catalog.local_id() {
             self.out.push(Action::Want(peer));
         }
     }
 
-    /// Notes that a consumer does not follow a peer any more.
+    /// Records that a consumer no longer needs a connection to a peer.
     pub(super) fn unfollow(&mut self, peer: PeerId, consumer: ConsumerId) {
         if self.shared.followers.remove(&peer, &consumer) && peer != self.env.catalog.local_id() {
             self.out.push(Action::Unwant(peer));
         }
     }
 
-    /// The entry of a peer with the round-trip time to it.
+    /// Combines a peer's record with the round-trip time to that peer.
     pub(super) fn info(&self, entry: &PeerEntry) -> PeerInfo {
         PeerInfo::new(entry.clone(), self.env.paths.rtt(&entry.id()))
     }
 
-    /// Whether a peer has the tickets, and until when. STR-11: from the first look on the end is also
-    /// a moment of the monotonic clock, so that a wall clock that is set back extends nothing.
+    /// Validates a peer's tickets and returns their expiry. STR-11: the expiry is also tracked on
+    /// the monotonic clock, so setting the wall clock back does not extend it.
     pub(super) fn tickets(
         &mut self,
         validators: &[alloc::sync::Arc<dyn TicketValidator>],
         entry: &PeerEntry,
     ) -> Result<Verdict, Refusal> {
-        self.shared.leases.judge(validators, entry, self.env.now)
+        self.shared.ticket_deadlines.validate(validators, entry, self.env.now)
     }
 
-    /// When tickets with this verdict have to be looked at again: on expiry, but at least once a second,
-    /// because wall clocks jump and tickets are revoked (STR-11).
+    /// Returns when to re-validate tickets: at expiry, but at least once a second, because wall
+    /// clocks jump and tickets can be revoked (STR-11).
     pub(super) fn ticket_check(&self, verdict: Verdict) -> Option<Instant> {
-        Leases::next_look(verdict, self.env.now)
+        TicketDeadlines::next_check(verdict, self.env.now)
     }
 }

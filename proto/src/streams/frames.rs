@@ -6,16 +6,18 @@
 //! | 2 `CREDIT` | consumer | items and payload bytes that may be sent on this channel, in all |
 //! | 3 `ACCEPT` | producer | incarnation, sequence number of the first item to come, kind |
 //! | 4 `ITEMS` | producer | first sequence number (u64), count (u32), then the batch |
-//! | 5 `ASK` | producer | nothing: "say what you have" |
-//! | 6 `HAVE` | consumer | nothing: "all that you sent before you asked" |
+//! | 5 `ASK` | producer | nothing: requests an acknowledgement |
+//! | 6 `HAVE` | consumer | nothing: acknowledges all items before the `ASK` |
 //! | 7 `UNDECODABLE` | consumer | how many items its application could not decode, and the last of them |
-//! | 8 `SHARE` | consumer, in place of `SUBSCRIBE` | stream, window, incarnation that it knows, name of its crew |
+//! | 8 `SHARE` | consumer, in place of `SUBSCRIBE` | stream, window, incarnation that it knows, name of its consumer group |
 //! | 9 `JOBS` | producer | first sequence number (u64), count (u32), deliveries (u32), then the batch |
 //! | 10 `SETTLE` | consumer | whether items were done, their deliveries, the first and the last of them |
 //! | 11 `SPANS` | producer | numbers of items that follow, each with its span (TRC-02) |
 //! | 12 `SHARE_TRACKED` | consumer, in place of `SHARE` | as `SHARE`; both ends may then send the next two |
 //! | 13 `NOTICE` | consumer | a [`Notice`] |
 //! | 14 `ORDER` | producer | an [`Order`] |
+//! | 15 `RESIZE` | consumer | its new window, and a grant that may be lower than the last |
+//! | 16 `RESIZED` | producer | nothing: acknowledges a `RESIZE` that lowered the grant |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Criteria, StreamKind, item};
 use crate::{
+    channels::EVENTUAL_OPEN,
     discovery::{Abilities, PeerEntry},
     functions::frames::CALLS,
     ids::StreamId,
@@ -47,42 +50,79 @@ pub(super) const SPANS: u8 = 11;
 pub(super) const SHARE_TRACKED: u8 = 12;
 pub(super) const NOTICE: u8 = 13;
 pub(super) const ORDER: u8 = 14;
+pub(super) const RESIZE: u8 = 15;
+pub(super) const RESIZED: u8 = 16;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
 /// Bytes in front of the batch in a `JOBS` frame.
 const JOBS_PREFIX: usize = PREFIX + 4;
 
-/// The longest payload of each frame that a producer may receive (WIRE-03).
+/// Returns the maximum payload size for a frame kind that a producer receives (WIRE-03).
 pub(super) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | SHARE | SHARE_TRACKED => Some(128),
         NOTICE => Some(11),
         SETTLE => Some(26),
+        RESIZE => Some(40),
         CREDIT | UNDECODABLE => Some(20),
         HAVE | CALLS => Some(0),
+        EVENTUAL_OPEN => Some(64),
         _ => None,
     }
 }
 
-/// The longest payload of each frame that a consumer may receive (WIRE-03).
+/// Returns the maximum payload size for a frame kind that a consumer receives (WIRE-03).
 pub(super) const fn to_consumer(kind: u8) -> Option<u32> {
     match kind {
         ACCEPT => Some(21),
         ITEMS => Some((PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         JOBS => Some((JOBS_PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
-        ASK => Some(0),
+        ASK | RESIZED => Some(0),
         ORDER => Some(11),
         SPANS => Some(trace::LIST_BYTES as u32),
         _ => None,
     }
 }
 
-/// Items and payload bytes; on the wire always totals of one channel.
+/// A count of items and payload bytes. On the wire it is cumulative per channel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Credit {
     pub(super) items: u64,
     pub(super) bytes: u64,
+}
+
+impl Credit {
+    /// Returns the larger of each count.
+    pub(super) fn max(self, other: Self) -> Self {
+        Self { items: self.items.max(other.items), bytes: self.bytes.max(other.bytes) }
+    }
+
+    /// Returns the smaller of each count.
+    pub(super) fn min(self, other: Self) -> Self {
+        Self { items: self.items.min(other.items), bytes: self.bytes.min(other.bytes) }
+    }
+
+    /// Subtracts each count, saturating at zero.
+    pub(super) const fn minus(self, other: Self) -> Self {
+        Self {
+            items: self.items.saturating_sub(other.items),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+
+    /// Returns whether either count is lower than in `other`.
+    pub(super) const fn is_below(self, other: Self) -> bool {
+        self.items < other.items || self.bytes < other.bytes
+    }
+}
+
+/// The payload of a `RESIZE` frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Resize {
+    pub(super) window: Credit,
+    /// The grant that replaces all earlier ones. Zero for a worker, which has no credit.
+    pub(super) grant: Credit,
 }
 
 /// A position in a producer's items.
@@ -98,46 +138,47 @@ pub(super) struct Position {
 pub(super) struct Subscribe {
     pub(super) stream: StreamId,
     pub(super) criteria: Criteria,
-    /// The whole window: an item above its bytes may be sent when all of it is free.
+    /// The consumer's full window size, which decides when an oversized item may be sent.
     pub(super) window: Credit,
-    /// The credit before the first `CREDIT`.
+    /// The initial credit, before the first `CREDIT` frame.
     pub(super) grant: Credit,
     /// The position at which an earlier subscription stopped.
     pub(super) resume: Option<Position>,
-    /// Items to go back from the next one, if there is no place to resume in this incarnation.
+    /// The number of past items to replay, if there is no resume position in this incarnation.
     pub(super) replay: u64,
 }
 
-/// What a worker opens its channel with.
+/// The subscription request of a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Share {
     pub(super) stream: StreamId,
-    /// Items and payload bytes that the worker takes ahead of its confirmations.
+    /// The worker's limit on unconfirmed items and payload bytes.
     pub(super) window: Credit,
-    /// The incarnation of the producer that the worker knows from before.
+    /// The producer incarnation from the worker's previous subscription, if it had one.
     pub(super) known: Option<u64>,
-    /// The name of the crew.
+    /// The name of the consumer group.
     pub(super) crew: String,
-    /// True if the frame is `SHARE_TRACKED`.
+    /// True if the worker asks for job tracking, which it does by sending the request as
+    /// `SHARE_TRACKED`.
     #[serde(skip)]
     pub(super) tracked: bool,
 }
 
-/// The first frame of a consumer: it wants all items, or its part of them.
+/// A subscription request, either for all items or as a worker of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum SubscribeRequest {
     All(Subscribe),
-    Part(Share),
+    Worker(Share),
 }
 
-impl Wish {
+impl SubscribeRequest {
     /// Reads the first frame of a channel.
     pub(super) fn read(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
         match kind {
             SUBSCRIBE => read(payload).map(Self::All),
-            SHARE => read(payload).map(Self::Part),
+            SHARE => read(payload).map(Self::Worker),
             SHARE_TRACKED => {
-                read(payload).map(|share| Self::Part(Share { tracked: true, ..share }))
+                read(payload).map(|share| Self::Worker(Share { tracked: true, ..share }))
             }
             _ => Err(DecodeError),
         }
@@ -146,24 +187,24 @@ impl Wish {
     pub(super) const fn stream(&self) -> StreamId {
         match self {
             Self::All(subscribe) => subscribe.stream,
-            Self::Part(share) => share.stream,
+            Self::Worker(share) => share.stream,
         }
     }
 }
 
-/// What a worker says of items that it was given.
+/// A worker's acknowledgement or rejection of a range of jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Settle {
-    /// True if the items are done; false if somebody else is to do them.
+    /// True if the jobs are confirmed, false if they must be redelivered.
     pub(super) done: bool,
-    /// The number of times that they had been handed out.
+    /// The delivery count that the jobs arrived with.
     pub(super) deliveries: u32,
     pub(super) first: u64,
     pub(super) last: u64,
 }
 
 impl Settle {
-    /// True if a word behind this one can be said with it.
+    /// Returns `true` if `next` can be merged into this acknowledgement.
     pub(super) const fn continues(&self, next: &Self) -> bool {
         self.done == next.done
             && self.deliveries == next.deliveries
@@ -171,7 +212,8 @@ impl Settle {
     }
 }
 
-/// A message of a tracked worker. Jobs are named by their sequence numbers.
+/// A message from a worker with job tracking to the producer. Jobs are identified by their sequence
+/// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Notice {
     /// The application is ready for this redelivered job, and waits for [`Order::Proceed`].
@@ -184,10 +226,10 @@ pub(super) enum Notice {
     LateAck(u64),
 }
 
-/// A message to a tracked worker.
+/// A message from the producer to a worker with job tracking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// The start of this job is recorded; the application may have it.
+    /// The producer has recorded the start of this job, so it may be passed to the application.
     Proceed(u64),
     /// Release all jobs that the application has not started.
     Recall,
@@ -195,27 +237,32 @@ pub(super) enum Order {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Accept {
-    /// The first item to come.
+    /// The position of the first item that the consumer will receive.
     pub(super) start: Position,
     pub(super) kind: StreamKind,
 }
 
-/// True if a peer reads the frames from `ASK` on.
-pub(super) fn reads_words(entry: &PeerEntry) -> bool {
+/// Returns `true` if the peer supports `ASK` and the other control frames.
+pub(super) fn supports_control_frames(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::STREAM_WORDS)
 }
 
-/// True if a peer hands items out to the workers of a crew.
-pub(super) fn shares(entry: &PeerEntry) -> bool {
+/// Returns `true` if the peer supports consumer groups.
+pub(super) fn supports_groups(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::SHARED_STREAMS)
 }
 
-/// True if a peer reads `SHARE_TRACKED`.
-pub(super) fn tracks(entry: &PeerEntry) -> bool {
+/// Returns `true` if the peer supports `RESIZE` frames.
+pub(super) fn supports_resize(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::WINDOWS)
+}
+
+/// Returns `true` if the peer supports job tracking (`SHARE_TRACKED`).
+pub(super) fn supports_tracking(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::JOB_TRACKING)
 }
 
-/// Items that an application could not decode since the last time.
+/// The items that a consumer could not decode since its last report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Undecodable {
     pub(super) items: u64,
@@ -223,13 +270,13 @@ pub(super) struct Undecodable {
     pub(super) last: u64,
 }
 
-/// A frame of a message with fixed meaning.
+/// Encodes a frame with a serialized payload.
 pub(super) fn message<T: Serialize>(kind: u8, message: &T) -> (Head, Bytes) {
     let body = wire::encode(message);
     (Head::new().with(&header(kind, body.len() as u32)), body)
 }
 
-/// A frame without payload.
+/// Encodes a frame that has no payload.
 pub(super) fn bare(kind: u8) -> (Head, Bytes) {
     (Head::new().with(&header(kind, 0)), Bytes::new())
 }
@@ -238,7 +285,7 @@ pub(super) fn read<T: DeserializeOwned>(payload: &[u8]) -> Result<T, DecodeError
     wire::decode(payload)
 }
 
-/// The head of an `ITEMS` frame whose batch has this many bytes.
+/// Returns the header of an `ITEMS` frame whose batch has this many bytes.
 pub(super) fn items_head(first: u64, items: u32, batch: usize) -> Head {
     Head::new()
         .with(&header(ITEMS, (PREFIX + batch) as u32))
@@ -254,7 +301,7 @@ pub(super) fn read_items(mut payload: Bytes) -> Result<(u64, u32, Bytes), Decode
     Ok((payload.get_u64(), payload.get_u32(), payload))
 }
 
-/// The head of a `JOBS` frame whose batch has this many bytes.
+/// Returns the header of a `JOBS` frame whose batch has this many bytes.
 pub(super) fn jobs_head(first: u64, items: u32, deliveries: u32, batch: usize) -> Head {
     Head::new()
         .with(&header(JOBS, (JOBS_PREFIX + batch) as u32))
@@ -272,6 +319,6 @@ pub(super) fn read_jobs(payload: Bytes) -> Result<(u64, u32, u32, Bytes), Decode
     Ok((first, items, rest.get_u32(), rest))
 }
 
-/// The producer broke the protocol.
+/// The error returned when the producer violates the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Violation;

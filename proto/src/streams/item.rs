@@ -10,26 +10,26 @@
 
 use bytes::{BufMut, Bytes};
 
-/// Bytes of the short form.
+/// The size in bytes of a short length prefix.
 pub const SHORT: usize = 2;
-/// Bytes of the long form.
+/// The size in bytes of a long length prefix.
 pub const LONG: usize = 4;
 /// The first length that needs the long form.
 pub const LONG_FROM: usize = 0x8000;
 
 /// The batch is not a sequence of items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the batch is not a sequence of whole items")]
+#[error("the batch is malformed: it is not a sequence of complete items")]
 pub struct MalformedBatch;
 
-/// The length in front of an item, in its short form.
+/// Encodes a short length prefix, if the length fits.
 #[must_use]
 #[inline]
 pub const fn short(length: usize) -> Option<[u8; SHORT]> {
     if length < LONG_FROM { Some((length as u16).to_be_bytes()) } else { None }
 }
 
-/// The length in front of an item, in its long form.
+/// Encodes a long length prefix.
 #[must_use]
 pub const fn long(length: usize) -> [u8; LONG] {
     (length as u32 | 0x8000_0000).to_be_bytes()
@@ -130,8 +130,8 @@ pub fn prefix(
     Ok(prefix)
 }
 
-/// The payload bytes of a batch that is exactly so many items. Whatever arrives is walked here, so this does nothing
-/// else.
+/// Validates that a batch has exactly `items` items, and returns their payload bytes. This is on
+/// the hot path of every received batch.
 pub(crate) fn payload(batch: &[u8], items: u32) -> Result<u64, MalformedBatch> {
     let (mut at, mut payload, mut left) = (0, 0, items as usize);
     while left > 0 {

@@ -1,4 +1,4 @@
-//! The vocabulary of tracked workers and dead letters.
+//! Types for tracking jobs and dead letters.
 
 use alloc::sync::Arc;
 use core::{fmt, time::Duration};
@@ -20,12 +20,13 @@ pub struct Claim {
     pub deliveries: u32,
 }
 
-/// What a host tells the core about a job that is not settled.
+/// An update from the host about an unacknowledged job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JobUpdate {
-    /// The application is ready for a [gated](super::Jobs::gated) job. Answered with [`JobStatus::Granted`] or
-    /// [`JobStatus::Revoked`], unless the subscription ends first (STR-36).
+    /// The application is ready for a redelivered job that needs [permission to
+    /// start](super::Jobs::gated). Answered with [`JobStatus::Granted`] or [`JobStatus::Revoked`],
+    /// unless the subscription ends first (STR-36).
     Start,
     /// The application has not seen the job and will not. The delivery does not count (STR-35).
     Release,
@@ -33,25 +34,25 @@ pub enum JobUpdate {
     Deadline(Duration),
 }
 
-/// What the core tells a host about a job that is not settled.
+/// A status change of an unacknowledged job, reported to the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JobStatus {
-    /// The application may have the job.
+    /// The job may be passed to the application.
     Granted,
-    /// The delivery is over; the host drops the job.
+    /// The delivery has ended, so the host must drop the job.
     Revoked,
     /// The acknowledgement deadline passed, and the job was returned to the producer.
     TimedOut,
 }
 
-/// A job that the producer gave up (STR-39).
+/// A job that the producer dead-lettered (STR-39).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadJob {
-    /// The producer.
+    /// The producer of the job.
     pub producer: ProducerId,
-    /// The name of the workers that failed at the job.
+    /// The name of the consumer group that failed to process the job.
     pub workers: Arc<str>,
     /// The sequence number of the job.
     pub number: u64,
@@ -78,9 +79,9 @@ pub enum DeadLetterReason {
 impl fmt::Display for DeadLetterReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotConfirmed => "the worker did not confirm it",
-            Self::WorkerLost => "the worker was lost while it had the job",
-            Self::Undecodable => "no connected worker can decode it",
+            Self::NotConfirmed => "the worker did not confirm the job",
+            Self::WorkerLost => "the worker disconnected while it held the job",
+            Self::Undecodable => "no connected worker can decode the job",
         })
     }
 }

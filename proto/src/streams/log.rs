@@ -1,4 +1,4 @@
-//! The log of a producer: items that a consumer still has to get, and the tail for resuming.
+//! A producer's log: the items that are not yet sent to every consumer, and the replay buffer.
 
 use alloc::collections::VecDeque;
 
@@ -18,13 +18,13 @@ struct Batch {
 }
 
 impl Batch {
-    /// The sequence number behind the last item of the batch.
+    /// Returns the sequence number after the last item of the batch.
     const fn end(&self) -> u64 {
         self.first + self.items as u64
     }
 }
 
-/// A place in the log: the next item to send.
+/// A position in the log, pointing at the next item to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     /// The item's sequence number.
@@ -64,17 +64,21 @@ impl Log {
         self.next
     }
 
-    /// The place behind the last item.
+    /// Returns the payload bytes of the items that are kept.
+    pub(super) fn bytes(&self) -> u64 {
+        self.batches.front().map_or(0, |batch| self.payload_next - batch.before)
+    }
+
+    /// Returns the position after the last item.
     pub(super) const fn end(&self) -> Cursor {
         Cursor { seq: self.next, payload: self.payload_next, offset: 0 }
     }
 
-    /// Appends a batch of whole items. The driver made it a moment ago and counted; to walk it here
-    /// would fetch into the cache what nobody else needs to look at.
+    /// Appends a batch. The driver's counts are trusted, because validating them would pull the
+    /// batch into the CPU cache.
     ///
     /// # Panics
-    /// In debug builds, if `data` is not exactly `items` whole items of `payload` bytes: that is a
-    /// bug of the driver.
+    /// In debug builds, if `data` is not exactly `items` complete items with `payload` bytes.
     pub(super) fn append(&mut self, items: u32, payload: u64, data: Bytes) {
         debug_assert_eq!(
             item::prefix(&data, 0, u64::from(items), u64::MAX, usize::MAX),
@@ -87,7 +91,7 @@ impl Log {
         self.payload_next += payload;
     }
 
-    /// The place of an item, or of the oldest one kept if it is gone, or of the end.
+    /// Returns the position of an item, clamped to the oldest retained item and the end of the log.
     pub(super) fn seek(&self, seq: u64) -> Cursor {
         if seq >= self.next || self.batches.is_empty() {
             return self.end();
@@ -104,7 +108,8 @@ impl Log {
         }
     }
 
-    /// The next items at `cursor` within a budget; at least one if `force`. Advances the cursor.
+    /// Returns the next items at `cursor` within the item and byte limits, and advances the cursor.
+    /// If `force` is set, it returns one item even if that exceeds the byte limit.
     pub(super) fn take(
         &self,
         cursor: &mut Cursor,
@@ -153,14 +158,14 @@ impl Log {
         dropped.map_or_else(|| self.first(), Batch::end)
     }
 
-    /// True if nobody waits for a batch, and those behind it are a whole tail.
+    /// Returns `true` if no consumer needs a batch, and the later batches fill the replay buffer.
     fn is_excess(&self, batch: &Batch, items: u64, bytes: u64, needed: u64) -> bool {
         let behind = self.payload_next - batch.before - batch.payload;
         batch.end() <= needed && (self.next - batch.end() >= items || behind >= bytes)
     }
 
-    /// Drops the oldest batches that nobody before `needed` waits for, as long as those behind them
-    /// reach one of the bounds: so many items or bytes are kept, and less than one batch more.
+    /// Drops the oldest batches before `needed`, while keeping at least `items` items or `bytes`
+    /// bytes.
     pub(super) fn trim(&mut self, items: u64, bytes: u64, needed: u64) {
         while self.batches.front().is_some_and(|batch| self.is_excess(batch, items, bytes, needed))
         {

@@ -1,26 +1,28 @@
-//! A local producer: whom it serves, which items it keeps, how many it may be offered.
+//! A local producer: its subscribers, its log and the window that it gives the host.
 
 mod closing;
-mod crews;
+mod consumer_groups;
 mod inspect;
-mod moves;
+mod migration;
+mod window;
 
 use alloc::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 
+use self::window::ReplayBuffer;
 use super::{
     Action, Change, Counter, Owner, ProducerConfig, State, StreamKind,
-    absent::Absentees,
-    context::{Cx, Route, Timer, Way},
-    crew::Crew,
-    frames::{self, Accept, Credit, Position, Subscribe, Undecodable, Wish},
+    consumer_group::ConsumerGroup,
+    context::{Cx, Direction, Route, Timer},
+    disconnected_consumers::DisconnectedConsumers,
+    frames::{self, Accept, Credit, Position, Subscribe, SubscribeRequest, Undecodable},
     log::{Cursor, Log},
-    outgoing::Outgoing,
+    outgoing_subscription::Outgoing,
     reports::{Report, Work},
     spans,
     terms::{End, EndReason},
-    unsent::Unsent,
+    unsent_items::Unsent,
 };
 use crate::{
     discovery::PeerEntry,
@@ -37,31 +39,34 @@ pub(super) struct Producer {
     pub(super) config: ProducerConfig,
     incarnation: u64,
     log: Log,
+    replay_buffer: ReplayBuffer,
     /// The spans of the latest items that are traced.
     pub(super) spans: SpanTable,
     consumers: BTreeMap<SubscriptionId, Outgoing>,
-    absent: Absentees,
-    /// Consumers that share the items among them, by the name that they have in common (STR-29).
-    crews: BTreeMap<Arc<str>, Crew>,
-    /// What the host was told of them last.
+    disconnected: DisconnectedConsumers,
+    /// The consumer groups, by name (STR-29).
+    groups: BTreeMap<Arc<str>, ConsumerGroup>,
+    /// The job counts that were last reported to the host.
     work: Work,
-    /// How often an item was handed out again.
+    /// The total number of redeliveries.
     repeats: u64,
     /// The delivery limit of jobs (STR-39).
     pub(super) max_deliveries: Option<u32>,
-    /// The first item that a crew left undone. Neither it nor a later one is reported as arrived.
+    /// The first item that a consumer group left unconfirmed. Neither it nor a later one is
+    /// reported as arrived.
     undone_from: u64,
-    /// Items that went to nobody; kept only if the host wants to know (STR-20).
+    /// The items that no consumer was sent; tracked only if the host asks for them (STR-20).
     unsent: Option<Unsent>,
-    /// Items and bytes that the host may offer in all, as last told.
+    /// The total items and bytes that the host was last allowed to offer.
     window: Credit,
     offered: Credit,
     online: bool,
-    /// The number behind the last item whose arrival the host waits for (STR-24).
+    /// The sequence number up to which a pending flush waits for delivery (STR-24).
     awaited: Option<u64>,
-    /// True once the last handle is gone: send what there is, accept nobody, then end.
+    /// True once the last handle is dropped. The producer then sends its remaining items and
+    /// accepts no new consumers.
     closing: bool,
-    /// True once the node ends.
+    /// True once the node is shutting down.
     ending: bool,
 }
 
@@ -75,14 +80,15 @@ impl Producer {
         let unsent = config.undelivered.then(Unsent::default);
         let mut producer = Self {
             id,
+            replay_buffer: ReplayBuffer::new(&config, cx),
             config,
             unsent,
             incarnation,
             log: Log::default(),
             spans: SpanTable::default(),
             consumers: BTreeMap::new(),
-            absent: Absentees::default(),
-            crews: BTreeMap::new(),
+            disconnected: DisconnectedConsumers::default(),
+            groups: BTreeMap::new(),
             work: Work::default(),
             repeats: 0,
             max_deliveries: None,
@@ -103,23 +109,24 @@ impl Producer {
         Owner::Producer(self.id)
     }
 
-    /// True if the producer is closed and has nobody left to serve.
+    /// Returns `true` if the producer is closed and has no consumers left.
     pub(super) fn is_done(&self) -> bool {
         self.closing
             && self.consumers.is_empty()
-            && self.absent.have(self.log.next())
-            && self.crews.is_empty()
+            && self.disconnected.have(self.log.next())
+            && self.groups.is_empty()
     }
 
-    /// STR-03: checks whether a peer may consume. If not, it does not learn whether there is room.
+    /// STR-03: checks whether a peer may subscribe. An unauthorized peer does not learn whether the
+    /// consumer limit is reached.
     pub(super) fn admit(
         &self,
         entry: &PeerEntry,
-        wish: &Wish,
+        request: &SubscribeRequest,
         cx: &mut Cx<'_>,
     ) -> Result<(), CloseCode> {
-        let moves = matches!(wish, Wish::All(all) if self.moved(&entry.id(), all).is_some());
-        if self.closing && !moves && !self.expects(&entry.id(), wish) {
+        let migrates = matches!(request, SubscribeRequest::All(all) if self.find_migrating(&entry.id(), all).is_some());
+        if self.closing && !migrates && !self.expects(&entry.id(), request) {
             return Err(CloseCode::STREAM_NOT_FOUND);
         }
         if !self.config.require.accepts(&cx.info(entry)) {
@@ -128,13 +135,13 @@ impl Producer {
         if let Err(refusal) = cx.tickets(&self.config.validators, entry) {
             return Err(refusal.code_for(entry, CloseCode::STREAM_NOT_ALLOWED));
         }
-        if self.consumers.len() >= self.config.max_consumers && !moves {
+        if self.consumers.len() >= self.config.max_consumers && !migrates {
             return Err(CloseCode::STREAM_NO_CAPACITY);
         }
         Ok(())
     }
 
-    /// Accepts an admitted consumer. It is counted before it is told (STR-04).
+    /// Accepts an admitted consumer, which is listed locally before `ACCEPT` is sent (STR-04).
     pub(super) fn accept(
         &mut self,
         entry: PeerEntry,
@@ -143,12 +150,12 @@ impl Producer {
         subscribe: &Subscribe,
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
-        let resume = subscribe.resume.filter(|at| self.is_mine(*at));
+        let resume = subscribe.resume.filter(|at| self.is_current_incarnation(*at));
         if resume.is_some_and(|at| at.next > self.log.next()) {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
-        // STR-09, STR-19: begins where the consumer stopped; else as far back as it asks for and
-        // the tail goes.
+        // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
+        // and the buffer holds.
         let wanted = self.log.next().saturating_sub(subscribe.replay);
         let wanted = resume.map_or(wanted, |at| at.next);
         let cursor = self.log.seek(wanted.max(self.log.first()));
@@ -156,15 +163,15 @@ impl Producer {
         let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
             .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         consumer.replaying = resume.is_none() && cursor.seq < self.log.next();
-        let moved = self.moved(&peer, subscribe);
-        if let Some(moved) = moved {
-            self.take_over(moved, &mut consumer, cx);
-        } else if let Some(lost) = resume.and_then(|at| self.absent.take_back(&peer, at.next)) {
+        let migrated = self.find_migrating(&peer, subscribe);
+        if let Some(migrated) = migrated {
+            self.take_over(migrated, &mut consumer, cx);
+        } else if let Some(lost) = resume.and_then(|at| self.disconnected.resume(&peer, at.next)) {
             cx.shared.subscribers.remove(&peer, &(self.id, lost));
-            cx.set_timer(Timer::Absent(self.id, lost), None);
+            cx.set_timer(Timer::DisconnectedConsumer(self.id, lost), None);
         }
-        consumer.reads_asks = frames::reads_words(&consumer.entry);
-        let subscription = self.enlist(moved, consumer, cursor.seq, cx);
+        consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
+        let subscription = self.register(migrated, consumer, cursor.seq, cx);
         if let Some(at) = resume {
             self.missed(subscription, at.next, cursor.seq, cx);
         }
@@ -173,8 +180,8 @@ impl Producer {
         Ok(subscription)
     }
 
-    /// Counts a consumer, and then tells it where it begins.
-    fn enlist(
+    /// Registers a consumer, and then sends it `ACCEPT` with its starting position.
+    fn register(
         &mut self,
         known: Option<SubscriptionId>,
         mut consumer: Outgoing,
@@ -185,7 +192,7 @@ impl Producer {
         let start = Position { incarnation: self.incarnation, next };
         let accept = Accept { start, kind: self.config.kind };
         let (head, body) = frames::message(frames::ACCEPT, &accept);
-        consumer.owe(head.len() + body.len());
+        consumer.add_undrained(head.len() + body.len());
         let (owner, state, terms) = (self.owner(), State::Connected, Some(consumer.terms));
         let (channel, peer) = (consumer.channel, consumer.entry.clone());
         self.consumers.insert(subscription, consumer);
@@ -198,7 +205,7 @@ impl Producer {
         subscription
     }
 
-    /// Takes a batch from the host.
+    /// Appends a batch from the host to the log, and sends it to the consumers.
     pub(super) fn offer(&mut self, items: u32, payload: u64, data: Bytes, cx: &mut Cx<'_>) {
         assert!(
             self.offered.items < self.window.items && self.offered.bytes < self.window.bytes,
@@ -212,14 +219,14 @@ impl Producer {
             unsent.add(before, self.log.next());
         }
         self.pump_all(cx);
-        let nobody = self.consumers.is_empty() && self.crews.is_empty();
+        let nobody = self.consumers.is_empty() && self.groups.is_empty();
         if nobody && self.config.kind == StreamKind::Lossless {
             self.undelivered(before, self.log.next(), cx);
         }
         self.open_window(cx);
     }
 
-    /// Reads a frame of one of the consumers.
+    /// Handles a frame from one of the consumers.
     pub(super) fn on_frame(
         &mut self,
         subscription: SubscriptionId,
@@ -228,17 +235,22 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) {
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
-        if consumer.crew.is_some() {
+        if consumer.group.is_some() {
             return self.on_worker_frame(subscription, kind, payload, cx);
         }
         if kind == frames::HAVE || kind == frames::UNDECODABLE {
-            return self.on_word(subscription, kind, payload, cx);
+            return self.on_control_frame(subscription, kind, payload, cx);
         }
+        if kind == frames::RESIZE {
+            return self.on_resize(subscription, payload, cx);
+        }
+        let before = consumer.consumed_bytes();
         let granted = match kind {
             frames::CREDIT => frames::read::<Credit>(payload).ok(),
             _ => None,
         };
         if granted.is_some_and(|total| consumer.grant(total).is_ok()) {
+            consumer.note_progress(before, cx.now());
             self.pump(subscription, cx);
             self.open_window(cx);
         } else {
@@ -252,12 +264,18 @@ impl Producer {
         self.end(subscription, End::Close(CloseCode::PROTOCOL_VIOLATION), cx);
     }
 
-    /// STR-24, STR-25: reads that a consumer has all, or what its application could not decode.
-    fn on_word(&mut self, subscription: SubscriptionId, kind: u8, payload: &[u8], cx: &mut Cx<'_>) {
+    /// STR-24, STR-25: handles a consumer's `HAVE` or `UNDECODABLE` frame.
+    fn on_control_frame(
+        &mut self,
+        subscription: SubscriptionId,
+        kind: u8,
+        payload: &[u8],
+        cx: &mut Cx<'_>,
+    ) {
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
         let sent = consumer.cursor.seq;
         match frames::read::<Undecodable>(payload) {
-            _ if kind == frames::HAVE && payload.is_empty() && consumer.has() => {
+            _ if kind == frames::HAVE && payload.is_empty() && consumer.on_have() => {
                 if self.closing {
                     self.pump(subscription, cx);
                 }
@@ -274,24 +292,28 @@ impl Producer {
         }
     }
 
-    /// STR-24: notes that the host waits until every consumer has the items before `upto`.
+    /// STR-24: starts a flush, which completes when every consumer has received the items before
+    /// `upto`.
     pub(super) const fn wait_for(&mut self, upto: u64) {
         self.awaited = Some(upto);
     }
 
-    /// Asks consumers what they have while the host waits for that, and tells the host when all
-    /// have it.
+    /// Sends `ASK` frames for a pending flush, and reports to the host once every consumer has all
+    /// items.
     pub(super) fn ask(&mut self, cx: &mut Cx<'_>) {
         let Some(upto) = self.awaited.filter(|upto| *upto <= self.log.next()) else { return };
-        let mut arrived = self.absent.have(upto)
+        let mut arrived = self.disconnected.have(upto)
             && upto <= self.undone_from
-            && self.crews.values().all(|crew| !crew.holds || crew.has_done(upto));
-        let consumers = self.consumers.values_mut().filter(|consumer| consumer.crew.is_none());
+            && self
+                .groups
+                .values()
+                .all(|group| !group.applies_backpressure || group.has_done(upto));
+        let consumers = self.consumers.values_mut().filter(|consumer| consumer.group.is_none());
         for consumer in consumers.filter(|consumer| !consumer.has_all(upto)) {
             arrived = false;
             if consumer.may_ask(upto) {
                 let (head, body) = frames::bare(frames::ASK);
-                consumer.owe(head.len());
+                consumer.add_undrained(head.len());
                 cx.write(consumer.channel, head, body);
             }
         }
@@ -301,7 +323,7 @@ impl Producer {
         }
     }
 
-    /// The reader of one of the consumers.
+    /// Returns the frame reader of a consumer's channel.
     pub(super) fn reader(&mut self, subscription: SubscriptionId) -> Option<&mut FrameReader> {
         self.consumers.get_mut(&subscription).map(|consumer| &mut consumer.reader)
     }
@@ -309,10 +331,10 @@ impl Producer {
     pub(super) fn on_drained(&mut self, subscription: SubscriptionId, bytes: u32, cx: &mut Cx<'_>) {
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
         consumer.drained(bytes);
-        if consumer.crew.is_some() {
+        if consumer.group.is_some() {
             return self.unblock(subscription, cx);
         }
-        // A consumer that takes bytes slowly does not stand still: no timeout depends on size.
+        // A consumer that reads slowly is not stalled: no timeout depends on item size.
         if consumer.stalled_since.is_some() {
             consumer.stalled_since = Some(cx.env.now.mono);
         }
@@ -325,28 +347,29 @@ impl Producer {
         let Some(consumer) = self.consumers.remove(&subscription) else { return };
         cx.shared.subscribers.remove(&consumer.peer, &(self.id, subscription));
         cx.shared.timers.cancel(&Timer::Lag(self.id, subscription));
-        cx.shared.timers.cancel(&Timer::ConsumerMoved(self.id, subscription));
+        cx.shared.timers.cancel(&Timer::ConsumerMigration(self.id, subscription));
         cx.shared.timers.cancel(&Timer::ConsumerTickets(self.id, subscription));
+        self.keep_buffer_for(&consumer, cx);
         if let End::Close(code) = how {
-            cx.refused((Way::Out, self.config.stream, consumer.peer), By::Us, code);
+            cx.refused((Direction::Out, self.config.stream, consumer.peer), By::Us, code);
             cx.close(consumer.channel, code);
         }
         let (owner, mut reason) = (self.owner(), how.reason());
-        if consumer.crew.is_some() && matches!(how, End::Down(_)) && reason == EndReason::Closed {
-            // A worker ends in good order, so that its last words arrive.
+        if consumer.group.is_some() && matches!(how, End::Down(_)) && reason == EndReason::Closed {
+            // A worker closes gracefully, so that its last acknowledgements arrive.
             reason = EndReason::Cancelled;
         }
         cx.publish(Change::ChannelGone { owner, subscription, reason });
-        if let Some(crew) = &consumer.crew {
-            self.on_worker_gone(crew, subscription, cx);
+        if let Some(group) = &consumer.group {
+            self.on_worker_gone(group, subscription, cx);
         } else if reason == EndReason::LinkLost {
-            self.expect_back(subscription, &consumer, cx);
+            self.await_reconnect(subscription, &consumer, cx);
         }
         self.update_online(cx);
         self.open_window(cx);
     }
 
-    /// Looks again at the subscriptions that a peer has or lost here: its entry changed or went.
+    /// Re-evaluates a peer's subscriptions after its entry changed or was removed.
     pub(super) fn on_peer_changed(
         &mut self,
         subscriptions: impl Iterator<Item = SubscriptionId> + Clone,
@@ -354,8 +377,8 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) {
         for subscription in subscriptions.clone() {
-            if self.absent.is_lost(subscription, entry) {
-                self.give_up(subscription, cx);
+            if self.disconnected.is_lost(subscription, entry) {
+                self.stop_waiting(subscription, cx);
             }
         }
         for subscription in subscriptions {
@@ -380,7 +403,7 @@ impl Producer {
         self.update_online(cx);
     }
 
-    /// STR-11: closes a subscription whose tickets are over, or says when to look again.
+    /// STR-11: closes a subscription whose tickets have expired, or schedules the next check.
     pub(super) fn check_tickets(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
         let Some(consumer) = self.consumers.get(&subscription) else { return };
         if self.config.validators.is_empty() {
@@ -398,36 +421,40 @@ impl Producer {
         }
     }
 
-    /// STR-08: cuts off a consumer that could not be sent anything for the whole lag timeout.
+    /// STR-08: disconnects a consumer that could not be sent anything for the whole lag timeout.
     pub(super) fn check_lag(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
         let Some(consumer) = self.consumers.get(&subscription) else { return };
         let Some(since) = consumer.stalled_since else { return };
-        let at = since + self.config.lag_timeout;
+        let at = since + self.config.lag_timeout + self.closing_grace();
         if at > cx.now() {
             return cx.set_timer(Timer::Lag(self.id, subscription), Some(at));
         }
         let items = self.log.next() - consumer.cursor.seq;
         if items == 0 {
-            // The consumer was sent everything and does not say that it has it.
+            // The consumer was sent every item, but has not acknowledged them.
             return self.end(subscription, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
         }
         let stream = self.config.stream;
         cx.out.push(Action::Count(Counter::Dropped { stream, items }));
-        // STR-18: a lossy producer waits for nobody, so nobody is too slow; but it has to end.
+        // STR-18: no consumer is too slow for a lossy producer, but the producer must be able to
+        // close.
         let lossy = self.config.kind == StreamKind::Lossy;
         let code = if lossy { CloseCode::GRACEFUL_SHUTDOWN } else { CloseCode::STREAM_TOO_SLOW };
+        if !lossy && consumer.group.is_none() {
+            self.report_missed(consumer.peer, consumer.cursor.seq, cx);
+        }
         self.end(subscription, End::Close(code), cx);
     }
 
-    /// True if a consumer that stands still is cut off (STR-08, STR-18).
-    const fn is_impatient(&self) -> bool {
+    /// Returns `true` if stalled consumers are disconnected (STR-08, STR-18).
+    const fn disconnects_stalled(&self) -> bool {
         match self.config.kind {
             StreamKind::Lossless => self.config.disconnect_lagging,
             StreamKind::Lossy => self.closing,
         }
     }
 
-    /// STR-20: hands the host those of items `first..end` that went to nobody.
+    /// STR-20: returns to the host the items in `first..end` that no consumer was sent.
     fn undelivered(&mut self, first: u64, end: u64, cx: &mut Cx<'_>) {
         let Some(unsent) = &mut self.unsent else { return };
         for (first, end) in unsent.remove(first, end) {
@@ -441,7 +468,7 @@ impl Producer {
         }
     }
 
-    /// STR-09: reports a gap, if a consumer asked for `from` and continues behind it at `to`.
+    /// STR-09: reports a gap if a consumer asked for `from` but continues at the later `to`.
     fn missed(&self, subscription: SubscriptionId, from: u64, to: u64, cx: &mut Cx<'_>) {
         if from < to {
             let (owner, first, last) = (self.owner(), from, to - 1);
@@ -449,8 +476,8 @@ impl Producer {
         }
     }
 
-    /// True if a place to resume from is one in our numbering.
-    fn is_mine(&self, at: Position) -> bool {
+    /// Returns `true` if a resume position belongs to this incarnation of the producer.
+    fn is_current_incarnation(&self, at: Position) -> bool {
         at.incarnation == self.incarnation
     }
 
@@ -461,23 +488,26 @@ impl Producer {
             self.pump(subscription, cx);
             next = SubscriptionId(subscription.0 + 1);
         }
-        if !self.crews.is_empty() {
-            self.deal_all(cx);
+        if !self.groups.is_empty() {
+            self.assign_all(cx);
         }
     }
 
-    /// Sends a consumer what its credit and its channel's debt allow.
+    /// Sends a consumer as many items as its credit and channel capacity allow.
     fn pump(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
-        let impatient = self.is_impatient();
+        let (disconnects, usable) = (self.disconnects_stalled(), self.usable_window());
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
-        if consumer.crew.is_some() || consumer.moving {
+        if consumer.group.is_some() || consumer.migrating {
             return;
         }
         let (stream, channel) = (self.config.stream, consumer.channel);
         let mut progress = false;
         let owner = Owner::Producer(self.id);
-        while let Some(outgo) = consumer.next(&self.log) {
-            if let Some((first, last)) = outgo.gap {
+        while let Some((head, body)) = consumer.next_resized() {
+            cx.write(channel, head, body);
+        }
+        while let Some(frame) = consumer.next(&self.log, usable) {
+            if let Some((first, last)) = frame.gap {
                 cx.publish(Change::Gap { owner, subscription, first, last });
                 if self.config.kind == StreamKind::Lossy {
                     let items = last - first + 1;
@@ -485,11 +515,11 @@ impl Producer {
                 }
             }
             if let Some(unsent) = &mut self.unsent {
-                unsent.remove(outgo.first, outgo.first + u64::from(outgo.items));
+                unsent.remove(frame.first, frame.first + u64::from(frame.items));
             }
-            let (items, bytes) = (outgo.items, outgo.payload as u32);
-            spans::send(&self.spans, (outgo.first, items), consumer, cx);
-            cx.write(channel, outgo.head, outgo.body);
+            let (items, bytes) = (frame.items, frame.payload as u32);
+            spans::send(&self.spans, (frame.first, items), consumer, cx);
+            cx.write(channel, frame.head, frame.body);
             cx.out.push(Action::Count(Counter::Sent { stream, items, bytes }));
             progress = true;
         }
@@ -500,7 +530,7 @@ impl Producer {
             }
         } else if progress || consumer.stalled_since.is_none() {
             let fresh = consumer.stalled_since.replace(cx.env.now.mono).is_none();
-            if fresh && impatient {
+            if fresh && disconnects {
                 let at = cx.env.now.mono + self.config.lag_timeout;
                 cx.set_timer(Timer::Lag(self.id, subscription), Some(at));
             }
@@ -515,14 +545,14 @@ impl Producer {
             self.check_replay(subscription);
         }
         if self.closing && !behind {
-            self.conclude(subscription, cx);
+            self.finish_subscription(subscription, cx);
         }
     }
 
-    /// STR-19: a replay is over, and the consumer one like all others, when it is at most a quarter
-    /// of the log behind, or no further than one that is waited for already.
+    /// STR-19: ends a replay once the consumer is at most a quarter of the log behind, or no
+    /// further behind than one that applies backpressure.
     fn check_replay(&mut self, subscription: SubscriptionId) {
-        let held = self.consumers.values().filter(|consumer| consumer.holds());
+        let held = self.consumers.values().filter(|consumer| consumer.applies_backpressure());
         let held = held.map(|consumer| consumer.cursor.seq).min();
         let end = self.log.end();
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
@@ -530,53 +560,6 @@ impl Producer {
         let near = end.seq - seq <= self.config.tail_items / 4
             && end.payload - payload <= self.config.tail_bytes / 4;
         consumer.replaying = !near && held.is_none_or(|held| seq < held);
-    }
-
-    /// Tells the host how much more it may offer: what the log can keep besides the half that is
-    /// reserved for consumers that come back (STR-07).
-    fn open_window(&mut self, cx: &mut Cx<'_>) {
-        let end = self.log.end();
-        let slowest = self.slowest();
-        let (items, bytes) = (self.config.tail_items, self.config.tail_bytes);
-        if self.unsent.is_some() {
-            self.undelivered(0, self.log.kept_by_trim(items, bytes, slowest.seq), cx);
-        }
-        self.log.trim(items, bytes, slowest.seq);
-        let half = Credit {
-            items: (self.config.tail_items / 2).max(1),
-            bytes: (self.config.tail_bytes / 2).max(1),
-        };
-        let backlog = Credit { items: end.seq - slowest.seq, bytes: end.payload - slowest.payload };
-        let window = Credit {
-            items: self.offered.items + half.items.saturating_sub(backlog.items),
-            bytes: self.offered.bytes + half.bytes.saturating_sub(backlog.bytes),
-        };
-        // A window that was opened is never taken back; a new consumer starts at the end anyway.
-        let window = Credit {
-            items: window.items.max(self.window.items),
-            bytes: window.bytes.max(self.window.bytes),
-        };
-        let grown = window.items - self.window.items >= half.items / 4
-            || window.bytes - self.window.bytes >= half.bytes / 4
-            || self.window.items <= self.offered.items
-            || self.window.bytes <= self.offered.bytes;
-        if grown && !self.closing && window != self.window {
-            self.window = window;
-            let Credit { items, bytes } = window;
-            cx.out.push(Action::Window { producer: self.id, items, bytes });
-        }
-    }
-
-    /// The place of the slowest consumer that the producer waits for.
-    fn slowest(&self) -> Cursor {
-        let end = self.log.end();
-        if self.config.kind == StreamKind::Lossy {
-            return end;
-        }
-        let holding = self.consumers.values().filter(|consumer| consumer.holds());
-        let slowest = holding.map(|consumer| consumer.cursor).min_by_key(|cursor| cursor.seq);
-        let slowest = slowest.unwrap_or(end);
-        if self.crews.is_empty() { slowest } else { self.slowest_crew(slowest) }
     }
 
     fn update_online(&mut self, cx: &mut Cx<'_>) {

@@ -1,4 +1,5 @@
-//! Reports of streams to their host, beside [`Action`](super::Action), which is closed.
+//! Reports from the streams core to its host. They supplement [`Action`](super::Action), which
+//! cannot gain variants.
 
 use alloc::collections::VecDeque;
 
@@ -11,79 +12,89 @@ use crate::{
     trace::Spans,
 };
 
-/// A report to the host.
+/// A report from this core to its host (the driver).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Report {
-    /// Items for a worker, to be [settled](super::Request::Settle).
+    /// A batch of jobs for a worker, which the host must [confirm or
+    /// reject](super::Request::Settle).
     Jobs(Jobs),
     /// The producer wants the jobs back that a tracked worker has not started. The host
     /// [releases](super::JobUpdate::Release) each of them (STR-35).
     Recall {
-        /// The consumer.
+        /// The worker whose jobs are recalled.
         consumer: ConsumerId,
         /// The subscription through which the jobs came.
         subscription: SubscriptionId,
     },
+    /// The smallest window of a consumer changed, because the memory budget is short or has room
+    /// again. The host reports [`Event::Consumed`](super::Event::Consumed) at least after each
+    /// quarter of it (WIN-05).
+    Window {
+        /// The consumer whose window changed.
+        consumer: ConsumerId,
+        /// The window in bytes, at most the configured one.
+        bytes: u64,
+    },
     /// The status of a worker's job changed.
     Job {
-        /// The consumer.
+        /// The worker that has the job.
         consumer: ConsumerId,
-        /// The delivery.
+        /// The delivery of the job that changed.
         claim: Claim,
         /// The new status.
         status: JobStatus,
     },
     /// A producer with a [delivery limit](super::Request::LimitDeliveries) gave up a job.
     DeadLetter(DeadJob),
-    /// Every consumer's node has all items before this number.
+    /// A flush has completed: every consumer's node has received all items before `upto`.
     Arrived {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
-        /// The number that the request named.
+        /// The sequence number from the `Await` request.
         upto: u64,
     },
-    /// The application at the other end could not decode items that it got.
+    /// A consumer's application could not decode items that it received.
     Undecodable {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
-        /// The subscription.
+        /// The subscription of the consumer that could not decode them.
         subscription: SubscriptionId,
         /// The number of such items since the last report.
         items: u64,
         /// The number of the last such item.
         last: u64,
     },
-    /// How a producer stands to its workers, whenever that changes.
+    /// A producer's counts of unconfirmed and redelivered jobs changed.
     Work {
-        /// The producer.
+        /// The producer of the jobs.
         producer: ProducerId,
-        /// The numbers.
+        /// The new counts.
         work: Work,
     },
-    /// The producer has closed, and the workers of a name went before they had confirmed all items. Told before the
-    /// producer is finished (STR-33).
+    /// The producer has closed, and a consumer group left before confirming all items. Reported
+    /// before the producer finishes (STR-33).
     Undone {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
-        /// The number of items that nobody confirmed.
+        /// The number of unconfirmed items.
         items: u64,
     },
-    /// The producer has closed, and a consumer whose link was lost did not come back for the rest
-    /// (STR-28). Told before the producer is finished.
+    /// The producer has closed, and a disconnected consumer did not return for its remaining items
+    /// (STR-28). Reported before the producer finishes.
     Missed {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
         /// The consumer's peer.
         peer: PeerId,
         /// The first item that the consumer is not known to have.
         first: u64,
-        /// The last item.
+        /// The sequence number of the last missed item.
         last: u64,
     },
-    /// Spans of traces for items that are about to be delivered (TRC-02).
+    /// The tracing spans of items that are about to be delivered (TRC-02).
     Spans {
-        /// The consumer.
+        /// The consumer that receives the items.
         consumer: ConsumerId,
         /// The subscription through which the items come.
         subscription: SubscriptionId,
@@ -92,23 +103,23 @@ pub enum Report {
     },
 }
 
-/// Items of a producer that workers have or had.
+/// A producer's counts of unconfirmed and redelivered jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Work {
-    /// Items that were handed out and not confirmed.
+    /// The number of items that are assigned to workers and not yet confirmed.
     pub unconfirmed: u64,
-    /// How often an item was handed out again, in all.
+    /// The total number of redeliveries.
     pub repeated: u64,
-    /// True if the producer may be offered nothing more until workers confirm something.
+    /// True if the producer accepts no more items until workers confirm some jobs.
     pub waits: bool,
 }
 
-/// Items that one worker of several has to do.
+/// A batch of jobs assigned to one worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Jobs {
-    /// The consumer.
+    /// The worker that receives the jobs.
     pub consumer: ConsumerId,
     /// The subscription through which the items came.
     pub subscription: SubscriptionId,
@@ -118,17 +129,17 @@ pub struct Jobs {
     pub first: u64,
     /// The number of items.
     pub items: u32,
-    /// The number of times that they were handed out, this time included. From the second on, others had them before.
+    /// The delivery count, including this delivery. More than one means a redelivery.
     pub deliveries: u32,
     /// True if the host must ask with [`JobUpdate::Start`](super::JobUpdate::Start) before it hands an item to the
     /// application. Only for [tracked](super::Request::Track) workers.
     pub gated: bool,
-    /// The items, each with its length in front.
+    /// The length-prefixed items.
     pub data: Bytes,
 }
 
 impl Streams {
-    /// The next report to the host, beside actions; to be asked for after each step.
+    /// Returns the next report for the host. Call it after each step until it returns `None`.
     #[inline]
     pub fn report(&mut self) -> Option<Report> {
         let shared = &mut self.shared;
@@ -151,7 +162,7 @@ impl Reports {
         Self(VecDeque::new())
     }
 
-    /// Adds a report; the oldest goes if a host never takes any.
+    /// Queues a report, dropping the oldest if the host never drains the queue.
     pub(super) fn push(&mut self, mut report: Report) {
         // Spans that arrive together make one report, so that they displace no other.
         if let Report::Spans { subscription, spans, .. } = &mut report

@@ -1,6 +1,5 @@
-//! Requests of a host to streams, beside [`Event`](super::Event) and
-//! [`Action`](super::Action): those two are closed, so that a driver can match all of them. A host
-//! that never asks misses nothing that it was promised.
+//! Optional requests from a host to the streams core. They supplement [`Event`](super::Event) and
+//! [`Action`], which cannot gain variants.
 
 use alloc::string::String;
 
@@ -8,6 +7,7 @@ use super::{
     Action, Claim, Env, JobUpdate, StreamType, Streams,
     consumer::Consumer,
     frames::{Settle, Undecodable},
+    producer::Producer,
 };
 use crate::{
     core::Outbox,
@@ -15,22 +15,22 @@ use crate::{
     trace::Spans,
 };
 
-/// A request of the host.
+/// A request from the host (the driver) to this core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Request {
-    /// Tell when every consumer's node has all items before this number
-    /// ([`Report::Arrived`](super::Report::Arrived), STR-24). A later request of the same producer takes the place of this one.
+    /// Report when every consumer's node has received all items before this number
+    /// ([`Report::Arrived`](super::Report::Arrived), STR-24). A later request for the same producer
+    /// replaces this one.
     Await {
-        /// The producer.
+        /// The producer to flush.
         producer: ProducerId,
-        /// The number behind the last item that matters, in order of the offers; it may not have been
-        /// offered yet.
+        /// The sequence number after the last awaited item, which may not have been offered yet.
         upto: u64,
     },
     /// The application could not decode items that were delivered to it (STR-25).
     Undecodable {
-        /// The consumer.
+        /// The consumer that received the items.
         consumer: ConsumerId,
         /// The subscription through which they came.
         subscription: SubscriptionId,
@@ -39,78 +39,86 @@ pub enum Request {
         /// The number of the last such item.
         last: u64,
     },
-    /// Follow the node's own producer as well, with this consumer (STR-26).
+    /// Subscribe this consumer to the node's own producer too (STR-26).
     FollowOwn(ConsumerId),
-    /// Share the items with all consumers of this name, each item with one of them (STR-29). Comes before the consumer is
-    /// opened; its window then counts items that it has not confirmed.
+    /// Make a consumer a worker of the named consumer group (STR-29). Send this before the consumer
+    /// is opened. Its window then limits unconfirmed items.
     Share {
-        /// The consumer.
+        /// The consumer that becomes a worker.
         consumer: ConsumerId,
         /// The name, of at most [`CREW_NAME`](crate::limits::CREW_NAME) bytes.
         crew: String,
     },
-    /// The application has done items of [`Report::Jobs`](super::Report::Jobs), or will not (STR-31).
+    /// Confirm or reject a range of jobs from [`Report::Jobs`](super::Report::Jobs) (STR-31).
     Settle {
-        /// The consumer.
+        /// The worker that has the jobs.
         consumer: ConsumerId,
         /// The subscription through which the items came.
         subscription: SubscriptionId,
         /// The producer's incarnation.
         incarnation: u64,
-        /// The number of times that the items had been handed out.
+        /// The delivery count that the jobs arrived with.
         deliveries: u32,
-        /// The first item.
+        /// The sequence number of the first job.
         first: u64,
-        /// The last item.
+        /// The sequence number of the last job.
         last: u64,
-        /// True if they are done; false if somebody else is to do them.
+        /// True if the jobs are confirmed, false if they must be redelivered.
         done: bool,
     },
-    /// Track the jobs of a worker (STR-34). Comes before the consumer is opened. The host then has to handle
-    /// [`Report::Recall`](super::Report::Recall) and [`Jobs::gated`](super::Jobs::gated).
+    /// Enable job tracking for a worker (STR-34). Send this before the consumer is opened. The host
+    /// must then handle [`Report::Recall`](super::Report::Recall) and
+    /// [`Jobs::gated`](super::Jobs::gated).
     Track(ConsumerId),
     /// Start or release a job, or set its acknowledgement deadline.
     Job {
-        /// The consumer.
+        /// The worker that has the job.
         consumer: ConsumerId,
-        /// The delivery.
+        /// The delivery of the job to update.
         claim: Claim,
-        /// The change.
+        /// The update to apply.
         update: JobUpdate,
     },
     /// The application of a worker that released jobs asks for jobs again (STR-35).
     Resume {
-        /// The consumer.
+        /// The worker that wants jobs again.
         consumer: ConsumerId,
         /// The subscription whose jobs were released.
         subscription: SubscriptionId,
     },
-    /// Give up jobs after this many failed deliveries (STR-39). Comes after the producer is opened.
+    /// Dead-letter jobs after this many failed deliveries (STR-39). Send this after the producer is
+    /// opened.
     LimitDeliveries {
-        /// The producer.
+        /// The producer that the limit applies to.
         producer: ProducerId,
         /// The limit; 0 counts as 1.
         deliveries: u32,
     },
-    /// Know a stream that is about to be consumed by its datum type, which others may have under another
-    /// path (STR-22). Comes before the consumer is opened, if at all; forgotten with the last consumer.
+    /// Register a stream's item type, so that peers' types with a different path can match it
+    /// (STR-22). Send this before the consumer is opened. It is removed with the last consumer.
     NameType {
-        /// The stream.
+        /// The stream to be consumed.
         stream: StreamId,
-        /// The type.
+        /// The stream's item type.
         of: StreamType,
     },
-    /// Send spans of traces with items (TRC-02). Comes before these items are offered.
+    /// Attach tracing spans to items (TRC-02). Send this before the items are offered.
     Spans {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
-        /// The spans, by the numbers of their items in order of the offers.
+        /// The spans, keyed by the position of their items among all offered items.
         spans: Spans,
     },
+    /// Disable automatic resizing of a consumer's window, which otherwise applies to the default
+    /// size (WIN-03). Send this before the consumer is opened.
+    FixWindow(ConsumerId),
+    /// Disable automatic resizing of a producer's replay buffer, which otherwise applies to the
+    /// default size (WIN-06). Send this after the producer is opened.
+    FixTail(ProducerId),
 }
 
 impl Streams {
-    /// Does what a host asks for beside its events; a step like [`handle`](crate::Core::handle).
+    /// Handles a request from the host, as one step like [`handle`](crate::Core::handle).
     pub fn request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
         match request {
             Request::Await { producer, upto } => {
@@ -125,7 +133,7 @@ impl Streams {
                 self.follows_own = true;
                 self.with_consumer(env, consumer, out, Consumer::follow_own);
             }
-            Request::Share { consumer, crew } => drop(self.shared.crews.insert(consumer, crew)),
+            Request::Share { consumer, crew } => drop(self.shared.groups.insert(consumer, crew)),
             Request::Settle {
                 consumer,
                 subscription,
@@ -135,9 +143,9 @@ impl Streams {
                 last,
                 done,
             } => {
-                let word = Settle { done, deliveries, first, last };
+                let ack = Settle { done, deliveries, first, last };
                 self.with_consumer(env, consumer, out, |consumer, cx| {
-                    consumer.on_settled(subscription, incarnation, word, cx);
+                    consumer.on_settled(subscription, incarnation, ack, cx);
                 });
             }
             Request::Track(consumer) => drop(self.shared.tracked.insert(consumer)),
@@ -153,8 +161,12 @@ impl Streams {
             Request::Spans { producer, spans } => {
                 self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));
             }
+            Request::FixWindow(consumer) => drop(self.shared.fixed_windows.insert(consumer)),
+            Request::FixTail(producer) => {
+                self.with_producer(env, producer, out, Producer::fix_buffer_size)
+            }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }
-        self.work_off_own(env, out);
+        self.deliver_loopback(env, out);
     }
 }

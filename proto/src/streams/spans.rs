@@ -1,6 +1,6 @@
 //! The spans of traced items on their way to a consumer.
 
-use super::{context::Cx, frames, outgoing::Outgoing};
+use super::{context::Cx, frames, outgoing_subscription::Outgoing};
 use crate::{
     limits,
     trace::{SpanTable, wants_spans},
@@ -19,7 +19,7 @@ pub(super) fn send(
     }
     for spans in spans.range((0, first), count, first).chunks(limits::SPANS_PER_FRAME) {
         let (head, body) = frames::message(frames::SPANS, &spans);
-        to.owe(head.len() + body.len());
+        to.add_undrained(head.len() + body.len());
         cx.write(to.channel, head, body);
     }
 }

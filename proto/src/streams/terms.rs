@@ -14,25 +14,25 @@ pub enum StreamKind {
     /// The producer waits for the consumer, up to its lag timeout.
     #[default]
     Lossless,
-    /// The producer waits for nobody: a consumer that falls out of the tail goes on at the oldest
-    /// item kept, and both ends are told exactly what was skipped (STR-18).
+    /// The producer never waits. A consumer that falls behind the replay buffer skips to the oldest
+    /// item, and both ends learn the exact gap (STR-18).
     Lossy,
 }
 
-/// Where a consumer begins with a producer from which it has nothing yet.
+/// Where a consumer starts reading from a new producer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Replay {
-    /// At the next item.
+    /// Start with the next item that is produced.
     #[default]
     Live,
-    /// The given number of items earlier, or at the oldest one kept.
+    /// Start this many items in the past, or at the oldest buffered item.
     Last(u64),
-    /// At the oldest item kept.
+    /// Start at the oldest item in the replay buffer.
     Tail,
 }
 
 impl Replay {
-    /// The number of items to go back from the next one, as it stands on the wire.
+    /// Returns the number of past items to replay, as it is sent on the wire.
     #[must_use]
     pub const fn items(self) -> u64 {
         match self {
@@ -43,14 +43,15 @@ impl Replay {
     }
 }
 
-/// The terms of an accepted subscription.
+/// The parameters of an accepted subscription: the stream's kind and the starting position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
     /// The kind of the stream.
     pub kind: StreamKind,
     /// The number of the first item to come, within the producer's incarnation.
     pub first: u64,
-    /// Payload bytes of all items before it. Zero at the consumer, which is not told.
+    /// The payload bytes of all earlier items. Only the producer knows this; it is zero at the
+    /// consumer.
     pub before: u64,
 }
 
@@ -59,34 +60,36 @@ pub struct Terms {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EndReason {
-    /// The consumer stood still for the producer's lag timeout.
+    /// The consumer accepted no items for the producer's lag timeout.
     TooSlow,
-    /// The predicate or the tickets of one end do not accept the other, or not any more.
+    /// The producer or the consumer fails the other's predicate or ticket checks.
     NotAllowed,
-    /// One end does not find the other in its catalog (any more).
+    /// The producer or the consumer has not discovered the other, or has removed it from its
+    /// catalog.
     UnknownPeer,
     /// The producer's node does not produce the stream.
     NotProduced,
-    /// The producer's version does not know shared streams (STR-30).
+    /// The producer's version does not support consumer groups (STR-30).
     NotShared,
-    /// The producer has as many consumers as it takes, or its node as many channels.
+    /// The producer's consumer limit or its node's channel limit is reached.
     NoCapacity,
-    /// One end broke the protocol.
+    /// The producer or the consumer violated the protocol.
     Violation,
-    /// The producer closed in good order, behind its last item.
+    /// The producer closed gracefully after its last item.
     Closed,
-    /// The consumer, or the node of either end, ended.
+    /// The consumer was dropped, or one of the two nodes shut down.
     Cancelled,
     /// The producer did not answer in time.
     TimedOut,
-    /// The link was lost, or another took its place.
+    /// The connection was lost or replaced.
     LinkLost,
-    /// For a reason that this version has no name for.
+    /// The subscription was closed with a code that this version does not know.
     Other(CloseCode),
 }
 
 impl EndReason {
-    /// The code for this reason on the wire; the link's own for [`LinkLost`](Self::LinkLost).
+    /// Returns the close code that is sent for this reason. [`LinkLost`](Self::LinkLost) maps to
+    /// `UNEXPECTED`.
     #[must_use]
     pub const fn code(self) -> CloseCode {
         match self {
@@ -143,17 +146,17 @@ impl From<DownReason> for EndReason {
 impl fmt::Display for EndReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::TooSlow => "the consumer stood still for too long",
-            Self::NotAllowed => "one end does not accept the other",
-            Self::UnknownPeer => "one end does not know the other",
-            Self::NotProduced => "the stream is not produced there",
-            Self::NotShared => "the producer's version does not know shared streams",
-            Self::NoCapacity => "the producer has no room for another consumer",
-            Self::Violation => "one end broke the protocol",
+            Self::TooSlow => "the consumer was too slow: it took no items within the lag timeout",
+            Self::NotAllowed => "the producer or the consumer does not allow the other",
+            Self::UnknownPeer => "the producer or the consumer has not discovered the other yet",
+            Self::NotProduced => "the peer does not produce this stream",
+            Self::NotShared => "the producer's version does not support shared streams",
+            Self::NoCapacity => "the producer has reached its consumer limit",
+            Self::Violation => "the producer or the consumer violated the protocol",
             Self::Closed => "the producer has closed",
-            Self::Cancelled => "the consumer, or the node of one end, has ended",
-            Self::TimedOut => "the producer did not answer in time",
-            Self::LinkLost => "the link was lost",
+            Self::Cancelled => "the consumer was dropped, or one of the two nodes shut down",
+            Self::TimedOut => "the producer did not respond in time",
+            Self::LinkLost => "the connection was lost",
             Self::Other(code) => return write!(f, "closed with {code}"),
         })
     }
@@ -182,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_survives_the_wire() {
+    fn end_reasons_round_trip_through_close_codes() {
         for reason in [
             EndReason::TooSlow,
             EndReason::NotAllowed,

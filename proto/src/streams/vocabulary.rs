@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Condition, EndReason, Replay, StreamKind, Terms};
 use crate::{
-    channels::News,
+    channels::ChannelEvent,
     discovery::{Catalog, PeerEntry, PeerInfo},
     ids::{ChannelId, ConsumerId, LinkId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
@@ -18,7 +18,7 @@ use crate::{
     wire::{CloseCode, Head},
 };
 
-/// Facts that a step of streams may look at.
+/// The read-only environment of a step of the streams core.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     /// The monotonic and the wall clock.
@@ -29,29 +29,30 @@ pub struct Env<'a> {
     pub paths: &'a Paths,
 }
 
-/// A test that decides about peers. Called inside a step; must be quick and must not block.
+/// A predicate that selects peers. It runs in the event loop, so it must be fast and must not
+/// block.
 #[derive(Clone)]
 pub struct Predicate(Arc<dyn Fn(&PeerInfo) -> bool + Send + Sync>);
 
 impl Predicate {
-    /// A predicate from a function.
+    /// Creates a predicate from a function.
     pub fn new(accepts: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(accepts))
     }
 
-    /// Accepts everybody.
+    /// Returns a predicate that accepts every peer.
     #[must_use]
     pub fn everybody() -> Self {
         Self::new(|_| true)
     }
 
-    /// Accepts peers that both accept; `other` is asked second.
+    /// Returns a predicate that requires both `self` and `other`, evaluated in that order.
     #[must_use]
     pub fn and(self, other: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         Self::new(move |peer| self.accepts(peer) && other(peer))
     }
 
-    /// The verdict about one peer.
+    /// Returns `true` if the predicate accepts this peer.
     #[must_use]
     pub fn accepts(&self, peer: &PeerInfo) -> bool {
         (self.0)(peer)
@@ -69,7 +70,7 @@ impl fmt::Debug for Predicate {
 pub struct Criteria {}
 
 impl Criteria {
-    /// True if the consumer wants this datum. Always true.
+    /// Returns `true` if the consumer wants this item, which is currently always the case.
     #[must_use]
     pub const fn matches<D>(&self, _datum: &D) -> bool {
         true
@@ -79,33 +80,34 @@ impl Criteria {
 /// Settings of one local producer.
 #[derive(Clone)]
 pub struct ProducerConfig {
-    /// The stream.
+    /// The id of the stream to produce.
     pub stream: StreamId,
     /// Whether the producer waits for consumers that cannot keep up.
     pub kind: StreamKind,
-    /// Active subscriptions at once.
+    /// The maximum number of active subscriptions.
     pub max_consumers: usize,
-    /// Cut off a consumer that keeps its window full for `lag_timeout`. If false it may hold the
-    /// producer, and with it all others, for ever.
+    /// Whether to disconnect a consumer whose window stays full for `lag_timeout`. If false, it can
+    /// block the producer and all other consumers indefinitely.
     pub disconnect_lagging: bool,
     /// The time for which a consumer may keep its window full; see `disconnect_lagging`.
     pub lag_timeout: Duration,
-    /// The test that consumers must pass.
+    /// The predicate that consumers must satisfy.
     pub require: Predicate,
     /// Validators of the tickets that a consumer needs.
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// When the producer counts as online.
     pub online_when: Condition,
-    /// Items kept at most; see [`limits::TAIL_ITEMS`].
+    /// The replay buffer size in items; see [`limits::TAIL_ITEMS`].
     pub tail_items: u64,
-    /// Bytes kept at most; see [`limits::TAIL_BYTES`].
+    /// The replay buffer size in bytes; see [`limits::TAIL_BYTES`].
     pub tail_bytes: u64,
-    /// Whether the host wants to see the items that went to nobody ([`Action::Undelivered`]).
+    /// Whether to return items that reached no consumer to the host ([`Action::Undelivered`]).
     pub undelivered: bool,
 }
 
 impl ProducerConfig {
-    /// The defaults for a stream: anybody may consume, online with one consumer.
+    /// Returns the default configuration: any peer may subscribe, and one consumer makes the
+    /// producer online.
     #[must_use]
     pub fn new(stream: StreamId) -> Self {
         Self {
@@ -135,13 +137,14 @@ impl fmt::Debug for ProducerConfig {
     }
 }
 
-/// How long a consumer waits before it tries a producer again that refused it or cut it off. The
-/// wait doubles from `min` to `max`, with jitter; a change of the producer's entry ends it at once.
+/// The backoff before a consumer resubscribes to a producer that refused or disconnected it. The
+/// delay doubles from `min` to `max`, with jitter. A change of the producer's peer record ends it
+/// at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// The first wait.
+    /// The delay before the first retry.
     pub min: Duration,
-    /// The longest wait.
+    /// The maximum delay between retries.
     pub max: Duration,
 }
 
@@ -154,28 +157,29 @@ impl Default for Backoff {
 /// Settings of one local consumer.
 #[derive(Clone)]
 pub struct ConsumerConfig {
-    /// The stream.
+    /// The id of the stream to consume.
     pub stream: StreamId,
     /// The items that the consumer wants.
     pub criteria: Criteria,
-    /// Where the consumer begins with a producer from which it has nothing yet.
+    /// Where the consumer starts reading from a new producer.
     pub replay: Replay,
-    /// The test that producers must pass.
+    /// The predicate that producers must satisfy.
     pub require: Predicate,
     /// Validators of the tickets that a producer needs.
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// When the consumer counts as online.
     pub online_when: Condition,
-    /// How soon a producer that refused is tried again.
+    /// The backoff before resubscribing to a producer that refused the consumer.
     pub backoff: Backoff,
-    /// Items that each producer may send ahead.
+    /// The flow-control window in items, per producer.
     pub window_items: u64,
-    /// Bytes that each producer may send ahead.
+    /// The flow-control window in bytes, per producer.
     pub window_bytes: u64,
 }
 
 impl ConsumerConfig {
-    /// The defaults for a stream: from everybody, always online.
+    /// Returns the default configuration: any producer is accepted, and the consumer is always
+    /// online.
     #[must_use]
     pub fn new(stream: StreamId) -> Self {
         Self {
@@ -201,76 +205,76 @@ impl fmt::Debug for ConsumerConfig {
     }
 }
 
-/// An event for streams.
+/// An input event for the streams core.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A deadline may have passed.
     Timeout,
-    /// A link was admitted.
+    /// A connection to a peer was established and admitted.
     Connected {
-        /// The peer.
+        /// The peer that connected.
         peer: PeerId,
-        /// The link.
+        /// The new connection.
         link: LinkId,
     },
-    /// An admitted link ended; its channels are down already.
+    /// A connection to a peer closed. Its channels have already been reported as closed.
     Disconnected {
-        /// The peer.
+        /// The peer that disconnected.
         peer: PeerId,
-        /// The link.
+        /// The connection that closed.
         link: LinkId,
     },
-    /// The visible entry of a peer changed, appeared or went.
+    /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
     /// A peer opened a stream channel.
     Accepted {
-        /// The peer.
+        /// The peer that opened the channel.
         peer: PeerId,
-        /// The channel.
+        /// The new channel.
         channel: ChannelId,
     },
-    /// Bytes arrived.
+    /// Bytes arrived on the channel.
     Data {
-        /// The channel.
+        /// The channel that received the bytes.
         channel: ChannelId,
-        /// The bytes.
+        /// The received bytes.
         chunk: Bytes,
     },
-    /// The transport took bytes of ours.
+    /// The transport accepted bytes that were written to a channel.
     Drained {
-        /// The channel.
+        /// The channel that was written to.
         channel: ChannelId,
         /// The number of bytes.
         bytes: u32,
     },
     /// A channel ended.
     ChannelDown {
-        /// The channel.
+        /// The channel that closed.
         channel: ChannelId,
-        /// The reason for the end.
+        /// Why the channel closed.
         reason: DownReason,
     },
     /// The application opened a producer.
     OpenProducer {
-        /// The producer.
+        /// The id of the new producer.
         producer: ProducerId,
         /// The producer's configuration.
         config: ProducerConfig,
     },
-    /// The last handle of a producer is gone. What it offered before is still sent.
+    /// The last handle of a producer was dropped. The items that it offered are still sent.
     CloseProducer(ProducerId),
     /// The application opened a consumer.
     OpenConsumer {
-        /// The consumer.
+        /// The id of the new consumer.
         consumer: ConsumerId,
         /// The consumer's configuration.
         config: ConsumerConfig,
     },
     /// The consumer's handle is gone.
     CloseConsumer(ConsumerId),
-    /// Items taken from a producer's lane, within the window that was opened.
+    /// A batch from a producer's send queue, within the window that the core opened.
     Offer {
-        /// The producer.
+        /// The producer that offers the items.
         producer: ProducerId,
         /// The number of items.
         items: u32,
@@ -281,32 +285,32 @@ pub enum Event {
     },
     /// The application took items from a consumer.
     Consumed {
-        /// The consumer.
+        /// The consumer that read the items.
         consumer: ConsumerId,
         /// The subscription through which the items came.
         subscription: SubscriptionId,
-        /// Items taken so far, in all.
+        /// The total items consumed from this subscription.
         items: u64,
-        /// Payload bytes taken so far, in all.
+        /// The total payload bytes consumed from this subscription.
         bytes: u64,
     },
-    /// The node ends: say goodbye on every channel.
+    /// The node is shutting down, so close every channel gracefully.
     Shutdown,
 }
 
 impl Event {
-    /// Turns news of a channel into an event.
-    pub(crate) fn of_channel(channel: ChannelId, news: News) -> Self {
-        match news {
-            News::Accepted(peer) => Self::Accepted { peer, channel },
-            News::Data(chunk) => Self::Data { channel, chunk },
-            News::Drained(bytes) => Self::Drained { channel, bytes },
-            News::Down(reason) => Self::ChannelDown { channel, reason },
+    /// Converts a channel event into an event of this core.
+    pub(crate) fn of_channel(channel: ChannelId, event: ChannelEvent) -> Self {
+        match event {
+            ChannelEvent::Accepted(peer) => Self::Accepted { peer, channel },
+            ChannelEvent::Data(chunk) => Self::Data { channel, chunk },
+            ChannelEvent::Drained(bytes) => Self::Drained { channel, bytes },
+            ChannelEvent::Down(reason) => Self::ChannelDown { channel, reason },
         }
     }
 }
 
-/// A request of streams to links or the host.
+/// An action that the streams core asks the links core or the host to perform.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// To links: a link to this peer is needed.
@@ -315,60 +319,60 @@ pub enum Action {
     Unwant(PeerId),
     /// To links: open a channel.
     Open {
-        /// The link.
+        /// The connection to open the channel on.
         link: LinkId,
-        /// The channel.
+        /// The id of the new channel.
         channel: ChannelId,
     },
     /// To links: write to a channel.
     Write {
-        /// The channel.
+        /// The channel to write to.
         channel: ChannelId,
         /// Header bytes.
         head: Head,
-        /// Shared body.
+        /// The payload after the header, which may be shared among subscribers.
         body: Bytes,
     },
     /// To links: end a channel.
     Close {
-        /// The channel.
+        /// The channel to close.
         channel: ChannelId,
         /// The code that the peer gets.
         code: CloseCode,
     },
     /// To the host: items for a consumer's application.
     Deliver(Delivery),
-    /// To the host: a producer may be offered this much, counted from its start.
+    /// To the host: raises the total items and bytes that may be offered to a producer.
     Window {
-        /// The producer.
+        /// The producer whose window grew.
         producer: ProducerId,
-        /// Items in all.
+        /// The total items allowed since the producer started.
         items: u64,
-        /// Payload bytes in all.
+        /// The total payload bytes allowed since the producer started.
         bytes: u64,
     },
-    /// To the host: items that were offered and went to nobody, and never will (STR-20). Only if
-    /// [`ProducerConfig::undelivered`] asks for them.
+    /// To the host: items that reached no consumer and never will (STR-20). Sent only if
+    /// [`ProducerConfig::undelivered`] is set.
     Undelivered {
-        /// The producer.
+        /// The producer of the items.
         producer: ProducerId,
         /// The number of items.
         items: u32,
-        /// The items, each with its length in front.
+        /// The length-prefixed items.
         data: Bytes,
     },
-    /// To the host: a closed producer has ended; nothing more is said about it.
+    /// To the host: a closed producer has finished, and no further actions refer to it.
     Finished(ProducerId),
-    /// To the host: the view that handles have of their channels changes.
+    /// To the host: update the subscription state that the application sees.
     Publish(Change),
-    /// To the host: a number to count.
+    /// To the host: increment a metric.
     Count(Counter),
 }
 
 /// Items for a consumer's application.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The consumer.
+    /// The consumer that receives the items.
     pub consumer: ConsumerId,
     /// The subscription through which the items came.
     pub subscription: SubscriptionId,
@@ -376,7 +380,7 @@ pub struct Delivery {
     pub first: u64,
     /// The number of items.
     pub items: u32,
-    /// The items, each with its length in front.
+    /// The length-prefixed items.
     pub data: Bytes,
 }
 
@@ -394,33 +398,34 @@ pub enum Owner {
 pub enum State {
     /// Waiting for the link or for the other end's answer.
     Connecting,
-    /// Items can flow.
+    /// The subscription is established.
     Connected,
     /// The subscription is over.
     Terminated,
 }
 
-/// A change of the view that handles have. All changes of one step become visible together.
+/// A change to the subscription state that the application sees. All changes of one step become
+/// visible together.
 #[derive(Clone, Debug)]
 pub enum Change {
     /// A subscription appeared, or its state or its peer's entry changed.
     Channel {
         /// The producer or consumer.
         owner: Owner,
-        /// The subscription.
+        /// The subscription that changed.
         subscription: SubscriptionId,
-        /// The other end, as known now.
+        /// The current record of the remote peer.
         peer: PeerEntry,
         /// The state of the subscription.
         state: State,
-        /// The terms that were agreed on; `None` until it is connected.
+        /// The negotiated settings; `None` until the subscription is connected.
         terms: Option<Terms>,
     },
-    /// A subscription is over, for now or for good.
+    /// A subscription ended, temporarily or permanently.
     ChannelGone {
         /// The producer or consumer.
         owner: Owner,
-        /// The subscription.
+        /// The subscription that ended.
         subscription: SubscriptionId,
         /// The reason for the end.
         reason: EndReason,
@@ -436,49 +441,51 @@ pub enum Change {
     Progress {
         /// The producer or consumer.
         owner: Owner,
-        /// The subscription.
+        /// The subscription that carried the items.
         subscription: SubscriptionId,
-        /// Items in all.
+        /// The total items transferred.
         items: u64,
-        /// Payload bytes in all.
+        /// The total payload bytes transferred.
         bytes: u64,
-        /// The number of the next item; at the producer `u64::MAX` for a worker, for whom none waits.
+        /// The sequence number of the next item; `u64::MAX` at the producer for a worker, which
+        /// never lags.
         next: u64,
-        /// Payload bytes of all items before it. Zero at the consumer, which does not know.
+        /// The payload bytes of all earlier items. Only the producer knows this; it is zero at the
+        /// consumer.
         before: u64,
     },
-    /// Items were missed: they are not in the producer's tail any more.
+    /// Items were missed, because they were evicted from the producer's replay buffer.
     Gap {
         /// The producer or consumer.
         owner: Owner,
-        /// The subscription.
+        /// The subscription that missed the items.
         subscription: SubscriptionId,
         /// The first missing sequence number.
         first: u64,
         /// The last missing sequence number.
         last: u64,
     },
-    /// The producer at the other end started anew; numbering begins again.
+    /// The remote producer restarted, and its sequence numbers start again.
     Restarted {
         /// The producer or consumer.
         owner: Owner,
-        /// The subscription.
+        /// The subscription to the restarted producer.
         subscription: SubscriptionId,
     },
 }
 
-/// A number that streams count.
+/// A metric of the streams core to increment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counter {
     /// A producer accepted a consumer.
     Accepted(StreamId),
-    /// A producer refused a consumer; `Refused` follows.
+    /// A producer refused a consumer. A `Refused` count follows for the same channel.
     Rejected(StreamId, CloseCode),
-    /// A channel was refused before it was anybody's subscription.
+    /// A channel was refused before it became a subscription.
     Refused(CloseCode),
     /// Items were written to one subscription of a producer.
     Sent {
-        /// The stream.
+        /// The stream that the items belong to.
         stream: StreamId,
         /// The number of items.
         items: u32,
@@ -487,7 +494,7 @@ pub enum Counter {
     },
     /// Items will never reach a subscriber that asked for them.
     Dropped {
-        /// The stream.
+        /// The stream that the items belong to.
         stream: StreamId,
         /// The number of items.
         items: u64,

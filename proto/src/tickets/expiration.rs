@@ -7,26 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::UnixMillis;
 
-/// The moment from which on a ticket is refused. Ordered by time; [`Never`](Self::Never) is last.
+/// The time at which a ticket expires. Values are ordered by time, with [`Never`](Self::Never)
+/// last.
 ///
-/// The constructors that count from now (`after`, `in_1h`, …) read this host's clock and exist
-/// with the feature `host` only, which every driver switches on.
+/// The constructors relative to now (`after`, `in_1h`, …) read the system clock and require the
+/// `host` feature, which every driver enables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Expiration {
     /// The ticket does not expire.
     Never,
-    /// The ticket expires at this moment.
+    /// The ticket expires at this time.
     At(DateTime<Utc>),
 }
 
 impl Expiration {
-    /// An expiration that never comes.
+    /// Returns the expiration of a ticket that never expires.
     #[must_use]
     pub const fn never() -> Self {
         Self::Never
     }
 
-    /// Expires at this wall time; [`Never`](Self::Never) if that is beyond the calendar.
+    /// Returns an expiration at the given Unix time, or [`Never`](Self::Never) if that is out of
+    /// range.
     #[must_use]
     pub fn at(moment: UnixMillis) -> Self {
         i64::try_from(moment.0)
@@ -35,8 +37,8 @@ impl Expiration {
             .map_or(Self::Never, Self::At)
     }
 
-    /// The moment of expiry in milliseconds; `None` for [`Never`](Self::Never), zero for a moment
-    /// before 1970.
+    /// Returns the expiration in Unix milliseconds, clamped to zero, or `None` for
+    /// [`Never`](Self::Never).
     #[must_use]
     pub fn unix_millis(&self) -> Option<UnixMillis> {
         match self {
@@ -45,7 +47,7 @@ impl Expiration {
         }
     }
 
-    /// True if the ticket is no longer good at wall time `now`.
+    /// Returns true if the ticket has expired at wall time `now`.
     #[must_use]
     pub fn is_expired_at(&self, now: UnixMillis) -> bool {
         self.unix_millis().is_some_and(|at| at <= now)

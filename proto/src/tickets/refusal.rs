@@ -10,8 +10,8 @@ use crate::{
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $label:literal, $text:literal;)*) => {
-        /// Why a peer's ticket was refused. In the order of how far such a ticket comes: of several
-        /// refused tickets the greatest reason is told.
+        /// The reason why a peer's ticket was rejected. Variants are ordered by how far validation
+        /// got. If several tickets are rejected, the greatest reason is reported.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Refusal {
@@ -22,7 +22,7 @@ macro_rules! refusals {
             /// Every reason that this version knows.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The reason as the label of a metric.
+            /// Returns the reason as a metric label.
             #[must_use]
             pub const fn label(self) -> &'static str {
                 match self {
@@ -30,7 +30,7 @@ macro_rules! refusals {
                 }
             }
 
-            /// The reason in words, about "the ticket" of the other.
+            /// Returns a human-readable description of the reason.
             #[must_use]
             pub const fn text(self) -> &'static str {
                 match self {
@@ -38,7 +38,7 @@ macro_rules! refusals {
                 }
             }
 
-            /// The code that a channel or a link is closed with for this reason.
+            /// Returns the code with which a channel or connection is closed for this reason.
             #[must_use]
             pub fn code(self) -> CloseCode {
                 CloseCode::from(FIRST_CODE + match self {
@@ -46,7 +46,7 @@ macro_rules! refusals {
                 })
             }
 
-            /// The reason behind a code, if it is about tickets.
+            /// Returns the reason for a close code, if the code is about tickets.
             #[must_use]
             pub const fn of(code: CloseCode) -> Option<Self> {
                 Some(match code.code().wrapping_sub(FIRST_CODE) {
@@ -58,64 +58,66 @@ macro_rules! refusals {
     };
 }
 
-/// Codes about tickets begin here. A number never changes its meaning.
+/// The first close code for rejected tickets. The meaning of a code never changes.
 const FIRST_CODE: u32 = 40_400;
 
 refusals! {
-    /// The peer has no ticket of the class that is asked for.
-    Missing = 0, "missing", "there is no ticket of the kind that is asked for";
-    /// The validator gives no reason.
+    /// The peer has no ticket of the required class.
+    Missing = 0, "missing", "no ticket of the required class was presented";
+    /// The validator rejected the ticket without giving a reason.
     Unnamed = 1, "unnamed", "the validator refused the ticket";
-    /// Too many tickets of this peer had to be checked lately.
-    TooMany = 2, "too_many", "too many tickets of this peer had to be checked; it is looked at again soon";
-    /// The ticket is longer than any good one.
+    /// The peer exceeded the rate limit for ticket checks.
+    TooMany = 2, "too_many", "the rate limit for ticket checks was exceeded; the check is retried soon";
+    /// The ticket exceeds the size limit.
     TooLarge = 3, "too_large", "the ticket is too large";
-    /// The bytes are no ticket of this class.
-    Malformed = 4, "malformed", "the ticket cannot be read";
-    /// The ticket is signed in a way, or by a key, that is not accepted.
-    Unsupported = 5, "unsupported", "the ticket is signed in a way that is not accepted";
-    /// The signature does not fit the ticket, or its chain does not end at a trusted root.
-    Forged = 6, "forged", "the signature of the ticket is wrong";
+    /// The bytes are not a well-formed ticket of this class.
+    Malformed = 4, "malformed", "the ticket is malformed";
+    /// The ticket's signature algorithm or signing key is not accepted.
+    Unsupported = 5, "unsupported", "the ticket's signature algorithm or signing key is not accepted";
+    /// The signature is invalid, or its certificate chain does not end at a trusted root.
+    Forged = 6, "forged", "the ticket's signature is invalid";
     /// The ticket belongs to another peer.
     OtherPeer = 7, "other_peer", "the ticket belongs to another peer";
     /// The ticket belongs to another network.
     OtherNetwork = 8, "other_network", "the ticket belongs to another network";
-    /// The issuer is not one of those that are accepted.
-    Issuer = 9, "issuer", "the ticket is of another issuer";
-    /// The ticket is meant for others.
+    /// The ticket's issuer is not accepted.
+    Issuer = 9, "issuer", "the ticket's issuer is not accepted";
+    /// The ticket is for a different audience.
     Audience = 10, "audience", "the ticket is meant for another audience";
-    /// A claim that is asked for is missing, or has another value.
-    Claim = 11, "claim", "a claim of the ticket is missing or has another value";
-    /// The platform runs in debug mode, or can be moved or changed by its host.
-    Exposed = 12, "exposed", "the platform can be read or changed by its host";
+    /// A required claim is missing or has the wrong value.
+    Claim = 11, "claim", "a required claim of the ticket is missing or has the wrong value";
+    /// The attested platform runs in debug mode, or its host can migrate or modify it.
+    Exposed = 12, "exposed", "the attested platform can be debugged, migrated or modified by its host";
     /// The platform's state does not satisfy the policy: it is outdated, or has known weaknesses.
-    Platform = 13, "platform", "the platform does not satisfy the policy";
-    /// There is no valid collateral to judge the platform with. The verifier's side has to get it.
+    Platform = 13, "platform", "the attested platform does not satisfy the policy";
+    /// The verifier has no valid attestation collateral for the platform, and has to fetch it.
     Collateral = 14, "collateral", "there is no valid collateral for the ticket's platform";
-    /// The measured program is not one of those that are accepted.
+    /// The attested measurements are not accepted.
     Measurement = 15, "measurement", "the measurements in the ticket are not accepted";
-    /// The ticket does not end, and only tickets that do are accepted.
-    Endless = 16, "endless", "the ticket does not say when it ends";
-    /// The ticket is good for longer than is accepted.
-    TooLong = 17, "too_long", "the ticket is good for too long";
+    /// The ticket has no expiration, and one is required.
+    Endless = 16, "endless", "the ticket has no expiration time";
+    /// The ticket's lifetime exceeds the allowed maximum.
+    TooLong = 17, "too_long", "the ticket's lifetime exceeds the allowed maximum";
     /// The ticket was issued too long ago.
     TooOld = 18, "too_old", "the ticket was issued too long ago";
-    /// The ticket is not good yet.
-    Early = 19, "early", "the ticket is not good yet";
+    /// The ticket is not valid yet.
+    Early = 19, "early", "the ticket is not valid yet";
     /// The ticket was revoked.
     Revoked = 20, "revoked", "the ticket was revoked";
-    /// The ticket is over.
+    /// The ticket has expired.
     Expired = 21, "expired", "the ticket has expired";
 }
 
 impl Refusal {
-    /// True if the ticket may be accepted a little later, though neither it nor the peer's entry changes.
+    /// Returns true if the rejection is temporary, so that the same ticket may be accepted later.
+    /// That includes an unknown signing key, which the validator may load during a key rotation.
     #[must_use]
     pub const fn may_pass(self) -> bool {
-        matches!(self, Self::TooMany | Self::Early | Self::Collateral)
+        matches!(self, Self::TooMany | Self::Unsupported | Self::Early | Self::Collateral)
     }
 
-    /// The code to tell a peer: this reason's own, or `general` for a program that does not know it.
+    /// Returns the close code to send to `peer`: this reason's code, or `general` if its version
+    /// does not know ticket codes.
     pub(crate) fn code_for(self, peer: &PeerEntry, general: CloseCode) -> CloseCode {
         if peer.abilities().has(Abilities::TICKETS) { self.code() } else { general }
     }
@@ -145,9 +147,9 @@ impl From<Refusal> for InvalidTicket {
 mod tests {
     use super::*;
 
-    /// TKT-04.
+    /// TKT-04: every reason round-trips through its close code.
     #[test]
-    fn a_reason_survives_its_code() {
+    fn refusals_round_trip_through_close_codes() {
         for reason in Refusal::ALL {
             assert_eq!(Refusal::of(reason.code()), Some(*reason));
         }

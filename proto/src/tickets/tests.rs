@@ -1,17 +1,17 @@
-//! Verdicts over several tickets and validators, and when they are looked at again.
+//! Tests of validating several tickets with several validators, and of when they are revalidated.
 
 use alloc::{format, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use super::*;
 use crate::{
-    crypto::SecretKey,
-    discovery::{LocalEntry, PeerEntry},
-    ids::NetworkId,
+    discovery::PeerEntry,
+    fixtures::local_entry,
     time::{Instant, Now, UnixMillis},
 };
 
-/// A ticket is the moment at which it ends.
+/// A test validator whose tickets are their expiry time as text. The fields are its class and
+/// whether it is revocable.
 struct Until(&'static str, bool);
 
 impl TicketValidator for Until {
@@ -34,7 +34,7 @@ impl TicketValidator for Until {
 }
 
 fn peer(tickets: &[(&str, u64)]) -> PeerEntry {
-    let mut entry = LocalEntry::new(NetworkId::zero(), SecretKey::from([1; 32]), UnixMillis(1));
+    let mut entry = local_entry(1);
     let edited = entry.edit(UnixMillis(1), |draft| {
         for (class, end) in tickets {
             draft.add_ticket(Ticket::new((*class).into(), format!("{end}").into()));
@@ -48,9 +48,9 @@ fn at(mono: u64, wall: u64) -> Now {
     Now { mono: Instant::from_millis(mono), wall: UnixMillis(wall) }
 }
 
-/// TKT-01.
+/// TKT-01: the latest expiry counts within a class, and the earliest across classes.
 #[test]
-fn the_latest_of_a_class_and_the_earliest_of_all() {
+fn expiry_is_the_latest_per_class_and_the_earliest_across_classes() {
     let all: Vec<Arc<dyn TicketValidator>> =
         [Until("a", false), Until("b", false)].map(|it| Arc::new(it) as _).into();
     let judge = |tickets, now| judge_all(&all, &peer(tickets), UnixMillis(now));
@@ -62,31 +62,34 @@ fn the_latest_of_a_class_and_the_earliest_of_all() {
     assert_eq!(judge(&[], 5), Err(Refusal::Missing));
 }
 
-/// TKT-02: a wall clock that jumps an hour either way gives nobody time.
+/// TKT-02: a wall clock jump of an hour in either direction does not extend a ticket.
 #[test]
 fn a_ticket_ends_by_both_clocks() {
     const HOUR: u64 = 3_600_000;
     let all: [Arc<dyn TicketValidator>; 1] = [Arc::new(Until("a", false))];
     let (start, life) = (10 * HOUR, 60_000);
     let peer = peer(&[("a", start + life)]);
-    let mut leases = Leases::new();
-    assert!(leases.judge(&all, &peer, at(0, start)).is_ok());
-    // The wall clock goes back: the end stays where it was by the other clock.
-    assert!(leases.judge(&all, &peer, at(life - 1, start - HOUR)).is_ok());
-    assert_eq!(leases.judge(&all, &peer, at(life, start - HOUR)), Err(Refusal::Expired));
-    // It goes ahead: the ticket ends by it at once.
-    let mut leases = Leases::new();
-    assert!(leases.judge(&all, &peer, at(0, start)).is_ok());
-    assert_eq!(leases.judge(&all, &peer, at(1, start + HOUR)), Err(Refusal::Expired));
+    let mut ticket_deadlines = TicketDeadlines::new();
+    assert!(ticket_deadlines.validate(&all, &peer, at(0, start)).is_ok());
+    // The wall clock goes back, and the ticket still expires by the monotonic clock.
+    assert!(ticket_deadlines.validate(&all, &peer, at(life - 1, start - HOUR)).is_ok());
+    assert_eq!(
+        ticket_deadlines.validate(&all, &peer, at(life, start - HOUR)),
+        Err(Refusal::Expired)
+    );
+    // The wall clock jumps ahead, and the ticket expires at once.
+    let mut ticket_deadlines = TicketDeadlines::new();
+    assert!(ticket_deadlines.validate(&all, &peer, at(0, start)).is_ok());
+    assert_eq!(ticket_deadlines.validate(&all, &peer, at(1, start + HOUR)), Err(Refusal::Expired));
 }
 
-/// TKT-05.
+/// TKT-05: expiring and revocable tickets are revalidated at least once a second.
 #[test]
-fn what_can_be_revoked_is_looked_at_every_second() {
+fn revocable_tickets_are_checked_every_second() {
     let now = at(500, 1_000);
     let next = |end: Option<u64>, revocable| {
         let until = end.map_or(Expiration::Never, |end| Expiration::at(UnixMillis(end)));
-        Leases::next_look(Verdict { until, revocable }, now).map(|at| at.since(now.mono))
+        TicketDeadlines::next_check(Verdict { until, revocable }, now).map(|at| at.since(now.mono))
     };
     assert_eq!(next(None, false), None);
     assert_eq!(next(None, true), Some(Duration::from_secs(1)));

@@ -1,4 +1,4 @@
-//! Validators of tickets, and how several verdicts become one.
+//! The ticket validator trait, and checking a peer against several validators.
 
 use alloc::{boxed::Box, sync::Arc};
 
@@ -9,33 +9,33 @@ use crate::{
     time::UnixMillis,
 };
 
-/// The ticket is not acceptable.
+/// The error returned when a validator rejects a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ticket was refused")]
 pub struct InvalidTicket;
 
-/// Judges the tickets of one class.
+/// Validates the tickets (credentials) of one class.
 ///
-/// Called inside a protocol step: it must be quick, must not block and must not do I/O. A panic is
-/// caught by the driver and counts as a refusal.
+/// Validators run inside the event loop, so they must be fast and must not block or perform I/O.
+/// The driver catches a panic and treats it as a rejection.
 pub trait TicketValidator: Send + Sync + 'static {
-    /// The class of tickets that this validator judges.
+    /// Returns the class of tickets that this validator checks.
     fn class(&self) -> TicketClass;
 
-    /// Identifies the validator together with its configuration.
+    /// Returns an id for this validator and its configuration.
     fn signature(&self) -> UniqueId;
 
-    /// Judges one ticket of `peer`, and says until when it is good.
+    /// Validates one ticket of `peer`, and returns its expiration.
     ///
     /// # Errors
-    /// [`InvalidTicket`] if the ticket is not acceptable.
+    /// Returns [`InvalidTicket`] if the ticket is rejected.
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket>;
 
-    /// As [`validate`](Self::validate), at the wall time of the step. Validators that compare
-    /// times override this one, so that they follow simulated clocks too.
+    /// Like [`validate`](Self::validate), but at wall time `now`. Validators that compare times
+    /// should override this, so that they also work with simulated clocks.
     ///
     /// # Errors
-    /// [`InvalidTicket`] if the ticket is not acceptable.
+    /// Returns [`InvalidTicket`] if the ticket is rejected.
     fn validate_at(
         &self,
         ticket: &[u8],
@@ -46,11 +46,11 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate(ticket, peer)
     }
 
-    /// As [`validate_at`](Self::validate_at), with the reason of a refusal: both ends are told it. This is
-    /// what the cores call.
+    /// Like [`validate_at`](Self::validate_at), but with a reason for a rejection, which both peers
+    /// see. This is the method that the cores call.
     ///
     /// # Errors
-    /// [`Refusal`] if the ticket is not acceptable.
+    /// Returns the [`Refusal`] reason if the ticket is rejected.
     fn judge(
         &self,
         ticket: &[u8],
@@ -60,8 +60,8 @@ pub trait TicketValidator: Send + Sync + 'static {
         self.validate_at(ticket, peer, now).map_err(Refusal::from)
     }
 
-    /// True if a ticket that was accepted may be refused before it ends, though neither it nor the
-    /// peer's entry changes: it can be revoked. Such tickets are judged again every second.
+    /// Returns true if an accepted ticket can be revoked before it expires. Such tickets are
+    /// revalidated every second.
     fn revocable(&self) -> bool {
         false
     }
@@ -105,21 +105,21 @@ macro_rules! forward {
 forward!(Box);
 forward!(Arc);
 
-/// What all validators together say of a peer that satisfies them.
+/// The combined result for a peer whose tickets satisfy all validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The moment at which the first of the tickets ends.
+    /// The earliest expiration among the required tickets.
     pub until: Expiration,
-    /// True if one of them may be revoked before.
+    /// True if any of the tickets can be revoked before it expires.
     pub revocable: bool,
 }
 
-/// Whether `peer` satisfies all `validators` at `now`, and until when: the earliest of their
-/// verdicts, each of which is the latest among the tickets of its class. Verdicts that are
-/// already over do not count.
+/// Checks that `peer` satisfies all `validators` at `now`. Each validator contributes the latest
+/// expiration among the unexpired tickets that it accepts, and the earliest of those is returned.
 ///
 /// # Errors
-/// [`Refusal`] if one validator accepts none of the peer's tickets.
+/// Returns a [`Refusal`] if any validator accepts none of the peer's tickets.
+#[doc(alias = "verify")]
 pub fn judge_all(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
@@ -145,10 +145,10 @@ pub fn judge_all(
     Ok(all)
 }
 
-/// As [`judge_all`], without the reason of a refusal.
+/// Like [`judge_all`], but without the reason for a rejection.
 ///
 /// # Errors
-/// [`InvalidTicket`] if one validator accepts none of the peer's tickets.
+/// Returns [`InvalidTicket`] if any validator accepts none of the peer's tickets.
 pub fn validate_all(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,

@@ -1,4 +1,4 @@
-//! Trust zones: a name, and the tickets that members have.
+//! Trust zones: named sets of peers whose membership is proved by tickets.
 
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use core::fmt;
@@ -6,12 +6,12 @@ use core::fmt;
 use super::{Refusal, TicketValidator, Verdict, judge_all};
 use crate::{discovery::PeerEntry, ids::UniqueId, time::UnixMillis};
 
-/// A trust zone: a name, and the tickets that its members have.
+/// A trust zone: a name, and the validators for the tickets that its members must present.
 ///
-/// Streams, groups and collections that are opened *in* a zone demand these tickets at both ends, and only
-/// members hear that they exist (TKT-10). Each member judges by its own definition of the zone; the name has to
-/// be the same everywhere. It is also a space of names: a stream in a zone is another one than the stream of
-/// the same id outside.
+/// Streams, groups and collections opened *in* a zone require these tickets on both sides, and are
+/// advertised only to members (TKT-10). Each node checks peers against its own definition of the
+/// zone, but the name must be the same everywhere. A zone is also a namespace: a stream in a zone
+/// is distinct from the stream with the same id outside it.
 #[derive(Clone)]
 pub struct Zone {
     name: Arc<str>,
@@ -19,12 +19,12 @@ pub struct Zone {
 }
 
 impl Zone {
-    /// The zone of this name, for whom the validator accepts.
+    /// Creates a zone whose members are the peers with a ticket that `validator` accepts.
     pub fn new(name: impl AsRef<str>, validator: impl TicketValidator) -> Self {
         Self { name: name.as_ref().into(), validators: Vec::new() }.require_ticket(validator)
     }
 
-    /// Asks members for one more ticket: all validators must accept.
+    /// Requires another ticket of members. All validators must accept.
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(Arc::new(validator));
@@ -37,13 +37,13 @@ impl Zone {
         &self.name
     }
 
-    /// The validators of the members' tickets; never none.
+    /// Returns the validators for the members' tickets. There is always at least one.
     #[must_use]
     pub fn validators(&self) -> &[Arc<dyn TicketValidator>] {
         &self.validators
     }
 
-    /// The zone with each validator wrapped, for instance by a guard against panics.
+    /// Returns the zone with each validator wrapped, for example to catch panics.
     #[must_use]
     pub fn map(
         &self,
@@ -55,15 +55,15 @@ impl Zone {
         }
     }
 
-    /// Whether a peer with this entry is a member at `now`, and until when.
+    /// Checks whether `peer` is a member at `now`, and returns when its membership expires.
     ///
     /// # Errors
-    /// [`Refusal`] says what is wrong with its tickets.
+    /// Returns the [`Refusal`] reason if its tickets are rejected.
     pub fn judge(&self, peer: &PeerEntry, now: UnixMillis) -> Result<Verdict, Refusal> {
         judge_all(&self.validators, peer, now)
     }
 
-    /// The id that something has in this zone.
+    /// Returns the id that a stream, function or group with `id` has inside this zone.
     #[must_use]
     pub fn id_of(&self, id: &UniqueId) -> UniqueId {
         id.derive("mosaik zone").derive(&*self.name)

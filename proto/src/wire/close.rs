@@ -1,4 +1,4 @@
-//! Why a channel or a link was closed.
+//! The codes that say why a channel or connection was closed.
 
 use core::fmt;
 
@@ -16,7 +16,7 @@ macro_rules! codes {
         impl CloseCode {
             $($(#[$doc])* pub const $name: Self = Self($code);)*
 
-            /// The name of a code that we know.
+            /// Returns the name of the code, if this version knows it.
             #[must_use]
             pub const fn name(self) -> Option<&'static str> {
                 match self.0 {
@@ -29,81 +29,99 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The two ends speak different protocol versions.
+    /// The two sides use different protocol versions.
     VERSION_MISMATCH = 100;
     /// The two ends belong to different networks.
     DIFFERENT_NETWORK = 101;
-    /// Ended by the local application, or by a shutdown that could not wait.
+    /// The application cancelled the operation, or the node shut down without waiting.
     CANCELLED = 102;
-    /// Ended without a reason: the transport failed or the process died.
+    /// The transport failed or the process died.
     UNEXPECTED = 103;
-    /// Both ends dialled each other; the other of the two links stays.
+    /// Both sides dialled each other, and the other connection is kept.
     DUPLICATE = 104;
-    /// A newer link to the same peer took the place of this one.
+    /// A newer connection to the same peer replaced this one.
     REPLACED = 105;
-    /// A limit on links, channels or waiting handshakes is reached; try again later.
+    /// A limit on connections, channels or pending handshakes was reached. Try again later.
     BUSY = 106;
-    /// The link is not needed any more.
+    /// The connection is no longer needed.
     IDLE = 107;
-    /// The other end did not finish in time.
+    /// The peer did not complete the handshake in time.
     TIMEOUT = 108;
-    /// The link gives way to another one between the same two processes, on another path.
+    /// The connection is migrating to another path between the same two processes.
     MOVED = 109;
-    /// The protocol ended as it should.
+    /// The exchange completed successfully.
     SUCCESS = 200;
-    /// The node or the stream ends in good order.
+    /// The node or the stream shut down gracefully.
     GRACEFUL_SHUTDOWN = 204;
-    /// The other end sent something that the protocol does not allow.
+    /// The peer sent something that the protocol does not allow.
     PROTOCOL_VIOLATION = 400;
     /// The peer is not known here.
     UNKNOWN_PEER = 401;
     /// The peer is not admitted to this node.
     NOT_ADMITTED = 403;
+    /// This node has a network secret, and the peer has none.
+    SECRET_REQUIRED = 410;
+    /// The two nodes have no network secret in common.
+    SECRET_MISMATCH = 411;
+    /// The peer has a network secret, and this node has none.
+    SECRET_UNEXPECTED = 412;
     /// The predicate or the tickets of a stream refused the peer, or a ticket expired.
     STREAM_NOT_ALLOWED = 10403;
     /// No such stream is produced here.
     STREAM_NOT_FOUND = 10404;
-    /// The consumer held its window full for longer than the producer's `lag_timeout`.
+    /// The consumer's window stayed full for longer than the producer's `lag_timeout`.
     STREAM_TOO_SLOW = 10413;
-    /// The producer's program does not know shared streams, and would send everything to each worker.
+    /// The producer's version does not support shared streams, and would send every item to each
+    /// worker.
     STREAM_NOT_SHARED = 10426;
-    /// The producer has as many consumers as it takes.
+    /// The producer has reached its maximum number of consumers.
     STREAM_NO_CAPACITY = 10509;
     /// The predicate or the tickets of a function refused the caller.
     FUNCTION_NOT_ALLOWED = 11403;
-    /// No such function is served here (any more).
+    /// The function is not, or no longer, served on this node.
     FUNCTION_NOT_FOUND = 11404;
-    /// The function is called in another form there: one end has a stream where the other has one value.
+    /// One side expects a stream as the argument or response where the other expects a single
+    /// value.
     FUNCTION_OTHER_FORM = 11406;
     /// A keyed call exceeded its run time limit and was stopped.
     FUNCTION_TIMED_OUT = 11408;
     /// A call with this key was already executed, and its response is no longer cached.
     FUNCTION_ALREADY_EXECUTED = 11409;
-    /// The function was stopped while it ran: it is not served any more.
+    /// The function's handler was stopped while the call was running.
     FUNCTION_STOPPED = 11410;
     /// The function panicked, or its result cannot be encoded.
     FUNCTION_FAILED = 11500;
-    /// The argument is none of this function's.
+    /// The argument cannot be decoded as the function's argument type.
     FUNCTION_BAD_ARGUMENT = 11400;
     /// The handler's node is shutting down and accepts no new calls.
     FUNCTION_DRAINING = 11503;
-    /// As many calls run as the handler allows.
+    /// The handler has reached its limit of concurrent calls.
     FUNCTION_NO_CAPACITY = 11509;
     /// The predicate or the tickets of a group refused the peer, or a ticket expired.
     GROUP_NOT_ALLOWED = 30403;
-    /// No such group is joined here, or the proof of knowing its key is wrong: which of them is not said.
+    /// This node is not in the group, or the peer's proof of the key is invalid. The two are
+    /// deliberately indistinguishable.
     GROUP_NOT_FOUND = 30404;
-    /// A member did not answer in time, or does not take what is sent to it.
+    /// The members of an eventual collection have incompatible types.
+    GROUP_OTHER_TYPE = 30406;
+    /// A delta of an eventual collection exceeds the receiver's limits.
+    GROUP_TOO_LARGE = 30413;
+    /// A member did not respond in time, or does not read what is sent to it.
     GROUP_TIMEOUT = 30408;
-    /// The two ends are bonded already, by a later channel than this one.
+    /// A newer channel already carries the session between these two members.
     GROUP_ALREADY_BONDED = 30429;
 }
 
 impl CloseCode {
-    /// The number on the wire.
+    /// Returns the numeric code that is sent on the wire.
     #[must_use]
     pub const fn code(self) -> u32 {
         self.0
+    }
+
+    /// Returns true if the code says that the two nodes share no network secret.
+    pub(crate) const fn is_about_secret(self) -> bool {
+        matches!(self, Self::SECRET_REQUIRED | Self::SECRET_MISMATCH | Self::SECRET_UNEXPECTED)
     }
 }
 

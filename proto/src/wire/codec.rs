@@ -1,19 +1,21 @@
-//! postcard, used strictly.
+//! Message encoding with postcard, rejecting trailing bytes.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The bytes are not the expected value, or not only that value.
+/// The error returned when bytes are not a valid encoding of the expected type, or have trailing
+/// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are not what the protocol expects here")]
+#[error("malformed protocol message")]
 pub struct DecodeError;
 
 /// Encodes a protocol message.
 ///
 /// # Panics
-/// If the type cannot be encoded at all (a map of unknown length); no message type is like that.
+/// Panics if the type cannot be encoded, such as a map of unknown length. No protocol message has
+/// such a type.
 #[must_use]
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Bytes {
     let mut bytes = Vec::with_capacity(64);
@@ -30,10 +32,10 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
     *into = postcard::to_extend(value, taken).expect("protocol messages can be encoded");
 }
 
-/// Decodes a value that fills `bytes` completely.
+/// Decodes a value that occupies all of `bytes`.
 ///
 /// # Errors
-/// [`DecodeError`] if the bytes are something else, end too early or go on behind the value.
+/// Returns [`DecodeError`] if the bytes are malformed or truncated, or have trailing data.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match decode_first(bytes)? {
         (value, []) => Ok(value),

@@ -1,4 +1,4 @@
-//! Frames: cutting them out of chunks, and the header that precedes one.
+//! Length-prefixed frames: their header, and reassembling them from a byte stream.
 
 use core::fmt;
 
@@ -6,48 +6,48 @@ use bytes::{Buf as _, Bytes, BytesMut};
 
 use crate::limits;
 
-/// Bytes before the payload of a frame: kind and length.
+/// The length of a frame header, which holds the kind and the payload length.
 pub const HEADER_LEN: usize = 5;
 
 /// A frame with its payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// The kind of the payload, by the table of the channel's protocol.
+    /// The frame type, as defined by the channel's protocol.
     pub kind: u8,
-    /// The payload.
+    /// The bytes that follow the header.
     pub payload: Bytes,
 }
 
-/// The header of a frame with this payload length.
+/// Encodes the header of a frame with the given kind and payload length.
 #[must_use]
 pub const fn header(kind: u8, length: u32) -> [u8; HEADER_LEN] {
     let [a, b, c, d] = length.to_be_bytes();
     [kind, a, b, c, d]
 }
 
-/// The stream of bytes is not a stream of allowed frames. The channel cannot go on.
+/// The error for an invalid frame header. The channel must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The protocol has no frames of this kind.
     #[error("frame kind {0} is unknown")]
     UnknownKind(u8),
-    /// The announced length is above the limit of the kind. Nothing was allocated for it.
-    #[error("frame of kind {kind} announces {length} bytes, above its limit of {limit}")]
+    /// The declared length exceeds the limit for this kind of frame. Nothing was allocated for it.
+    #[error("frame of kind {kind} declares {length} bytes, above its limit of {limit}")]
     TooLong {
         /// The kind of the frame.
         kind: u8,
-        /// The announced length.
+        /// The payload length that the header declares.
         length: u32,
-        /// The longest length that is allowed.
+        /// The maximum payload length for this kind of frame.
         limit: u32,
     },
 }
 
-/// Cuts frames out of chunks that arrive cut anywhere.
+/// Reassembles frames from chunks with arbitrary boundaries.
 ///
-/// A payload inside one chunk is passed on without a copy. Otherwise it is put together in a
-/// buffer that starts at the size of the largest frame that this channel really delivered so far,
-/// and grows with what comes: four bytes cannot make us allocate what they announce.
+/// A payload within a single chunk is returned without copying. Otherwise it is collected in a
+/// buffer sized for the largest frame received so far, which grows as bytes arrive. A peer
+/// therefore cannot force an allocation by declaring a large length.
 #[derive(Debug, Default)]
 pub struct FrameReader {
     header: [u8; HEADER_LEN],
@@ -57,17 +57,18 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// A reader at the start of a frame.
+    /// Creates a reader positioned at the start of a frame.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes bytes from the front of `chunk`, until a frame is complete or the chunk is used up.
-    /// `limit` gives the longest payload of a kind, or `None` for kinds that do not exist.
+    /// Consumes bytes from the front of `chunk` until a frame is complete or the chunk is empty.
+    /// `limit` returns the maximum payload length of a frame kind, or `None` for unknown kinds.
     ///
     /// # Errors
-    /// [`FrameError`] as soon as the header shows it. The reader must not be used afterwards.
+    /// Returns [`FrameError`] as soon as an invalid header is read. The reader must not be used
+    /// afterwards.
     pub fn read(
         &mut self,
         chunk: &mut Bytes,
@@ -104,7 +105,7 @@ impl FrameReader {
         Ok(Some(Frame { kind, payload }))
     }
 
-    /// The bytes held for a frame that is not complete.
+    /// Returns the number of bytes buffered for an incomplete frame.
     #[must_use]
     pub fn held(&self) -> usize {
         self.header_len + self.body.len()
@@ -121,8 +122,8 @@ impl FrameReader {
     }
 }
 
-/// The few bytes in front of a shared body: frame header and fixed prefix, kept inline so that a
-/// write to N channels allocates nothing per channel.
+/// The frame header and fixed prefix that precede a shared body. They are stored inline, so writing
+/// one body to many channels needs no allocation per channel.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Head {
     len: u8,
@@ -130,19 +131,19 @@ pub struct Head {
 }
 
 impl Head {
-    /// The most bytes that a head holds.
+    /// The maximum length of a `Head` in bytes.
     pub const CAPACITY: usize = 31;
 
-    /// An empty head.
+    /// Creates an empty `Head`.
     #[must_use]
     pub const fn new() -> Self {
         Self { len: 0, bytes: [0; Self::CAPACITY] }
     }
 
-    /// The head with `bytes` appended.
+    /// Returns the head with `bytes` appended.
     ///
     /// # Panics
-    /// Above [`Self::CAPACITY`] bytes.
+    /// Panics if the result exceeds [`Self::CAPACITY`] bytes.
     #[must_use]
     pub fn with(mut self, bytes: &[u8]) -> Self {
         let at = usize::from(self.len);
@@ -151,7 +152,7 @@ impl Head {
         self
     }
 
-    /// The bytes.
+    /// Returns the bytes appended so far.
     #[must_use]
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[..usize::from(self.len)]
@@ -189,9 +190,9 @@ mod tests {
     }
 
     proptest! {
-        /// WIRE-02: how the bytes are cut into chunks makes no difference.
+        /// WIRE-02: chunk boundaries do not affect the frames that are read.
         #[test]
-        fn wire_02_cuts_do_not_matter(
+        fn wire_02_chunk_boundaries_do_not_matter(
             frames in proptest::collection::vec((0u8..4, proptest::collection::vec(any::<u8>(), 0..300)), 0..8),
             cuts in proptest::collection::vec(1usize..40, 1..200),
         ) {

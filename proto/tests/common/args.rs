@@ -1,10 +1,10 @@
-//! The words of a command: `verb one two key=value flag`.
+//! Parses transcript commands of the form `verb one two key=value flag`.
 
 use core::{fmt::Debug, str::FromStr, time::Duration};
 
 use mosaik_proto::{links::DownReason, wire::CloseCode};
 
-/// A command, taken apart.
+/// The arguments of a transcript command.
 #[derive(Debug)]
 pub(crate) struct Args<'a> {
     line: &'a str,
@@ -19,37 +19,37 @@ impl<'a> Args<'a> {
         (verb, Self { line, words: words.collect() })
     }
 
-    /// The `at`-th word.
+    /// Returns the argument at position `at`.
     pub(crate) fn word(&self, at: usize) -> &'a str {
         self.words.get(at).unwrap_or_else(|| panic!("word {at} is missing in `{}`", self.line))
     }
 
-    /// The `at`-th word as a number or whatever else can be read.
+    /// Parses the argument at position `at`.
     pub(crate) fn read<T: FromStr<Err: Debug>>(&self, at: usize) -> T {
         read(self.word(at))
     }
 
-    /// The `at`-th word as a pair `items/bytes`.
+    /// Parses the argument at position `at` as `items/bytes`.
     pub(crate) fn pair(&self, at: usize) -> (u64, u64) {
         pair(self.word(at))
     }
 
-    /// The value behind `key=`.
+    /// Returns the value of the `key=value` argument with this key.
     pub(crate) fn key(&self, key: &str) -> Option<&'a str> {
         self.words.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
     }
 
-    /// The value behind `key=` as a number or whatever else can be read.
+    /// Parses the value of the `key=value` argument with this name.
     pub(crate) fn read_key<T: FromStr<Err: Debug>>(&self, name: &str) -> Option<T> {
         self.key(name).map(read)
     }
 
-    /// True if the command has this word.
+    /// Returns true if the command has this flag.
     pub(crate) fn has(&self, word: &str) -> bool {
         self.words.contains(&word)
     }
 
-    /// How something ended: `lost`, `timeout`, `finished`, `local CODE` or a code.
+    /// Parses a close reason: `lost`, `timeout`, `finished` or the name of a close code.
     pub(crate) fn reason(&self, at: usize) -> DownReason {
         match self.words.get(at).copied() {
             None | Some("lost") => DownReason::Lost,
@@ -64,7 +64,7 @@ pub(crate) fn read<T: FromStr<Err: Debug>>(text: &str) -> T {
     text.parse().unwrap_or_else(|error| panic!("`{text}`: {error:?}"))
 }
 
-/// `items/bytes`.
+/// Parses a pair of the form `items/bytes`.
 pub(crate) fn pair(text: &str) -> (u64, u64) {
     let (items, bytes) = text.split_once('/').unwrap_or_else(|| panic!("`{text}` is no pair"));
     (number(items), number(bytes))
@@ -74,7 +74,7 @@ fn number(text: &str) -> u64 {
     if text == "max" { u64::MAX } else { read(text) }
 }
 
-/// `10ms`, `5s`.
+/// Parses a duration such as `10ms` or `5s`.
 pub(crate) fn duration(text: &str) -> Duration {
     match text.strip_suffix("ms") {
         Some(millis) => Duration::from_millis(read(millis)),
@@ -82,7 +82,7 @@ pub(crate) fn duration(text: &str) -> Duration {
     }
 }
 
-/// A close code by its name.
+/// Looks up a close code by its name.
 pub(crate) fn code(name: &str) -> CloseCode {
     (0..20_000)
         .map(CloseCode::from)
@@ -105,7 +105,7 @@ pub(crate) fn show_reason(reason: DownReason) -> String {
     }
 }
 
-/// Bytes from hexadecimal digits.
+/// Decodes a hexadecimal string.
 pub(crate) fn hex(text: &str) -> Vec<u8> {
     assert!(text.len().is_multiple_of(2), "`{text}`: whole bytes");
     (0..text.len())

@@ -1,4 +1,5 @@
-//! A bench for the core of links. The core is `m`; the bench plays the transport and the peers.
+//! A test harness for the links core. The core is peer `m`; the harness simulates the transport and
+//! the other peers.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,12 +24,12 @@ use super::{
 pub(crate) const HELLO: u8 = 1;
 pub(crate) const READY: u8 = 2;
 
-/// The payload of a hello.
+/// Encodes the payload of a `HELLO` frame.
 pub(crate) fn hello(version: u16, network: NetworkId, serial: u64, of: &SignedPeerEntry) -> Bytes {
     wire::encode(&(version, network, serial, of))
 }
 
-/// A frame on its way to the core.
+/// Encodes a frame as the core receives it.
 pub(crate) fn frame(kind: u8, payload: &[u8]) -> Bytes {
     [&header(kind, payload.len() as u32)[..], payload].concat().into()
 }
@@ -39,15 +40,15 @@ pub(crate) struct Bench {
     catalog: Catalog,
     links: BTreeMap<LinkId, Held>,
     channels: BTreeMap<ChannelId, (LinkId, Option<Protocol>)>,
-    /// Opened by the core; the first byte is still to be written.
+    /// Channels that the core has opened without writing their protocol byte yet.
     unnamed: BTreeSet<ChannelId>,
-    /// Opened by the core at some time.
+    /// The protocol of every channel that the core has opened.
     named: BTreeMap<ChannelId, Protocol>,
-    /// What the siblings know.
+    /// The connected peers, as reported to the other cores.
     connected: BTreeMap<PeerId, LinkId>,
 }
 
-/// A link as the transport sees it.
+/// The simulated transport's state for one link.
 #[derive(Debug)]
 struct Held {
     peer: PeerId,
@@ -95,7 +96,7 @@ impl Bench {
         events.into_iter().flat_map(|event| self.shown(event)).collect()
     }
 
-    /// The events of a command.
+    /// Translates a transcript command into events for the core.
     fn events(&mut self, verb: &str, args: &Args<'_>) -> Vec<Event> {
         match verb {
             "up" => vec![self.up(args)],
@@ -158,7 +159,7 @@ impl Bench {
         event
     }
 
-    /// The transport has a new link; the event that says so.
+    /// Registers a new link in the simulated transport, and returns the event that reports it.
     pub(crate) fn link_up(&mut self, link: LinkId, peer: &str, side: Side) -> Event {
         let peer = id(peer);
         let held = Held { peer, side, control: None, up: true };
@@ -167,7 +168,7 @@ impl Bench {
         Event::LinkUp { link, peer, side, rtt: Duration::from_millis(10), binding }
     }
 
-    /// The transport has a new channel that the peer opened.
+    /// Registers a channel that the peer opened in the simulated transport.
     pub(crate) fn channel_up(&mut self, link: LinkId, channel: ChannelId) {
         self.channels.insert(channel, (link, None));
     }
@@ -177,7 +178,8 @@ impl Bench {
         self.links.get(&LinkId(link)).is_some_and(|held| held.up)
     }
 
-    /// `hello LINK SERIAL [version=…] [network=…] [inside=NETWORK] [of=PEER] [by=PEER] [since=…]`
+    /// Builds the events for the command `hello LINK SERIAL [version=…] [network=…]
+    /// [inside=NETWORK] [of=PEER] [by=PEER] [since=…]`.
     fn hello(&mut self, args: &Args<'_>) -> Vec<Event> {
         let link = LinkId(args.read(0));
         let peer = name(&self.links[&link].peer);
@@ -189,7 +191,7 @@ impl Bench {
         let version = args.read_key("version").unwrap_or(PROTOCOL_VERSION);
         let mut payload = hello(version, network, args.read(1), of).to_vec();
         if let Some(forger) = args.key("by") {
-            // The entry of the peer under somebody else's signature.
+            // Forge the entry by signing it with a different key.
             let signature = key(forger).sign("mosaik v1 peer entry", &signed_bytes(of));
             payload.truncate(payload.len() - 64);
             payload.extend(signature.to_bytes());
@@ -201,7 +203,7 @@ impl Bench {
         self.control(link, frame(HELLO, &payload))
     }
 
-    /// Bytes on the control channel of a link, which a dialling peer opens first.
+    /// Returns the events that deliver bytes on a link's control channel, opening it if necessary.
     fn control(&mut self, link: LinkId, bytes: Bytes) -> Vec<Event> {
         let held = self.links.get_mut(&link).unwrap();
         if let Some(channel) = held.control {
@@ -213,7 +215,7 @@ impl Bench {
         vec![Event::ChannelUp { link, channel }, Event::Data { channel, chunk }]
     }
 
-    /// Moves the clocks, with a step at every deadline on the way.
+    /// Advances virtual time, and fires each of the core's timers on the way.
     fn advance(&mut self, by: Duration) -> Vec<String> {
         let end = self.now.mono + by;
         let mut shown = Vec::new();
@@ -237,13 +239,13 @@ impl Bench {
         links.chain(deadline).collect()
     }
 
-    /// One step, as text.
+    /// Handles one event and formats the resulting actions as transcript lines.
     pub(crate) fn shown(&mut self, event: Event) -> Vec<String> {
         let actions = self.step(event);
         actions.iter().map(|action| self.show(action)).collect()
     }
 
-    /// One step; the invariants of links hold after it.
+    /// Handles one event, checks the link invariants, and returns the actions.
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
         let mut out = Outbox::new();
         let env = Env { now: self.now, catalog: &self.catalog };
@@ -258,7 +260,7 @@ impl Bench {
         actions
     }
 
-    /// INV-LINK-2 and INV-LINK-3, seen by a sibling.
+    /// Checks an action against INV-LINK-2 and INV-LINK-3, on which the other cores rely.
     fn watch(&mut self, action: &Action) {
         let known = |channel: &ChannelId| {
             let (link, protocol) = self.channels[channel];
@@ -396,14 +398,14 @@ pub(crate) fn show_side(side: Side) -> &'static str {
     }
 }
 
-/// What the signature of an entry is over.
+/// Returns the bytes that a peer entry's signature covers.
 fn signed_bytes(of: &SignedPeerEntry) -> Vec<u8> {
     let bytes = wire::encode(of);
     let (payload, _) = wire::decode_first::<Bytes>(&bytes).unwrap();
     payload.to_vec()
 }
 
-/// What the siblings of links ask for.
+/// Translates a command into a request that another core makes to the links core.
 fn sibling(verb: &str, args: &Args<'_>) -> Event {
     match verb {
         "want" | "unwant" => {

@@ -1,7 +1,7 @@
-//! Transcripts: commands, and below each of them, indented, what the core asked for.
+//! Runs transcript tests. A transcript lists commands, each followed by the core's expected actions
+//! on indented lines.
 //!
-//! `#` begins a comment. With `REWRITE=1` in the environment the transcript is written anew from
-//! what happens; review the difference.
+//! `#` starts a comment. Set `REWRITE=1` to regenerate the transcripts, then review the diff.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 
 const INDENT: &str = "  ";
 
-/// Plays every transcript of a folder, each on a bench of its own.
+/// Runs every transcript in a folder, each on a new harness.
 pub(crate) fn play<B>(
     folder: &str,
     new: impl Fn() -> B,
@@ -36,7 +36,7 @@ pub(crate) fn play<B>(
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-/// The script with what really happens below each command.
+/// Runs a script and returns it with the actual output below each command.
 fn transcript(script: &str, mut run: impl FnMut(&str) -> Vec<String>) -> String {
     let mut text = String::new();
     for line in script.lines().filter(|line| !line.starts_with(INDENT)) {
@@ -52,7 +52,7 @@ fn transcript(script: &str, mut run: impl FnMut(&str) -> Vec<String>) -> String 
     text
 }
 
-/// The first lines that differ, with the command above them.
+/// Formats the first difference between two transcripts, with some context.
 fn difference(expected: &str, played: &str) -> String {
     let same = expected.lines().zip(played.lines()).take_while(|(a, b)| a == b).count();
     let from = |text: &str| {

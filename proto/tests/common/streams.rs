@@ -1,8 +1,8 @@
-//! A bench for the core of streams. The core is `m`; the bench plays the peers, their links and
-//! the applications.
+//! A test harness for the streams core. The core is peer `m`; the harness simulates the other
+//! peers, their links and the applications.
 
+mod formatting;
 mod jobs;
-mod shown;
 
 use core::time::Duration;
 use std::{
@@ -29,7 +29,7 @@ use mosaik_proto::{
     wire::{self, FrameReader},
 };
 
-use self::shown::{request, show_change, show_pair, show_report};
+use self::formatting::{request, show_change, show_pair, show_report};
 use super::{
     WALL,
     args::{Args, code_name, duration, hex, pair},
@@ -48,7 +48,7 @@ const UNDECODABLE: u8 = 7;
 
 type Pair = (u64, u64);
 
-/// The payload of a `SUBSCRIBE`.
+/// Encodes the payload of a `SUBSCRIBE` frame.
 pub(crate) fn subscribe(
     stream: &str,
     window: Pair,
@@ -65,7 +65,7 @@ pub(crate) fn items(first: u64, count: u32, batch: &[u8]) -> Vec<u8> {
     [&first.to_be_bytes()[..], &count.to_be_bytes(), batch].concat()
 }
 
-/// A batch of `count` items of `size` bytes.
+/// Returns the event that offers a batch of `items` items of `size` bytes to a producer.
 pub(crate) fn offer(producer: u64, items: u32, size: usize) -> Event {
     let (payload, data) = (u64::from(items) * size as u64, batch(items, size));
     Event::Offer { producer: ProducerId(producer), items, payload, data }
@@ -104,12 +104,12 @@ pub(crate) struct Bench {
     pub(crate) paths: Paths,
     entries: BTreeMap<String, LocalEntry>,
     names: BTreeMap<StreamId, String>,
-    /// The open channels: whose they are.
+    /// The peer of each open channel.
     channels: BTreeMap<ChannelId, PeerId>,
-    /// Channels that were open once.
+    /// Channels that have been closed.
     ended: BTreeSet<ChannelId>,
     wanted: BTreeSet<PeerId>,
-    /// What hosts may offer, and did.
+    /// Each producer's window, and how much has been offered to it.
     windows: BTreeMap<ProducerId, (Pair, Pair)>,
     /// The next sequence number of each subscription of a consumer; `None` after a restart.
     expected: BTreeMap<SubscriptionId, Option<u64>>,
@@ -233,8 +233,8 @@ impl Bench {
         stream
     }
 
-    /// `producer ID STREAM [max=…] [lag=…] [tail=I/B] [require=TAG] [tickets] [online=…] [patient]
-    /// [lossy] [undelivered]`
+    /// Parses the command `producer ID STREAM [max=…] [lag=…] [tail=I/B] [require=TAG] [tickets]
+    /// [online=…] [patient] [lossy] [undelivered]`.
     fn producer(&mut self, args: &Args<'_>) -> Event {
         let mut config = ProducerConfig::new(self.stream(args.word(1)));
         config.max_consumers = args.read_key("max").unwrap_or(usize::MAX);
@@ -250,7 +250,8 @@ impl Bench {
         Event::OpenProducer { producer: ProducerId(args.read(0)), config }
     }
 
-    /// `consumer ID STREAM [window=I/B] [require=TAG] [tickets] [online=…] [replay=N|all]`
+    /// Parses the command `consumer ID STREAM [window=I/B] [require=TAG] [tickets] [online=…]
+    /// [replay=N|all]`.
     fn consumer(&mut self, args: &Args<'_>) -> Event {
         let mut config = ConsumerConfig::new(self.stream(args.word(1)));
         config.replay = replay(args);
@@ -261,7 +262,7 @@ impl Bench {
         Event::OpenConsumer { consumer: ConsumerId(args.read(0)), config }
     }
 
-    /// `peer NAME [streams=…,…] [tag=…] [ticket=SECONDS] [old]`: what the entry says from now on.
+    /// Updates a peer's entry from `peer NAME [streams=…,…] [tag=…] [ticket=SECONDS] [old]`.
     fn peer(&mut self, args: &Args<'_>) -> Vec<Event> {
         let peer = args.word(0);
         let streams: Vec<_> =
@@ -290,7 +291,7 @@ impl Bench {
         vec![Event::PeerChanged(id(peer))]
     }
 
-    /// A link is lost: its channels end first.
+    /// Returns the events for a lost link: first its channels close, then the link.
     fn lose(&mut self, args: &Args<'_>) -> Vec<Event> {
         let peer = id(args.word(0));
         let link = self.paths.get(&peer).expect("a link").link;
@@ -311,7 +312,7 @@ impl Bench {
         self.ended.insert(channel);
     }
 
-    /// Moves the clocks, with a step at every deadline on the way.
+    /// Advances virtual time, and fires each of the core's timers on the way.
     fn advance(&mut self, by: Duration) -> Vec<String> {
         let end = self.now.mono + by;
         let mut shown = Vec::new();
@@ -332,13 +333,13 @@ impl Bench {
         channels.chain(deadline).collect()
     }
 
-    /// One step, as text.
+    /// Handles one event and formats the resulting actions as transcript lines.
     pub(crate) fn shown(&mut self, event: Event) -> Vec<String> {
         let actions = self.step(event);
         self.all_shown(&actions)
     }
 
-    /// The actions of a step, then what it had to report.
+    /// Formats a step's actions, followed by the core's pending reports.
     fn all_shown(&mut self, actions: &[Action]) -> Vec<String> {
         let mut lines: Vec<_> = actions.iter().map(|action| self.show(action)).collect();
         while let Some(report) = self.core.report() {
@@ -347,7 +348,7 @@ impl Bench {
         lines
     }
 
-    /// One request, as text.
+    /// Handles one request and formats the result as transcript lines.
     fn ask(&mut self, request: Request) -> Vec<String> {
         let mut out = Outbox::new();
         let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
@@ -356,7 +357,7 @@ impl Bench {
         self.all_shown(&actions)
     }
 
-    /// One step; the invariants of streams hold after it.
+    /// Handles one event, checks the stream invariants, and returns the actions.
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
         if let Event::Offer { producer, items, data, .. } = &event {
             let payload = item::Items::new(data.clone()).map(|item| item.unwrap().len() as u64);
@@ -392,19 +393,19 @@ impl Bench {
         self.step(offer(producer, count, size))
     }
 
-    /// A channel ended by its other end.
+    /// Closes a channel from the peer's side.
     pub(crate) fn end(&mut self, channel: ChannelId, reason: DownReason) {
         self.forget(channel);
         self.step(Event::ChannelDown { channel, reason });
     }
 
-    /// What the host may still offer to a producer.
+    /// Returns the items and bytes left in a producer's window.
     pub(crate) fn room(&self, producer: u64) -> Pair {
         let (window, offered) = self.windows[&ProducerId(producer)];
         (window.0.saturating_sub(offered.0), window.1.saturating_sub(offered.1))
     }
 
-    /// What a host and links rely on.
+    /// Checks an action against the invariants that the driver and the links core rely on.
     fn watch(&mut self, action: &Action) {
         match action {
             Action::Want(peer) => assert!(self.wanted.insert(*peer), "wanted once"),
@@ -546,7 +547,7 @@ impl Bench {
     }
 }
 
-/// The parts of an `ITEMS` frame.
+/// Decodes an `ITEMS` payload into its first sequence number, count and batch.
 pub(crate) fn read_items(payload: &Bytes) -> (u64, u32, Bytes) {
     let first = u64::from_be_bytes(payload[..8].try_into().unwrap());
     let count = u32::from_be_bytes(payload[8..12].try_into().unwrap());
@@ -583,7 +584,7 @@ fn validators(args: &Args<'_>) -> Vec<Arc<dyn TicketValidator>> {
     if args.has("tickets") { vec![Arc::new(Pass)] } else { Vec::new() }
 }
 
-/// `2`, `1+tag`, `!1`.
+/// Parses a subscriber condition such as `2`, `1+tag` or `!1`.
 fn condition(text: &str) -> Condition {
     let (inverted, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
     let (minimum, tag) = text.split_once('+').map_or((text, None), |(n, tag)| (n, Some(tag)));

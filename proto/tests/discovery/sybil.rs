@@ -1,4 +1,4 @@
-//! Peers that somebody invents: signed entries of keys without a node behind them.
+//! Tests Sybil attacks: validly signed entries of peers that do not exist.
 
 use std::time::Duration;
 
@@ -8,15 +8,13 @@ use mosaik_proto::{
     limits, wire,
 };
 
-use crate::world::{World, key, network};
+use crate::harness::{World, forged, items, key, network};
 
-/// Two linked nodes, of which the second invents peers, and their entries.
+/// Returns two connected nodes, their link, and `count` fake entries for the second node to
+/// announce.
 fn invented(count: usize) -> (World, LinkId, Vec<LocalEntry>) {
-    let mut world = World::new(2);
+    let (mut world, link) = World::pair();
     world.quiet();
-    world.dial(1, 0);
-    world.run_for(Duration::from_secs(1));
-    let link = world.link(0, 1).unwrap();
     let wall = world.clock().wall;
     let fakes = (0..count).map(|n| LocalEntry::new(network(), key(1_000 + n), wall)).collect();
     (world, link, fakes)
@@ -24,16 +22,12 @@ fn invented(count: usize) -> (World, LinkId, Vec<LocalEntry>) {
 
 fn announce(world: &mut World, link: LinkId, fakes: &[LocalEntry]) {
     for some in fakes.chunks(100) {
-        let mut payload = Vec::new();
-        for fake in some {
-            wire::encode_into(&(0u32, fake.signed().to_unverified()), &mut payload);
-        }
-        world.inject(0, link, frames::ITEMS, payload);
+        world.inject(0, link, frames::ITEMS, items(some.iter().map(LocalEntry::signed)));
     }
 }
 
-/// DISC-38: that thousands of peers were given up costs a bounded number of dials at a time, and
-/// those who are really there are noticed as fast as ever.
+/// DISC-38: thousands of dead peers cause a bounded number of concurrent dials, and real peers are
+/// detected as quickly as usual.
 #[test]
 fn disc_38_of_many_given_up_few_are_tried_at_a_time() {
     let (mut world, link, fakes) = invented(2_000);
@@ -54,21 +48,21 @@ fn disc_38_of_many_given_up_few_are_tried_at_a_time() {
         world.run_for(Duration::from_secs(1));
         assert!(world.nodes[0].wanted.len() <= limits::REVIVALS + 10);
     }
-    assert!(world.sees(0, 1) && world.link(0, 1) == Some(link));
+    assert!(world.sees(0, 1) && world.net.link(0, 1) == Some(link));
     world.kill(1);
     world.run_for(Duration::from_millis(5_200));
     assert!(!world.sees(0, 1));
 }
 
-/// DISC-17: a link makes us check a bounded number of signatures; what was not taken is asked for
-/// again later, and other links bring theirs.
+/// DISC-17: signature checks are rate-limited per link. Skipped entries are requested again later,
+/// and other links are unaffected.
 #[test]
 fn disc_17_a_link_brings_news_at_a_bounded_rate() {
     let (mut world, link, mut fakes) = invented(1);
     let (fake, wall) = (&mut fakes[0], world.clock().wall);
     for n in 0..limits::NEWS_AT_ONCE + 50 {
         if n == limits::NEWS_AT_ONCE {
-            // What is known costs nothing.
+            // A known entry does not count against the limit.
             announce(&mut world, link, std::slice::from_ref(fake));
         }
         fake.raise(wall, fake.signed().update_version());
@@ -89,17 +83,26 @@ fn disc_17_a_link_brings_news_at_a_bounded_rate() {
     assert_eq!(known(&world, fake), 0);
 }
 
-/// DISC-06: a full catalog refuses strangers before their signature is looked at.
+/// DISC-06: a full catalog rejects unknown peers without verifying their signatures.
 #[test]
 fn disc_06_no_signature_is_checked_for_whom_there_is_no_room() {
     let (mut world, link, fakes) = invented(limits::CATALOG_PEERS);
     announce(&mut world, link, &fakes);
     assert_eq!(world.nodes[0].core.catalog().held_count(), limits::CATALOG_PEERS);
-    // A forged one would end the link, if anybody looked.
-    let forged = LocalEntry::new(network(), key(100), world.clock().wall);
-    let mut payload = wire::encode(&(0u32, forged.signed().to_unverified())).to_vec();
-    *payload.last_mut().unwrap() ^= 1;
-    world.inject(0, link, frames::ITEMS, payload);
+    // This forged entry would close the link if it were verified.
+    let stranger = LocalEntry::new(network(), key(100), world.clock().wall);
+    world.inject(0, link, frames::ITEMS, forged(stranger.signed()));
     assert!(world.nodes[0].closes.is_empty());
     assert!(world.sees(0, 1));
+}
+
+/// DISC-31: a failure is detected in the usual time while the catalog is full of fake peers.
+#[test]
+fn disc_31_invented_peers_do_not_delay_noticing_a_death() {
+    let (mut world, link, fakes) = invented(10_000);
+    announce(&mut world, link, &fakes);
+    assert!(world.sees(0, 1));
+    world.kill(1);
+    world.run_for(Duration::from_millis(5_200));
+    assert!(!world.sees(0, 1));
 }

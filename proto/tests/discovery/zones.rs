@@ -1,4 +1,4 @@
-//! Zones: what is hidden reaches every member and nobody else.
+//! Tests that the names in a zone are visible to all its members and to no other node.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -9,7 +9,7 @@ use mosaik_proto::{
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator, Zone},
 };
 
-use crate::world::World;
+use crate::harness::World;
 
 /// Accepts every ticket of its class.
 struct Badge;
@@ -28,7 +28,7 @@ impl TicketValidator for Badge {
     }
 }
 
-/// Gives a node its ticket, or takes it.
+/// Adds or removes a node's ticket for the zone.
 fn badge(world: &mut World, n: usize, has: bool) {
     let wall = world.clock_of(n).wall;
     let edited = world.nodes[n].local.edit(wall, |entry| {
@@ -46,21 +46,21 @@ fn stream(n: usize) -> StreamId {
     StreamId::from(format!("stream {n}").as_str())
 }
 
-/// Has a node produce a stream of its own in the zone.
+/// Makes a node advertise its own stream in the zone.
 fn produce(world: &mut World, n: usize) {
     let zone = Zone::new("zone", Badge);
     let (streams, groups) = ([stream(n)].into(), BTreeSet::new());
     world.enter_zones(n, vec![Presence { zone, streams, groups, functions: [].into() }]);
 }
 
-/// True if `at` knows that `of` produces its stream.
+/// Returns true if node `at` knows that node `of` produces its stream.
 fn knows(world: &World, at: usize, of: usize) -> bool {
     let entry = world.nodes[at].core.catalog().get(&world.id(of));
     entry.is_some_and(|entry| entry.produces(&stream(of)))
 }
 
-/// TKT-10, TKT-12: in a network far from a full mesh the members of a zone find each other's streams. Nobody else is
-/// even sent a frame about them.
+/// TKT-10, TKT-12: zone members find each other's streams in a sparsely connected network. Other
+/// nodes receive no frames about them.
 #[test]
 fn tkt_12_members_meet_in_a_large_network() {
     const MEMBERS: [usize; 6] = [3, 17, 31, 44, 58, 71];
@@ -73,7 +73,7 @@ fn tkt_12_members_meet_in_a_large_network() {
         badge(&mut world, n, true);
         produce(&mut world, n);
     }
-    // Somebody outside defines the zone too.
+    // A node without a ticket defines the zone too.
     produce(&mut world, 5);
     world.run_for(Duration::from_secs(10));
     for at in 0..count {
@@ -87,8 +87,8 @@ fn tkt_12_members_meet_in_a_large_network() {
     assert_eq!(told, expected, "5 tells members, who do not tell it");
 }
 
-/// TKT-10: who loses its ticket is told nothing any more; a node that starts anew has nothing in the zone until it says
-/// so; a zone that a node left is forgotten by the members.
+/// TKT-10: a node that loses its ticket gets no more updates, a restarted node has nothing in the
+/// zone until it advertises again, and members forget a node that leaves the zone.
 #[test]
 fn tkt_10_what_was_hidden_ends() {
     let mut world = World::new(3);
@@ -106,7 +106,7 @@ fn tkt_10_what_was_hidden_ends() {
     assert!(!knows(&world, 2, 0) && !knows(&world, 2, 1) && knows(&world, 0, 1));
     assert!(knows(&world, 0, 2), "it tells members still, who judge its tickets themselves");
 
-    // An entry that changes keeps what is hidden; the end of the zone does not.
+    // Updating an entry keeps its hidden names, but leaving the zone removes them.
     world.edit(0, "new");
     world.run_for(Duration::from_secs(1));
     assert!(knows(&world, 1, 0));
@@ -114,13 +114,13 @@ fn tkt_10_what_was_hidden_ends() {
     world.run_for(Duration::from_secs(1));
     assert!(!knows(&world, 1, 0));
 
-    // It is over while there is no link.
+    // The node leaves the zone while it is disconnected.
     assert!(knows(&world, 1, 2));
-    world.lose(world.link(1, 2).unwrap(), Duration::ZERO);
+    world.lose(world.net.link(1, 2).unwrap(), Duration::ZERO);
     world.run_for(Duration::from_millis(1));
     world.enter_zones(2, Vec::new());
     world.run_for(Duration::from_secs(5));
-    assert!(world.link(1, 2).is_some() && !knows(&world, 1, 2));
+    assert!(world.net.link(1, 2).is_some() && !knows(&world, 1, 2));
 
     world.kill(1);
     world.run_for(Duration::from_secs(2));

@@ -12,8 +12,9 @@ use mosaik_proto::{
 };
 
 use crate::{
-    QUICK, ok, result,
-    world::{Conduct, World, function, terms},
+    QUICK,
+    harness::{Conduct, World, function, terms},
+    ok, result,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -174,7 +175,7 @@ fn fun_13_a_drain_finishes_its_calls_and_sends_new_ones_elsewhere() {
     assert_eq!((world.drained, world.abandoned), (vec![1], vec![]));
 }
 
-/// The call is on the wire when the handler closes the line.
+/// The call is in flight when the handler closes the channel.
 #[test]
 fn fun_13_a_keyed_call_that_crosses_the_end_of_a_drain_goes_elsewhere() {
     let mut world = World::new(&[QUICK, Conduct::Echo(ms(100))]);

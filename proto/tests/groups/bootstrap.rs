@@ -1,4 +1,4 @@
-//! What a bootstrap and the first write wait for.
+//! Tests the conditions that bootstrap and the first write wait for.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -8,14 +8,13 @@ use mosaik_proto::{
 };
 
 use crate::{
+    SECOND,
     cluster::{Cluster, config, peer},
-    lives::durable,
+    restarts::durable,
 };
 
-const SECOND: Duration = Duration::from_secs(1);
-
 #[test]
-pub(crate) fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
+fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
     let mut cluster = Cluster::apart(1, 1, |_| config());
     let seeds = MissingSeeds { reached: 0, needed: 1, missing: vec!["seed:4400".into()] };
     cluster.learn(0, Fact::Looking(true));
@@ -30,7 +29,7 @@ pub(crate) fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
 }
 
 #[test]
-pub(crate) fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
+fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
     let mut cluster = Cluster::apart(1, 2, |_| durable());
     cluster.introduce(0, 1);
     cluster.run(200 * SECOND);
@@ -40,10 +39,10 @@ pub(crate) fn grp_60_a_known_member_is_awaited_until_an_operator_overrides() {
 }
 
 #[test]
-pub(crate) fn grp_65_a_partition_around_the_first_write_loses_nothing() {
+fn grp_65_a_partition_around_the_first_write_loses_nothing() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(seed, 3, |_| durable());
-        cluster.until("a leader", SECOND, |c| c.leader().is_some());
+        cluster.until("a leader", SECOND, Cluster::has_leader);
         let leader = cluster.leader().unwrap();
         cluster.execute(leader);
         cluster.run(Duration::from_millis(seed));

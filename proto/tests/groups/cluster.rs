@@ -1,6 +1,5 @@
-//! A few nodes' cores of groups, the links between them, their disks, machines and clients.
+//! A simulated cluster of group cores, with their links, disks, state machines and clients.
 
-#[path = "cluster/links.rs"]
 mod links;
 
 use std::{
@@ -16,7 +15,7 @@ use mosaik_proto::{
         Action, Counter, Cursor, Env, Event, Fact, GroupConfig, Groups, Input, Notice,
         OperatorError, Outcome, Output, Status,
     },
-    ids::{ChannelId, GroupId, LinkId, RequestId, Side},
+    ids::{ChannelId, GroupId, RequestId, Side},
     limits,
     links::{DownReason, Path, Paths},
     raft::{Lineage, Role},
@@ -24,44 +23,48 @@ use mosaik_proto::{
     streams::item,
     time::Instant,
 };
-
-use crate::{
-    common::{WALL, clock, edited, id, local, network},
-    disk::Disk,
-    invariants::Invariants,
-    machine::{Done, Machine},
+use mosaik_testkit::{
+    net::{End, Network, Queues, pair, pairs, random_delay, written},
+    peers::{WALL, clock, edited, id, local, network},
+    seeds,
 };
 
-/// What a client asked for: the command's number among all that were ever executed here.
+use crate::{
+    disk::{Contents, Disk},
+    invariants::Invariants,
+    state_machine::{Done, Machine},
+};
+
+/// A test command, identified by its sequence number in the cluster.
 pub(crate) type Command = u64;
 
-/// One node: its core while it runs, and what outlives it.
+/// A simulated node: its core while it runs, and the state that survives a crash.
 pub(crate) struct Host {
     pub(crate) groups: Option<Groups>,
     pub(crate) config: GroupConfig,
-    /// What the group was called, if this host knows.
+    /// The group's legacy id, if this host knows it.
     pub(crate) former: Option<GroupId>,
     pub(crate) disk: Disk,
     pub(crate) machine: Machine,
     later: VecDeque<(Instant, Input)>,
     pub(crate) status: Option<Status>,
-    /// How often it said so.
+    /// The number of status updates that the core has reported.
     pub(crate) said: u64,
     pub(crate) log: Cursor,
     pub(crate) notices: Vec<Notice>,
     pub(crate) closed: bool,
     pub(crate) replies: Vec<Reply>,
-    /// Commands of the present life, by their number.
+    /// The commands submitted since the last start, in order.
     pub(crate) sent: Vec<Command>,
     pub(crate) window: (u64, u64),
     bytes: u64,
     pub(crate) outcomes: BTreeMap<Command, Outcome>,
-    /// Reads that ended: how many commands the machine had been handed, unless they failed.
+    /// For each finished read, the number of commands passed to the state machine, or `None` if it
+    /// failed.
     pub(crate) reads: BTreeMap<u64, Option<u64>>,
     pub(crate) entry: LocalEntry,
     catalog: Catalog,
     paths: Paths,
-    next_channel: u64,
     lives: u64,
 }
 
@@ -70,7 +73,7 @@ impl Host {
         self.groups.is_some()
     }
 
-    /// A part in the group begins.
+    /// Resets the volatile state when the host joins the group.
     fn begin(&mut self) {
         self.machine = Machine::default();
         (self.status, self.closed, self.window, self.bytes) = (None, false, (0, 0), 0);
@@ -92,15 +95,12 @@ impl Host {
     }
 }
 
-/// How an operator's request ended.
+/// The result of an operator request.
 pub(crate) type Reply = (RequestId, Result<(), OperatorError>);
 
-/// One end of a channel.
-type End = (usize, ChannelId);
-
-/// What is under way on a link, in order per channel.
+/// A message in flight. Messages on one channel arrive in order.
 #[derive(Debug)]
-enum Parcel {
+enum Message {
     Opened,
     Data(Bytes),
     Closed,
@@ -111,35 +111,26 @@ pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) rng: Rng,
     pub(crate) invariants: Invariants,
-    /// Pairs that are linked, lower first, and their links.
-    pub(crate) links: BTreeMap<(usize, usize), u64>,
-    /// Pairs that may not be.
-    pub(crate) cut: BTreeSet<(usize, usize)>,
+    pub(crate) net: Network,
     /// Pairs that have never had each other in their catalogs.
     pub(crate) strangers: BTreeSet<(usize, usize)>,
     /// Hosts whose process is stopped, with their links up.
     pub(crate) paused: BTreeSet<usize>,
-    /// The other end of each end.
-    ends: BTreeMap<End, End>,
-    wires: BTreeMap<End, VecDeque<(Instant, Parcel)>>,
-    /// Bytes that transports took, and that cores were not told of: drivers need not report the last few.
+    /// The messages in flight to each channel end.
+    wires: Queues<End, Message>,
+    /// Bytes sent but not yet reported to the core. Drivers may hold back a report of the last few.
     drained: BTreeMap<End, u32>,
-    next_link: u64,
     next_command: Command,
     pub(crate) delay: (Duration, Duration),
     pub(crate) disk_delay: (Duration, Duration),
     pub(crate) machine_delay: (Duration, Duration),
-    /// Who executed a command.
+    /// The host that submitted each command.
     pub(crate) executed: BTreeMap<Command, usize>,
     pub(crate) trace: bool,
 }
 
 const fn us(micros: u64) -> Duration {
     Duration::from_micros(micros)
-}
-
-fn pair(a: usize, b: usize) -> (usize, usize) {
-    (a.min(b), a.max(b))
 }
 
 pub(crate) fn peer(host: usize) -> PeerId {
@@ -159,18 +150,23 @@ pub(crate) fn config() -> GroupConfig {
 }
 
 impl Cluster {
-    /// Hosts that are all up, know of each other, and are linked.
+    /// Creates a cluster of running hosts that are all connected.
     pub(crate) fn new(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
         let mut cluster = Self::apart(seed, hosts, config);
         cluster.heal();
         cluster
     }
 
-    /// Hosts that are all up, and do not know of each other.
+    /// Creates a connected cluster in which all hosts follow one leader.
+    pub(crate) fn elected(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
+        let mut cluster = Self::new(seed, hosts, config);
+        cluster.until("a leader", crate::SECOND, Self::is_formed);
+        cluster
+    }
+
+    /// Creates a cluster of running hosts that are not connected yet.
     pub(crate) fn apart(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
-        let mut bytes = [7; 32];
-        bytes[..8].copy_from_slice(&seed.to_be_bytes());
-        let rng = Rng::new(bytes);
+        let rng = seeds::rng(seed);
         let host = |at: usize| Host {
             groups: None,
             config: config(at),
@@ -192,21 +188,17 @@ impl Cluster {
             entry: local(&name(at), network(), WALL),
             catalog: Catalog::new(network(), peer(at)),
             paths: Paths::default(),
-            next_channel: 0,
             lives: 0,
         };
         let mut cluster = Self {
             now: Instant::from_millis(1),
             hosts: (0..hosts).map(host).collect(),
             invariants: Invariants::default(),
-            links: BTreeMap::new(),
-            cut: BTreeSet::new(),
-            strangers: BTreeSet::new(),
+            net: Network::default(),
+            strangers: pairs(hosts).collect(),
             paused: BTreeSet::new(),
-            ends: BTreeMap::new(),
-            wires: BTreeMap::new(),
+            wires: Queues::default(),
             drained: BTreeMap::new(),
-            next_link: 0,
             next_command: 0,
             delay: (us(200), us(2_000)),
             disk_delay: (us(500), us(5_000)),
@@ -215,17 +207,12 @@ impl Cluster {
             trace: std::env::var("TRACE").is_ok(),
             rng,
         };
-        for a in 0..hosts {
-            (a + 1..hosts).for_each(|b| {
-                cluster.cut.insert((a, b));
-            });
-        }
-        cluster.strangers.clone_from(&cluster.cut);
+        pairs(hosts).for_each(|(a, b)| cluster.net.cut(a, b));
         (0..hosts).for_each(|at| cluster.start(at));
         cluster
     }
 
-    // --- lives -----------------------------------------------------------------------------
+    // --- starts and crashes ----------------------------------------------------------------
 
     /// Starts a host from its disk, if it has one.
     pub(crate) fn start(&mut self, at: usize) {
@@ -257,7 +244,7 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|other| self.link(at, other));
     }
 
-    /// Everybody has this entry of a host.
+    /// Puts this entry of a host into the catalog of every host that knows it.
     pub(crate) fn know(&mut self, at: usize, entry: &SignedPeerEntry) {
         for other in self.known_to(at) {
             self.hosts[other].catalog.set(entry.clone());
@@ -267,13 +254,13 @@ impl Cluster {
         }
     }
 
-    /// Opens the store and tells the core what is in it.
+    /// Opens a host's storage, which reports its contents to the core after a delay.
     fn load(&mut self, at: usize) {
-        let after = self.between(self.disk_delay);
+        let after = random_delay(&mut self.rng, self.disk_delay);
         self.hosts[at].disk.open(self.now + after);
     }
 
-    /// The process dies: what was not written is lost.
+    /// Crashes a host, which loses its unfinished writes.
     pub(crate) fn crash(&mut self, at: usize) {
         (0..self.hosts.len()).for_each(|other| self.unlink(at, other));
         let host = &mut self.hosts[at];
@@ -284,7 +271,14 @@ impl Cluster {
         }
     }
 
-    /// A member that left joins again.
+    /// Crashes a host, and restarts it from an earlier copy of its disk.
+    pub(crate) fn restart_from(&mut self, at: usize, copy: Option<Contents>) {
+        self.crash(at);
+        self.hosts[at].disk.put_back(copy);
+        self.start(at);
+    }
+
+    /// Rejoins a member that has left the group.
     pub(crate) fn again(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         assert!(host.closed);
@@ -296,14 +290,14 @@ impl Cluster {
         }
     }
 
-    // --- what tests do ---------------------------------------------------------------------
+    // --- client operations -----------------------------------------------------------------
 
-    /// Executes a fresh command at a host; its number.
+    /// Submits a new command at a host and returns its number.
     pub(crate) fn execute(&mut self, at: usize) -> Command {
         self.execute_many(at, 1)
     }
 
-    /// Executes so many commands at once; the number of the first.
+    /// Submits a batch of `count` commands and returns the number of the first.
     pub(crate) fn execute_many(&mut self, at: usize, count: u32) -> Command {
         let first = self.next_command;
         let mut data = Vec::new();
@@ -325,12 +319,7 @@ impl Cluster {
         self.feed(at, Event::Input { group: self.hosts[at].config.id, input });
     }
 
-    // --- the world -------------------------------------------------------------------------
-
-    pub(crate) fn between(&mut self, (low, high): (Duration, Duration)) -> Duration {
-        let span = (high - low).as_nanos() as u64;
-        low + Duration::from_nanos(self.rng.below(span + 1))
-    }
+    // --- simulation ------------------------------------------------------------------------
 
     pub(crate) fn feed(&mut self, at: usize, event: Event) {
         if self.trace && !matches!(event, Event::Data { .. } | Event::Drained { .. }) {
@@ -339,7 +328,7 @@ impl Cluster {
         self.drive(at, |groups, env, out| groups.handle(env, event, out));
     }
 
-    /// One step of a core, and everything that it asks for.
+    /// Runs one step of a host's core and executes the resulting actions.
     pub(crate) fn drive(
         &mut self,
         at: usize,
@@ -354,7 +343,7 @@ impl Cluster {
             self.act(at, action);
         }
         self.invariants.check(at, &self.hosts);
-        // Behind everything that the step asked for.
+        // Report drained bytes only after all of the step's actions.
         let enough = |(_, bytes): &(&End, &u32)| u64::from(**bytes) >= limits::DRAIN_REPORT;
         while let Some((&(at, channel), &bytes)) = self.drained.iter().find(enough) {
             self.drained.remove(&(at, channel));
@@ -367,16 +356,19 @@ impl Cluster {
             eprintln!("{:?} {at} > {action:?}", self.now);
         }
         match action {
-            Action::Open { link, channel } => self.open(at, link, channel),
+            Action::Open { link, channel } => {
+                self.net.open(link, (at, channel));
+                self.send((at, channel), Message::Opened);
+            }
             Action::Write { channel, head, body } => {
-                let bytes = [head.as_slice(), &body[..]].concat();
+                let bytes = written(head, &body);
                 let drained = bytes.len() as u32;
-                self.ship((at, channel), Parcel::Data(bytes.into()));
+                self.send((at, channel), Message::Data(bytes));
                 *self.drained.entry((at, channel)).or_default() += drained;
             }
             Action::Close { channel, .. } => {
-                self.ship((at, channel), Parcel::Closed);
-                self.ends.remove(&(at, channel));
+                self.send((at, channel), Message::Closed);
+                self.net.close((at, channel));
                 self.drained.remove(&(at, channel));
             }
             Action::Output { group: of, output } => {
@@ -388,43 +380,27 @@ impl Cluster {
         }
     }
 
-    fn open(&mut self, at: usize, link: LinkId, channel: ChannelId) {
-        let found = self.links.iter().find(|(_, number)| LinkId(**number) == link);
-        let Some((&(a, b), _)) = found else { return };
-        let other = if a == at { b } else { a };
-        self.hosts[other].next_channel += 1;
-        let theirs = (other, ChannelId::driver(self.hosts[other].next_channel));
-        self.ends.insert((at, channel), theirs);
-        self.ends.insert(theirs, (at, channel));
-        self.ship((at, channel), Parcel::Opened);
-    }
-
-    /// Sends something from one end of a channel to the other.
-    fn ship(&mut self, from: End, parcel: Parcel) {
-        let Some(to) = self.ends.get(&from).copied() else { return };
-        let delay = self.between(self.delay);
-        let wire = self.wires.entry(to).or_default();
-        let after = wire.back().map_or(self.now, |(last, _)| *last);
-        wire.push_back((after.max(self.now + delay), parcel));
+    /// Sends a message to the other end of a channel, with a random delay.
+    fn send(&mut self, from: End, message: Message) {
+        let Some((_, to)) = self.net.route(from) else { return };
+        self.wires.push(to, self.now + random_delay(&mut self.rng, self.delay), message);
     }
 
     fn deliver(&mut self, to: End) {
-        let Some((_, parcel)) = self.wires.get_mut(&to).and_then(VecDeque::pop_front) else {
-            return;
-        };
+        let Some(message) = self.wires.pop(to) else { return };
         let (at, channel) = to;
-        match parcel {
-            Parcel::Opened => {
-                let Some((from, _)) = self.ends.get(&to).copied() else { return };
+        match message {
+            Message::Opened => {
+                let Some((_, (from, _))) = self.net.route(to) else { return };
                 self.feed(at, Event::Accepted { peer: peer(from), channel });
             }
-            Parcel::Data(chunk) if self.ends.contains_key(&to) => {
+            Message::Data(chunk) if self.net.route(to).is_some() => {
                 self.feed(at, Event::Data { channel, chunk });
             }
-            Parcel::Data(_) => {}
-            Parcel::Closed => {
-                self.wires.remove(&to);
-                if self.ends.remove(&to).is_some() {
+            Message::Data(_) => {}
+            Message::Closed => {
+                self.wires.discard(|end| end == to);
+                if self.net.close(to) {
                     self.feed(at, Event::ChannelDown { channel, reason: DownReason::Lost });
                 }
             }
@@ -432,8 +408,8 @@ impl Cluster {
     }
 
     fn output(&mut self, at: usize, output: Output) {
-        let disk = self.between(self.disk_delay);
-        let work = self.between(self.machine_delay);
+        let disk = random_delay(&mut self.rng, self.disk_delay);
+        let work = random_delay(&mut self.rng, self.machine_delay);
         let (disk, work) = (self.now + disk, self.now + work);
         let host = &mut self.hosts[at];
         match output {
@@ -491,14 +467,14 @@ impl Cluster {
         }
     }
 
-    /// Something for the core, behind what is being done.
+    /// Queues an input that the core handles after the current step.
     fn soon(&mut self, at: usize, input: Input) {
         self.hosts[at].later.push_back((self.now, input));
     }
 
-    /// Does what comes next before `end`.
+    /// Runs the next event that is due before `end`. Returns false if there is none.
     pub(crate) fn step(&mut self, end: Instant) -> bool {
-        let wires = self.wires.iter().filter_map(|(to, queue)| Some((queue.front()?.0, 0, *to)));
+        let wires = self.wires.pending().map(|(at, to)| (at, 0, to));
         let nobody = ChannelId(0);
         let hosts = || self.hosts.iter().enumerate().filter(|(_, host)| host.is_up());
         let timers = hosts()

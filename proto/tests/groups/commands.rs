@@ -1,4 +1,4 @@
-//! Commands from end to end: clients of every member, leaders that go, ways that are cut.
+//! Tests commands end to end: clients on every member, leader failures and lost links.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,19 +8,14 @@ use mosaik_proto::{
     raft::LogIndex,
 };
 
-use crate::cluster::{Cluster, Command, config};
+use crate::{
+    SECOND,
+    cluster::{Cluster, Command, config},
+};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-fn formed(seed: u64, hosts: usize) -> Cluster {
-    let mut cluster = Cluster::new(seed, hosts, |_| config());
-    cluster.until("one leader", SECOND, Cluster::is_formed);
-    cluster
-}
-
-/// Every outcome is true: what is committed is in every machine once, what is rejected in none.
+/// Checks that every state machine applied each committed command once, and no rejected command.
 fn check(cluster: &mut Cluster) {
-    // Machines are behind what they were handed.
+    // Let the state machines apply their queued commands.
     cluster.run(Duration::from_millis(50));
     let leader = cluster.leader().expect("somebody leads");
     let mut applied: BTreeMap<Command, usize> = BTreeMap::new();
@@ -43,9 +38,9 @@ fn check(cluster: &mut Cluster) {
 }
 
 #[test]
-pub(crate) fn commands_of_every_member_are_applied_everywhere() {
+fn commands_of_every_member_are_applied_everywhere() {
     for seed in 0..20 {
-        let mut cluster = formed(seed, 3);
+        let mut cluster = Cluster::elected(seed, 3, |_| config());
         for round in 0..30 {
             (0..3).for_each(|at| {
                 cluster.execute_many(at, 1 + round % 7);
@@ -61,10 +56,11 @@ pub(crate) fn commands_of_every_member_are_applied_everywhere() {
 }
 
 #[test]
-pub(crate) fn a_lost_leader_costs_no_command() {
-    // GRP-34: what it had and had not taken is asked of the next; nothing is applied twice.
+fn a_lost_leader_costs_no_command() {
+    // GRP-34: commands pending at the old leader are resubmitted to the new one, and none is
+    // applied twice.
     for seed in 0..40 {
-        let mut cluster = formed(seed, 3);
+        let mut cluster = Cluster::elected(seed, 3, |_| config());
         cluster.until("a first word", SECOND, |cluster| cluster.is_formed());
         cluster.execute(0);
         cluster.until("three voters", 5 * SECOND, Cluster::is_full);
@@ -87,8 +83,8 @@ pub(crate) fn a_lost_leader_costs_no_command() {
 }
 
 #[test]
-pub(crate) fn grp_36_nobody_leads_and_every_command_ends() {
-    let mut cluster = formed(1, 3);
+fn grp_36_nobody_leads_and_every_command_ends() {
+    let mut cluster = Cluster::elected(1, 3, |_| config());
     cluster.execute(0);
     cluster.until("three voters", 5 * SECOND, Cluster::is_full);
     let leader = cluster.leader().unwrap();
@@ -101,15 +97,13 @@ pub(crate) fn grp_36_nobody_leads_and_every_command_ends() {
     assert_eq!((end, took), (Outcome::Rejected(Rejection::Offline), 30 * SECOND), "never sent");
     cluster.heal();
     cluster.until("one group", 5 * SECOND, Cluster::is_formed);
-    let next = cluster.execute(alone);
-    cluster.until("the next", 5 * SECOND, |cluster| cluster.committed(alone, next));
+    cluster.commit_within(alone, 5 * SECOND);
     check(&mut cluster);
 }
 
 #[test]
-pub(crate) fn grp_22_who_may_not_vote_may_not_write() {
-    let mut cluster = Cluster::new(1, 3, |at| GroupConfig { can_vote: at != 2, ..config() });
-    cluster.until("one leader", SECOND, Cluster::is_formed);
+fn grp_22_who_may_not_vote_may_not_write() {
+    let mut cluster = Cluster::elected(1, 3, |at| GroupConfig { can_vote: at != 2, ..config() });
     let command = cluster.execute(2);
     cluster.run(Duration::from_millis(1));
     let end = cluster.hosts[2].outcomes.get(&command);
@@ -117,9 +111,9 @@ pub(crate) fn grp_22_who_may_not_vote_may_not_write() {
 }
 
 #[test]
-pub(crate) fn grp_34_ways_that_are_cut_again_and_again_lose_nothing() {
+fn grp_34_ways_that_are_cut_again_and_again_lose_nothing() {
     for seed in 0..20 {
-        let mut cluster = formed(seed, 3);
+        let mut cluster = Cluster::elected(seed, 3, |_| config());
         cluster.execute(0);
         cluster.until("three voters", 5 * SECOND, Cluster::is_full);
         for _ in 0..60 {
@@ -150,13 +144,12 @@ pub(crate) fn grp_34_ways_that_are_cut_again_and_again_lose_nothing() {
 }
 
 #[test]
-pub(crate) fn grp_24_a_founder_that_leaves_at_once_leaves_its_commands() {
+fn grp_24_a_founder_that_leaves_at_once_leaves_its_commands() {
     for seed in 0..20 {
-        let mut cluster = formed(seed, 3);
+        let mut cluster = Cluster::elected(seed, 3, |_| config());
         let leader = cluster.leader().unwrap();
         let first = cluster.execute_many(leader, 10);
-        cluster.input(leader, Input::Leave);
-        cluster.until("the end", 2 * SECOND, |cluster| cluster.hosts[leader].closed);
+        cluster.leave(leader, 2 * SECOND);
         assert!((first..first + 10).all(|command| cluster.committed(leader, command)));
         let heir = (leader + 1) % 3;
         cluster.until("its heirs", 3 * SECOND, |cluster| {
@@ -165,27 +158,26 @@ pub(crate) fn grp_24_a_founder_that_leaves_at_once_leaves_its_commands() {
     }
 }
 
-/// Everybody votes, and one command is in force.
-fn settled(seed: u64, hosts: usize) -> Cluster {
-    let mut cluster = formed(seed, hosts);
+/// Returns a cluster of three voters with one committed command, and its leader.
+fn settled(seed: u64) -> (Cluster, usize) {
+    let mut cluster = Cluster::elected(seed, 3, |_| config());
     cluster.execute(0);
-    // Not in the middle of a change: then the old set has to agree, too.
+    // Wait until the membership change is complete, or the old voters would have to agree too.
     cluster.until("everybody votes", 5 * SECOND, |cluster| {
         cluster.is_settled() && cluster.hosts.iter().all(|host| host.status().tolerates == 1)
     });
-    cluster
+    let leader = cluster.leader().unwrap();
+    (cluster, leader)
 }
 
 #[test]
-pub(crate) fn a_leader_that_is_none_any_more_serves_no_reads() {
+fn a_leader_that_is_none_any_more_serves_no_reads() {
     for seed in 0..20 {
-        let mut cluster = settled(seed, 3);
-        let old = cluster.leader().unwrap();
+        let (mut cluster, old) = settled(seed);
         let other = (old + 1) % 3;
         cluster.partition(&[old]);
         cluster.input(old, Input::Read(1));
-        let command = cluster.execute(other);
-        cluster.until("the others go on", 8 * SECOND, |c| c.committed(other, command));
+        cluster.commit_within(other, 8 * SECOND);
         cluster.input(old, Input::Read(2));
         cluster.run(3 * SECOND);
         let failed: BTreeMap<u64, Option<u64>> = [(1, None), (2, None)].into();
@@ -199,9 +191,9 @@ pub(crate) fn a_leader_that_is_none_any_more_serves_no_reads() {
 }
 
 #[test]
-pub(crate) fn reads_see_everything_that_was_acknowledged_before() {
+fn reads_see_everything_that_was_acknowledged_before() {
     for seed in 0..30 {
-        let mut cluster = settled(seed, 3);
+        let (mut cluster, _) = settled(seed);
         cluster.machine_delay = (Duration::ZERO, Duration::from_millis(3));
         let mut reads = Vec::new();
         for id in 0..200 {
@@ -242,10 +234,9 @@ pub(crate) fn reads_see_everything_that_was_acknowledged_before() {
 }
 
 #[test]
-pub(crate) fn a_command_needs_no_other_to_follow() {
+fn a_command_needs_no_other_to_follow() {
     for seed in 0..40 {
-        let mut cluster = settled(seed, 3);
-        let leader = cluster.leader().unwrap();
+        let (mut cluster, leader) = settled(seed);
         let at = (leader + 1) % 3;
         let command = cluster.execute(at);
         let pause = cluster.rng.below(5_000);
@@ -256,10 +247,9 @@ pub(crate) fn a_command_needs_no_other_to_follow() {
 }
 
 #[test]
-pub(crate) fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
+fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
     for seed in 0..20 {
-        let mut cluster = settled(seed, 3);
-        let old = cluster.leader().unwrap();
+        let (mut cluster, old) = settled(seed);
         cluster.partition(&[old]);
         let stuck = cluster.execute_many(old, 3);
         let others = cluster.execute(((old) + 1) % 3);
@@ -272,22 +262,20 @@ pub(crate) fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
     }
 }
 
-/// GRP-36: the sender of a command is cut off before it hears that the command is in force.
+/// GRP-36: a command's sender is disconnected before it learns that the command is committed.
 #[test]
-pub(crate) fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
+fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
     for seed in 0..20 {
-        let mut cluster = settled(seed, 3);
-        // The leader applies the command before anybody else hears that it is committed.
+        let (mut cluster, leader) = settled(seed);
+        // The leader applies the command before any follower learns that it is committed.
         cluster.machine_delay = (Duration::ZERO, Duration::ZERO);
-        let leader = cluster.leader().unwrap();
         let at = (leader + 1) % 3;
         let command = cluster.execute(at);
         let applies = |c: &Cluster| c.hosts[leader].machine.commands().contains(&command);
         cluster.until("it is in force", SECOND, applies);
         cluster.partition(&[at]);
-        let ended = |c: &Cluster| c.hosts[at].outcomes.contains_key(&command);
-        cluster.until("its end", 31 * SECOND, ended);
-        assert_eq!(cluster.hosts[at].outcomes[&command], Outcome::Unknown, "seed {seed}");
+        let outcome = cluster.outcome_within(at, command, 31 * SECOND);
+        assert_eq!(outcome, Outcome::Unknown, "seed {seed}");
         cluster.heal();
         cluster.until("one group", 5 * SECOND, Cluster::is_formed);
         check(&mut cluster);
@@ -295,13 +283,13 @@ pub(crate) fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
 }
 
 #[test]
-pub(crate) fn a_member_that_applies_nothing_more_says_so_to_all_who_wait() {
+fn a_member_that_applies_nothing_more_says_so_to_all_who_wait() {
     for (seed, input) in [
         (1, Input::Leave),
         (2, Input::MachineFailed { at: LogIndex(2), what: String::from("no more") }),
     ] {
-        let mut cluster = settled(seed, 3);
-        let at = (cluster.leader().unwrap() + 1) % 3;
+        let (mut cluster, leader) = settled(seed);
+        let at = (leader + 1) % 3;
         cluster.partition(&[at]);
         let command = cluster.execute_many(at, 5);
         cluster.input(at, Input::Read(1));

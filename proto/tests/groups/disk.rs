@@ -1,4 +1,4 @@
-//! A disk that takes its time, and forgets what it had not written when the host dies.
+//! A simulated disk with write latency, which loses unfinished writes in a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,29 +8,30 @@ use mosaik_proto::{
     rng::Rng,
     time::Instant,
 };
+use mosaik_testkit::raft_store;
 
-use crate::{machine::Frozen, stored};
+use crate::state_machine::Frozen;
 
 #[derive(Clone, Debug)]
 enum Job {
     Open,
     Write(Ticket, Box<Write>),
     Renew,
-    /// Keep this beside the log; it is to be installed, or not.
+    /// Stages a snapshot next to the log. The flag is true if it is to be installed.
     Stage(Frozen, bool),
     Compact(Position),
 }
 
-/// What a store holds.
+/// The data on a simulated disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Contents {
     seat: SeatId,
     boot: u64,
     boots: BTreeMap<Seat, u64>,
     stored: Stored,
-    /// What the log begins with.
+    /// The snapshot that the log starts from.
     snapshot: Option<Frozen>,
-    /// What it may begin with; forgotten by a crash.
+    /// A snapshot that is not in use yet. A crash discards it.
     staged: Option<Frozen>,
 }
 
@@ -38,19 +39,19 @@ pub(crate) struct Contents {
 pub(crate) struct Disk {
     rng: Rng,
     contents: Option<Contents>,
-    /// Files of an earlier store are there, which had commands up to this one.
+    /// The last command index of a damaged store whose files were set aside.
     pub(crate) aside: Option<Index>,
     jobs: VecDeque<(Instant, Job)>,
     stands_still: bool,
 }
 
 impl Contents {
-    /// How much of a log it has, and who it is.
+    /// Returns the replica id and the number of stored batches of log entries.
     pub(crate) fn entries(&self) -> (SeatId, usize) {
         (self.seat, self.stored.runs.len())
     }
 
-    /// It keeps the boot number of this seat.
+    /// Returns true if the disk holds a boot number for this replica.
     pub(crate) fn remembers(&self, seat: &Seat) -> bool {
         self.boots.contains_key(seat)
     }
@@ -86,12 +87,12 @@ impl Disk {
         self.job(at, Job::Compact(last));
     }
 
-    /// What the log begins with.
+    /// Returns the snapshot that the log starts from.
     pub(crate) fn snapshot(&self) -> Option<&Frozen> {
         self.contents.as_ref()?.snapshot.as_ref()
     }
 
-    /// What was staged last.
+    /// Returns the most recently staged snapshot.
     pub(crate) fn staged(&self) -> Option<&Frozen> {
         self.contents.as_ref()?.staged.as_ref()
     }
@@ -102,7 +103,7 @@ impl Disk {
         }
     }
 
-    /// Of the writes under way a random number is done, and never reported.
+    /// Simulates a crash: a random number of the pending writes complete, but are never reported.
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         let done = rng.below(self.jobs.len() as u64 + 1) as usize;
         for (_, job) in self.jobs.drain(..).take(done).collect::<Vec<_>>() {
@@ -113,11 +114,7 @@ impl Disk {
         }
     }
 
-    pub(crate) fn wipe(&mut self) {
-        self.contents = None;
-    }
-
-    /// What is on it, to be put back later.
+    /// Returns a copy of the disk's contents, to be restored later.
     pub(crate) fn copy(&self) -> Option<Contents> {
         self.contents.clone()
     }
@@ -130,12 +127,12 @@ impl Disk {
         self.jobs.front().map(|(at, _)| *at).filter(|_| !self.stands_still)
     }
 
-    /// It does nothing of what it is asked for, until it is told that it may again.
+    /// Stalls or resumes the disk. A stalled disk completes no operations.
     pub(crate) fn stand_still(&mut self, still: bool) {
         self.stands_still = still;
     }
 
-    /// Does the next job; what is said about it.
+    /// Completes the next operation and returns its notification for the core, if any.
     pub(crate) fn work(&mut self) -> Option<Input> {
         let (_, job) = self.jobs.pop_front().expect("something waits");
         self.done(job)
@@ -179,7 +176,7 @@ impl Disk {
 }
 
 impl Contents {
-    /// The log begins with what was staged.
+    /// Makes the staged snapshot the start of the log.
     fn begin(&mut self, last: Position) {
         self.snapshot = None;
         if last.index > LogIndex(0) {
@@ -204,6 +201,6 @@ impl Contents {
         if let Some(base) = &write.reset {
             self.begin(base.last);
         }
-        stored::apply(&mut self.stored, write);
+        raft_store::apply(&mut self.stored, write);
     }
 }

@@ -1,4 +1,4 @@
-//! What must hold after every step.
+//! The group invariants that are checked after every simulation step.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::cluster::Host;
 
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
-    /// Who led a term of a lineage.
+    /// The leader of each term in each cluster.
     leaders: BTreeMap<(Lineage, Term), Seat>,
 }
 

@@ -8,59 +8,50 @@ use mosaik_proto::{
 };
 
 use crate::{
+    SECOND,
     cluster::{Cluster, config, group, peer},
-    lives::{durable, formed, holds_all},
+    restarts::{durable, formed, holds_all, led},
 };
-
-const SECOND: Duration = Duration::from_secs(1);
 
 fn voters(cluster: &Cluster, at: usize) -> usize {
     cluster.hosts[at].status().voters.len()
 }
 
 fn shut_down(cluster: &mut Cluster, at: usize) {
-    cluster.input(at, Input::Leave);
-    cluster.until("it has left", 2 * SECOND, |c| c.hosts[at].closed);
+    cluster.leave(at, 2 * SECOND);
     cluster.crash(at);
 }
 
-fn commits_within(cluster: &mut Cluster, at: usize, millis: u64) {
-    let command = cluster.execute(at);
-    cluster.until("a commit", Duration::from_millis(millis), |c| c.committed(at, command));
-}
-
 #[test]
-pub(crate) fn grp_61_a_paused_leader_is_replaced_before_the_election_timeout() {
+fn grp_61_a_paused_leader_is_replaced_before_the_election_timeout() {
     for seed in 0..10 {
-        let (mut cluster, _) = formed(seed, 3, |_| durable());
-        let leader = cluster.leader().unwrap();
+        let (mut cluster, leader) = led(seed, 3, |_| durable());
         cluster.paused.insert(leader);
-        commits_within(&mut cluster, (leader + 1) % 3, 600);
+        cluster.commit_within((leader + 1) % 3, Duration::from_millis(600));
     }
 }
 
 #[test]
-pub(crate) fn grp_61_an_explicit_election_timeout_applies_in_full() {
+fn grp_61_an_explicit_election_timeout_applies_in_full() {
     let mut slow = durable();
     slow.timing.election_timeout = 3 * SECOND;
-    let (mut cluster, _) = formed(1, 3, |_| slow.clone());
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = led(1, 3, |_| slow.clone());
     cluster.paused.insert(leader);
     cluster.run(2 * SECOND);
     assert!(cluster.hosts.iter().all(|host| host.status().leader == Some(peer(leader))));
 }
 
 #[test]
-pub(crate) fn grp_61_a_restarted_quorum_elects_at_once() {
+fn grp_61_a_restarted_quorum_elects_at_once() {
     for seed in 0..10 {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         cluster.restart_all(0..3);
-        commits_within(&mut cluster, 0, 300);
+        cluster.commit_within(0, Duration::from_millis(300));
     }
 }
 
 #[test]
-pub(crate) fn raft_19_replacing_every_member_in_turn_keeps_the_quorum() {
+fn raft_19_replacing_every_member_in_turn_keeps_the_quorum() {
     for seed in 0..10 {
         let mut cluster = Cluster::without(seed, 6, &[3, 4, 5], |_| durable());
         cluster.commit(0);
@@ -76,7 +67,7 @@ pub(crate) fn raft_19_replacing_every_member_in_turn_keeps_the_quorum() {
 }
 
 #[test]
-pub(crate) fn raft_19_four_voters_drop_a_silent_one() {
+fn raft_19_four_voters_drop_a_silent_one() {
     let (mut cluster, _) = formed(1, 4, |_| durable());
     cluster.crash(3);
     cluster.run(4 * SECOND);
@@ -85,7 +76,7 @@ pub(crate) fn raft_19_four_voters_drop_a_silent_one() {
 }
 
 #[test]
-pub(crate) fn raft_19_a_resignation_beside_a_dead_voter_keeps_the_quorum() {
+fn raft_19_a_resignation_beside_a_dead_voter_keeps_the_quorum() {
     let (mut cluster, _) = formed(1, 3, |_| config());
     cluster.crash(2);
     cluster.commit(0);
@@ -94,7 +85,7 @@ pub(crate) fn raft_19_a_resignation_beside_a_dead_voter_keeps_the_quorum() {
 }
 
 #[test]
-pub(crate) fn grp_24_one_of_two_voters_resigns() {
+fn grp_24_one_of_two_voters_resigns() {
     for leaves in 0..2 {
         let (mut cluster, _) = formed(1, 2, |_| durable());
         shut_down(&mut cluster, leaves);
@@ -106,7 +97,7 @@ pub(crate) fn grp_24_one_of_two_voters_resigns() {
 }
 
 #[test]
-pub(crate) fn grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum() {
+fn grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum() {
     for seed in 0..50 {
         let mut cluster = Cluster::without(seed, 2, &[1], |_| durable());
         cluster.commit(0);
@@ -118,7 +109,7 @@ pub(crate) fn grp_24_a_visitor_that_leaves_during_its_promotion_costs_no_quorum(
 }
 
 #[test]
-pub(crate) fn grp_62_the_crash_of_a_tool_costs_no_quorum() {
+fn grp_62_the_crash_of_a_tool_costs_no_quorum() {
     let mut options = MemberOptions::default();
     options.writes_without_vote = true;
     for tool in [config(), GroupConfig { can_vote: false, ..durable() }] {
@@ -137,7 +128,7 @@ pub(crate) fn grp_62_the_crash_of_a_tool_costs_no_quorum() {
 }
 
 #[test]
-pub(crate) fn grp_63_only_a_dead_voter_is_removed() {
+fn grp_63_only_a_dead_voter_is_removed() {
     for asks in 0..2 {
         let (mut cluster, _) = formed(1, 3, |_| durable());
         let remove = |cluster: &mut Cluster, host| {
@@ -160,7 +151,7 @@ pub(crate) fn grp_63_only_a_dead_voter_is_removed() {
 }
 
 #[test]
-pub(crate) fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
+fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
     let (mut cluster, commands) = formed(1, 3, |_| durable());
     let leader = cluster.leader().unwrap();
     cluster.partition(&[leader]);
@@ -184,20 +175,18 @@ pub(crate) fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
 }
 
 #[test]
-pub(crate) fn grp_18_a_copy_of_a_running_follower_catches_up() {
+fn grp_18_a_copy_of_a_running_follower_catches_up() {
     let (mut cluster, _) = formed(1, 3, |_| durable());
     let follower = (cluster.leader().unwrap() + 1) % 3;
     let copy = cluster.hosts[follower].disk.copy();
     cluster.commit(follower);
     cluster.run(SECOND);
-    cluster.crash(follower);
-    cluster.hosts[follower].disk.put_back(copy);
-    cluster.start(follower);
+    cluster.restart_from(follower, copy);
     cluster.until("it has caught up", 3 * SECOND, Cluster::is_settled);
 }
 
 #[test]
-pub(crate) fn grp_18_a_reader_follows_a_restored_writer() {
+fn grp_18_a_reader_follows_a_restored_writer() {
     let reader = GroupConfig { can_vote: false, ..config() };
     let mut cluster = Cluster::new(1, 2, |at| if at == 0 { durable() } else { reader.clone() });
     let kept = cluster.commit(0);
@@ -205,9 +194,7 @@ pub(crate) fn grp_18_a_reader_follows_a_restored_writer() {
     cluster.restart_all([0]);
     cluster.commit(0);
     cluster.run(SECOND);
-    cluster.crash(0);
-    cluster.hosts[0].disk.put_back(copy);
-    cluster.start(0);
+    cluster.restart_from(0, copy);
     cluster.run(3 * SECOND);
     assert!(
         cluster.hosts.iter().all(|host| host.status().online && host.machine.commands() == [kept])
@@ -216,7 +203,7 @@ pub(crate) fn grp_18_a_reader_follows_a_restored_writer() {
 }
 
 #[test]
-pub(crate) fn grp_17_a_recovery_may_outlast_the_election_timeout() {
+fn grp_17_a_recovery_may_outlast_the_election_timeout() {
     let (mut cluster, _) = formed(1, 3, |_| GroupConfig { snapshots: true, ..durable() });
     cluster.crash_all([1, 2]);
     cluster.run(5 * SECOND);
@@ -227,13 +214,12 @@ pub(crate) fn grp_17_a_recovery_may_outlast_the_election_timeout() {
 }
 
 #[test]
-pub(crate) fn grp_21_a_voter_that_restarted_into_another_lineage_is_not_awaited() {
+fn grp_21_a_voter_that_restarted_into_another_lineage_is_not_awaited() {
     let (mut cluster, commands) = formed(1, 2, |_| config());
     cluster.partition(&[1]);
     cluster.strangers.insert((0, 1));
     cluster.restart_all([1]);
     cluster.commit(1);
-    cluster.heal();
-    cluster.until("one group", 10 * SECOND, |c| c.is_full() && c.is_even());
+    cluster.reunite(10 * SECOND);
     holds_all(&cluster, &commands);
 }

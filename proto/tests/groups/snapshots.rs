@@ -1,4 +1,4 @@
-//! Logs that are compacted, members that need more than the log holds, machines that went astray.
+//! Tests log compaction, snapshot transfer, and diverged state machines.
 
 use std::time::Duration;
 
@@ -7,11 +7,12 @@ use mosaik_proto::{
     ids::RequestId,
 };
 
-use crate::cluster::{Cluster, config, peer};
+use crate::{
+    SECOND,
+    cluster::{Cluster, config, peer},
+};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-/// Machines are frozen after a few dozen commands.
+/// Returns a configuration that takes a snapshot every few dozen commands.
 fn small() -> GroupConfig {
     GroupConfig { snapshots: true, snapshot_after: 3_000, log_tail: 600, digests: true, ..config() }
 }
@@ -20,7 +21,7 @@ fn durable() -> GroupConfig {
     GroupConfig { durable: true, ..small() }
 }
 
-/// Commands at a member, one after the other.
+/// Submits commands at a member, one per millisecond.
 fn write(cluster: &mut Cluster, at: usize, commands: usize) {
     for _ in 0..commands {
         cluster.execute(at);
@@ -28,7 +29,7 @@ fn write(cluster: &mut Cluster, at: usize, commands: usize) {
     }
 }
 
-/// A group whose members vote but for those that are down, with some commands.
+/// Returns a group with a first command, in which all members except those in `down` vote.
 fn formed(seed: u64, hosts: usize, down: &[usize], of: impl Fn(usize) -> GroupConfig) -> Cluster {
     let mut cluster = Cluster::without(seed, hosts, down, of);
     cluster.until("a leader", 5 * SECOND, Cluster::is_formed);
@@ -40,7 +41,7 @@ fn formed(seed: u64, hosts: usize, down: &[usize], of: impl Fn(usize) -> GroupCo
     cluster
 }
 
-/// Commands until everybody has a snapshot that does not cover the first of them only.
+/// Submits commands, and checks that every running member has taken a snapshot of several of them.
 fn compacted(cluster: &mut Cluster, commands: usize) {
     let at = cluster.leader().unwrap();
     write(cluster, at, commands);
@@ -55,7 +56,7 @@ fn compacted(cluster: &mut Cluster, commands: usize) {
     }
 }
 
-/// Whatever was said to be committed is in every machine, once.
+/// Returns true if every state machine applied each committed command exactly once.
 fn has_all(cluster: &Cluster) -> bool {
     cluster.hosts.iter().filter(|host| host.is_up()).all(|host| {
         let committed = cluster.executed.iter().filter(|(c, at)| cluster.committed(**at, **c));
@@ -75,7 +76,7 @@ fn catches_up(cluster: &mut Cluster) {
 }
 
 #[test]
-pub(crate) fn grp_41_what_is_compacted_survives_a_restart() {
+fn grp_41_what_is_compacted_survives_a_restart() {
     for seed in 0..10 {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         compacted(&mut cluster, 120);
@@ -83,7 +84,7 @@ pub(crate) fn grp_41_what_is_compacted_survives_a_restart() {
         let before = cluster.hosts[0].machine.commands().to_vec();
         cluster.restart_all(0..3);
         catches_up(&mut cluster);
-        // The machine asserts that nothing is applied twice or left out.
+        // The state machine asserts that no command is repeated or skipped.
         assert_eq!(cluster.hosts[1].machine.commands()[..before.len()], before);
         assert!(cluster.hosts.iter().all(|host| host.machine.installed == 1), "from the store");
         let leader = cluster.leader().unwrap();
@@ -93,7 +94,7 @@ pub(crate) fn grp_41_what_is_compacted_survives_a_restart() {
 }
 
 #[test]
-pub(crate) fn grp_43_a_newcomer_gets_what_the_log_does_not_hold_any_more() {
+fn grp_43_a_newcomer_gets_what_the_log_does_not_hold_any_more() {
     let mut shared = 0;
     for (seed, of) in (0..20).map(|seed| (seed, if seed % 2 == 0 { small } else { durable })) {
         let mut cluster = formed(seed, 4, &[3], |_| of());
@@ -107,7 +108,7 @@ pub(crate) fn grp_43_a_newcomer_gets_what_the_log_does_not_hold_any_more() {
         let served = cluster.hosts.iter().filter(|host| host.machine.served > 0).count();
         shared += usize::from(served > 1);
         cluster.until("it votes", 5 * SECOND, Cluster::is_settled);
-        // It can lead, and serve.
+        // The new member can lead and serve requests.
         cluster.execute(3);
         catches_up(&mut cluster);
     }
@@ -115,12 +116,13 @@ pub(crate) fn grp_43_a_newcomer_gets_what_the_log_does_not_hold_any_more() {
 }
 
 #[test]
-pub(crate) fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
+fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
     for seed in 0..5 {
         let mut cluster = formed(seed, 4, &[3], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 6_000_000);
         compacted(&mut cluster, 100);
-        // Several round trips, and a log that calls for the next snapshot within each of them.
+        // The fetch takes several round trips, and the log grows enough for a new snapshot during
+        // each.
         let trip = Duration::from_millis(20);
         cluster.delay = (trip, trip);
         cluster.start(3);
@@ -138,7 +140,7 @@ pub(crate) fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
 }
 
 #[test]
-pub(crate) fn a_source_that_dies_in_the_middle_is_replaced() {
+fn a_source_that_dies_in_the_middle_is_replaced() {
     for seed in 0..20 {
         let mut cluster = formed(seed, 5, &[4], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_500_000);
@@ -158,9 +160,10 @@ pub(crate) fn a_source_that_dies_in_the_middle_is_replaced() {
     }
 }
 
-/// The leader dies while the only other survivor lacks most of the log. It votes, and catches up.
+/// The leader dies while one of the two survivors lacks most of the log. That member still votes,
+/// and catches up.
 #[test]
-pub(crate) fn who_fetches_still_votes() {
+fn who_fetches_still_votes() {
     for seed in 0..10 {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         let leader = cluster.leader().unwrap();
@@ -180,7 +183,7 @@ pub(crate) fn who_fetches_still_votes() {
 }
 
 #[test]
-pub(crate) fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
+fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
     for seed in 0..10 {
         let mut cluster = formed(seed, 4, &[3], |_| small());
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
@@ -193,9 +196,9 @@ pub(crate) fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
     }
 }
 
-/// Members with a short history of their own meet a long one whose beginning is gone.
+/// Members of a cluster with a short log meet a cluster whose longer log has been compacted.
 #[test]
-pub(crate) fn a_short_history_gives_way_to_a_compacted_one() {
+fn a_short_history_gives_way_to_a_compacted_one() {
     for seed in 0..10 {
         let mut cluster = Cluster::apart(seed, 5, |_| small());
         cluster.join(&[0, 1, 2]);
@@ -214,14 +217,14 @@ pub(crate) fn a_short_history_gives_way_to_a_compacted_one() {
     }
 }
 
-/// What a snapshot covers is not applied again when its client asks again.
+/// A retried command is not applied again if a snapshot already covers it.
 #[test]
-pub(crate) fn sessions_are_part_of_snapshots() {
+fn sessions_are_part_of_snapshots() {
     for seed in 0..10 {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         let leader = cluster.leader().unwrap();
         let late = (leader + 1) % 3;
-        // It forwards commands, and does not hear what becomes of them.
+        // The member forwards commands, but does not learn their outcome.
         cluster.commit(late);
         let sent: Vec<_> = (0..5).map(|_| cluster.execute(late)).collect();
         cluster.run(Duration::from_micros(2_500));
@@ -253,18 +256,25 @@ fn is_fenced(cluster: &Cluster, at: usize) -> bool {
     matches!(cluster.hosts[at].status().blocked, Some(Blocked::Fenced(_)))
 }
 
+/// Makes the state machine of one member, chosen from the leader's index, skip a command. Checks
+/// that the member is fenced after many more commands, and returns it.
+fn diverged(seed: u64, choose: fn(usize) -> usize) -> (Cluster, usize) {
+    let mut cluster = formed(seed, 3, &[], |_| small());
+    let leader = cluster.leader().unwrap();
+    let astray = choose(leader);
+    cluster.hosts[astray].machine.strays = true;
+    cluster.execute(leader);
+    cluster.run(SECOND);
+    cluster.hosts[astray].machine.strays = false;
+    many(&mut cluster, leader);
+    assert!(is_fenced(&cluster, astray));
+    (cluster, astray)
+}
+
 #[test]
-pub(crate) fn grp_48_a_follower_that_went_astray_is_fenced() {
+fn grp_48_a_follower_that_went_astray_is_fenced() {
     for seed in 0..4 {
-        let mut cluster = formed(seed, 3, &[], |_| small());
-        let leader = cluster.leader().unwrap();
-        let astray = (leader + 1) % 3;
-        cluster.hosts[astray].machine.strays = true;
-        cluster.execute(leader);
-        cluster.run(SECOND);
-        cluster.hosts[astray].machine.strays = false;
-        many(&mut cluster, leader);
-        assert!(is_fenced(&cluster, astray));
+        let (cluster, astray) = diverged(seed, |leader| (leader + 1) % 3);
         let told = |notice: &Notice| matches!(notice, Notice::Diverged { .. });
         assert!(cluster.hosts[astray].notices.iter().any(told));
         assert!((0..3).all(|at| at == astray || !is_fenced(&cluster, at)));
@@ -272,16 +282,9 @@ pub(crate) fn grp_48_a_follower_that_went_astray_is_fenced() {
 }
 
 #[test]
-pub(crate) fn grp_48_a_leader_that_went_astray_is_fenced_and_hands_over() {
+fn grp_48_a_leader_that_went_astray_is_fenced_and_hands_over() {
     for seed in 0..4 {
-        let mut cluster = formed(seed, 3, &[], |_| small());
-        let leader = cluster.leader().unwrap();
-        cluster.hosts[leader].machine.strays = true;
-        cluster.execute(leader);
-        cluster.run(SECOND);
-        cluster.hosts[leader].machine.strays = false;
-        many(&mut cluster, leader);
-        assert!(is_fenced(&cluster, leader));
+        let (cluster, leader) = diverged(seed, |leader| leader);
         let next = cluster.leader().unwrap();
         assert!(next != leader && !is_fenced(&cluster, next));
         assert_eq!(cluster.hosts[leader].status().leader, Some(peer(next)), "it follows");
@@ -289,16 +292,16 @@ pub(crate) fn grp_48_a_leader_that_went_astray_is_fenced_and_hands_over() {
 }
 
 #[test]
-pub(crate) fn grp_48_equal_states_are_left_alone() {
+fn grp_48_equal_states_are_left_alone() {
     let mut cluster = formed(1, 3, &[], |_| small());
     let leader = cluster.leader().unwrap();
     many(&mut cluster, leader);
     assert!((0..3).all(|at| !is_fenced(&cluster, at)));
 }
 
-/// GRP-49: without snapshots the log stays whole, and newcomers get it.
+/// GRP-49: without snapshots the log is never compacted, and new members replay it.
 #[test]
-pub(crate) fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
+fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
     let mut cluster = formed(3, 4, &[3], |_| GroupConfig { snapshots: false, ..small() });
     let leader = cluster.leader().unwrap();
     write(&mut cluster, leader, 200);
@@ -308,9 +311,9 @@ pub(crate) fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
     assert_eq!(cluster.hosts[3].machine.installed, 0);
 }
 
-/// GRP-47: a snapshot is being installed when another leader sends what it covers as entries.
+/// GRP-47: while a snapshot is being installed, a new leader sends the log entries that it covers.
 #[test]
-pub(crate) fn grp_47_nothing_is_handed_over_while_a_snapshot_is_installed() {
+fn grp_47_nothing_is_handed_over_while_a_snapshot_is_installed() {
     for seed in 0..10 {
         let tail = |at| if at == 1 { 1_000_000 } else { 600 };
         let member = |at| GroupConfig { log_tail: tail(at), ..small() };

@@ -1,4 +1,4 @@
-//! Spans of commands, in a group of which not all members trace.
+//! Tests the tracing spans of commands in a group where only some members enable tracing.
 
 use std::time::Duration;
 
@@ -8,22 +8,17 @@ use mosaik_proto::{
     trace::SpanContext,
 };
 
-use crate::{
-    cluster::{Cluster, Host, config, group},
-    common::edited,
-};
+use crate::cluster::{Cluster, Host, config, group};
 
-/// TRC-01, TRC-04: the span follows its command to the next leader, and to nobody who did not ask for spans.
+/// TRC-01, TRC-04: a span follows its command to the next leader, and is not sent to members
+/// without tracing.
 #[test]
 fn a_span_outlives_its_leader_and_passes_other_members_by() {
     let span = SpanContext { trace: [1; 16], span: [2; 8] };
     let mut cluster =
         Cluster::new(1, 4, |at| mosaik_proto::groups::GroupConfig { can_vote: at < 3, ..config() });
     for at in 0..3 {
-        let entry = edited(&mut cluster.hosts[at].entry, |draft| {
-            draft.set_abilities(Abilities::OURS.and(Abilities::SPANS))
-        });
-        cluster.know(at, &entry);
+        cluster.set_abilities(at, Abilities::OURS.and(Abilities::SPANS));
     }
     cluster.run(Duration::from_secs(10));
     let leader = cluster.hosts.iter().position(Host::leads).unwrap();

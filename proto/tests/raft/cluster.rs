@@ -1,7 +1,7 @@
-//! A few members, the links between them, and their disks.
+//! A simulated Raft cluster with its links and disks.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -9,25 +9,28 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core, Outbox, PeerId,
     raft::{
-        Action, Config, Event, Kind, LogIndex, Message, Origin, Raft, Role, Run, Seat, SeatId,
-        Snapshot, Stored, Ticket, Write,
+        Action, Config, Event, Kind, LogIndex, Message, Origin, Position, Raft, Role, Run, Seat,
+        SeatId, Snapshot, Stored, Term, Ticket, Write,
     },
     rng::Rng,
     streams::item,
     time::Instant,
 };
+use mosaik_testkit::{
+    net::{Network, Queues, pairs, random_delay},
+    raft_store, seeds,
+};
 
-use crate::{invariants::Invariants, stored};
+use crate::invariants::Invariants;
 
-/// An applied entry: where, of which term, and what.
+/// An applied log entry: its index, term and data.
 pub(crate) type Applied = (u64, u64, Bytes);
 
-/// One peer: its member while it runs, and what outlives it.
+/// A simulated host: its Raft member while it runs, and the state that survives a crash.
 pub(crate) struct Host {
     pub(crate) config: Config,
     pub(crate) raft: Option<Raft>,
     pub(crate) disk: Stored,
-    writes: VecDeque<(Instant, Ticket, Write)>,
     pub(crate) applied: Vec<Applied>,
     pub(crate) reads: BTreeMap<u64, LogIndex>,
     seats: u8,
@@ -49,22 +52,23 @@ pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Host>,
     pub(crate) rng: Rng,
     pub(crate) invariants: Invariants,
-    /// Pairs that can talk, lower first.
-    links: BTreeSet<(usize, usize)>,
-    /// Pairs that may not, whatever the faults say.
-    pub(crate) cut: BTreeSet<(usize, usize)>,
+    /// The links, and the partitions, which random faults do not reconnect.
+    pub(crate) net: Network,
     /// Bytes of entries that were sent to each host.
     pub(crate) sent: BTreeMap<usize, usize>,
-    /// Who sends and hears nothing.
+    /// Hosts that can send messages but receive none.
     pub(crate) deaf: BTreeSet<usize>,
-    wires: BTreeMap<(usize, usize), VecDeque<(Instant, Message)>>,
+    /// The messages in flight, by sender and receiver.
+    wires: Queues<(usize, usize), Message>,
+    /// The pending disk writes of each host.
+    writes: Queues<usize, (Ticket, Write)>,
     fetches: Vec<(Instant, usize, LogIndex)>,
     pub(crate) delay: (Duration, Duration),
     pub(crate) disk_delay: (Duration, Duration),
-    /// Commands by the place that a leader gave them.
+    /// The proposed commands, keyed by the log position that a leader assigned.
     pub(crate) proposed: BTreeMap<(u64, u64), u64>,
     pub(crate) acknowledged: Vec<u64>,
-    /// The last entry that was acknowledged, now and when each read began.
+    /// The last acknowledged log index. `asked` holds its value at the start of each read.
     acknowledged_to: u64,
     asked: BTreeMap<u64, u64>,
     pub(crate) refused: u64,
@@ -84,26 +88,25 @@ const fn ms(millis: u64) -> Duration {
 }
 
 impl Cluster {
-    /// Hosts that all hold the lineage which the first founds; linked, and nothing delivered yet.
+    /// Creates connected hosts, of which the first bootstraps the cluster. No message is delivered
+    /// yet.
     pub(crate) fn new(seed: u64, hosts: usize, durable: impl Fn(usize) -> bool) -> Self {
         let at = |config: &Config| usize::from(config.seat.id.0[0]);
         Self::with(seed, hosts, |config| Config { durable: durable(at(&config)), ..config })
     }
 
-    /// The same, of members that are otherwise.
+    /// Creates a cluster like `new`, but lets `config` adjust each member's configuration.
     pub(crate) fn with(seed: u64, hosts: usize, config: impl Fn(Config) -> Config) -> Self {
-        let mut bytes = [7; 32];
-        bytes[..8].copy_from_slice(&seed.to_be_bytes());
         let mut cluster = Self {
             now: Instant::from_millis(1),
             hosts: Vec::new(),
-            rng: Rng::new(bytes),
+            rng: seeds::rng(seed),
             invariants: Invariants::default(),
-            links: BTreeSet::new(),
-            cut: BTreeSet::new(),
+            net: Network::default(),
             sent: BTreeMap::new(),
             deaf: BTreeSet::new(),
-            wires: BTreeMap::new(),
+            wires: Queues::default(),
+            writes: Queues::default(),
             fetches: Vec::new(),
             delay: (ms(1), ms(10)),
             disk_delay: (ms(1), ms(5)),
@@ -128,19 +131,16 @@ impl Cluster {
                 config,
                 raft: Some(raft),
                 disk: Stored::default(),
-                writes: VecDeque::new(),
                 applied: Vec::new(),
                 reads: BTreeMap::new(),
                 seats: 0,
             });
         }
-        for a in 0..hosts {
-            (a + 1..hosts).for_each(|b| cluster.link(a, b));
-        }
+        cluster.heal();
         cluster
     }
 
-    // --- what tests do ---------------------------------------------------------------------
+    // --- test operations -------------------------------------------------------------------
 
     pub(crate) fn running(&self) -> impl Iterator<Item = (usize, &Raft)> {
         self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.raft.as_ref()?)))
@@ -152,7 +152,7 @@ impl Cluster {
         leaders.max_by_key(|(_, raft)| raft.term()).map(|(at, _)| at)
     }
 
-    /// Offers a fresh command to a host; true if it was taken.
+    /// Proposes a new command at a host. Returns true if it was appended.
     pub(crate) fn propose(&mut self, host: usize) -> bool {
         self.next_command += 1;
         let command = self.next_command;
@@ -190,13 +190,13 @@ impl Cluster {
     }
 
     pub(crate) fn is_linked(&self, a: usize, b: usize) -> bool {
-        self.links.contains(&(a.min(b), a.max(b)))
+        self.net.link(a, b).is_some()
     }
 
     pub(crate) fn link(&mut self, a: usize, b: usize) {
         let both = self.hosts[a].raft.is_some() && self.hosts[b].raft.is_some();
-        if both && !self.cut.contains(&(a.min(b), a.max(b))) && !self.is_linked(a, b) {
-            self.links.insert((a.min(b), a.max(b)));
+        if both && !self.net.is_cut(a, b) && !self.is_linked(a, b) {
+            self.net.connect(a, b);
             for (at, of) in [(a, b), (b, a)] {
                 let (seat, can_vote) = (self.hosts[of].config.seat, self.hosts[of].config.can_vote);
                 self.feed(at, Event::Linked { seat, can_vote });
@@ -205,58 +205,47 @@ impl Cluster {
     }
 
     pub(crate) fn unlink(&mut self, a: usize, b: usize) {
-        if self.links.remove(&(a.min(b), a.max(b))) {
+        if let Some(link) = self.net.link(a, b) {
+            self.net.disconnect(link);
             for (at, of) in [(a, b), (b, a)] {
-                self.wires.remove(&(at, of));
+                self.wires.discard(|wire| wire == (at, of));
                 let seat = self.hosts[of].config.seat;
                 self.feed(at, Event::Unlinked(seat));
             }
         }
     }
 
-    /// Links everybody again.
+    /// Removes all partitions and connects every pair of hosts.
     pub(crate) fn heal(&mut self) {
-        self.cut.clear();
-        for a in 0..self.hosts.len() {
-            (a + 1..self.hosts.len()).for_each(|b| self.link(a, b));
-        }
+        self.net.heal_all();
+        pairs(self.hosts.len()).for_each(|(a, b)| self.link(a, b));
     }
 
     /// Cuts the hosts of one side off from the others.
     pub(crate) fn partition(&mut self, side: &[usize]) {
-        for a in 0..self.hosts.len() {
-            for b in a + 1..self.hosts.len() {
-                if side.contains(&a) != side.contains(&b) {
-                    self.unlink(a, b);
-                    self.cut.insert((a, b));
-                }
-            }
-        }
+        self.net.split(self.hosts.len(), side).into_iter().for_each(|(a, b)| self.unlink(a, b));
     }
 
-    /// The host dies: of the writes under way a random number is done, and never reported.
+    /// Crashes a host. A random number of its pending writes complete, but are never reported.
     pub(crate) fn crash(&mut self, host: usize) {
-        let done = self.rng.below(self.hosts[host].writes.len() as u64 + 1) as usize;
+        let done = self.rng.below(self.writes.messages(host).count() as u64 + 1) as usize;
         self.crash_after(host, done);
     }
 
-    /// The host dies: of the writes under way so many are done, and never reported.
+    /// Crashes a host. The first `done` of its pending writes complete, but are never reported.
     pub(crate) fn crash_after(&mut self, host: usize, done: usize) {
-        for other in 0..self.hosts.len() {
-            if other != host {
-                self.unlink(host, other);
-            }
-        }
+        (0..self.hosts.len()).filter(|it| *it != host).for_each(|other| self.unlink(host, other));
         let it = &mut self.hosts[host];
         it.raft = None;
-        for (_, _, write) in it.writes.drain(..).take(done) {
-            stored::apply(&mut it.disk, write);
+        for (_, write) in std::iter::from_fn(|| self.writes.pop(host)).take(done) {
+            raft_store::apply(&mut it.disk, write);
         }
+        self.writes.discard(|of| of == host);
         self.fetches.retain(|(_, to, _)| *to != host);
         self.invariants.stopped(host);
     }
 
-    /// Starts a host from its disk; one without is a new seat.
+    /// Restarts a host from its disk. An in-memory host gets a new replica id.
     pub(crate) fn restart(&mut self, host: usize) {
         let rng = self.rng.fork(&format!("restart {host} {:?}", self.now));
         let it = &mut self.hosts[host];
@@ -266,24 +255,26 @@ impl Cluster {
             it.config.seat = seat(host, it.seats);
             it.disk = Stored::default();
         }
-        // The machine is rebuilt from a snapshot, which holds what the base says.
+        // The state machine is rebuilt from the snapshot at the log's base.
         it.applied.retain(|(index, _, _)| *index <= it.disk.base.last.index.0);
         it.raft = Some(Raft::new(it.config.clone(), it.disk.clone(), rng, self.now));
-        for other in 0..self.hosts.len() {
-            if other != host {
-                self.link(host, other);
-            }
-        }
+        (0..self.hosts.len()).filter(|it| *it != host).for_each(|other| self.link(host, other));
     }
 
-    /// Lets time pass.
+    /// Crashes a host and restarts it at once.
+    pub(crate) fn reboot(&mut self, host: usize) {
+        self.crash(host);
+        self.restart(host);
+    }
+
+    /// Runs the simulation for `time`.
     pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while self.step(end) {}
         self.now = end;
     }
 
-    /// Lets time pass until something holds; panics if it does not in time.
+    /// Runs until the condition holds. Panics if that takes longer than `time`.
     pub(crate) fn until(&mut self, what: &str, time: Duration, holds: impl Fn(&Self) -> bool) {
         let end = self.now + time;
         while !holds(self) {
@@ -307,23 +298,20 @@ impl Cluster {
         self.running().map(one).collect()
     }
 
-    // --- by hand ---------------------------------------------------------------------------
+    // --- manual stepping -------------------------------------------------------------------
 
-    /// Delivers what is under way, and what follows from it, but no timer fires.
+    /// Delivers messages until none are left, without firing timers.
     pub(crate) fn pump(&mut self) {
         for _ in 0..100_000 {
             self.write_all();
-            let Some((wire, _)) = self.wires.iter().find(|(_, queue)| !queue.is_empty()) else {
-                return;
-            };
-            let wire = *wire;
-            self.deliver(wire);
+            let Some((_, (from, to))) = self.wires.pending().next() else { return };
+            self.deliver_one(from, to);
         }
         panic!("they never stop to talk");
     }
 
-    /// Delivers from the first to the second of each pair in turn, with everything written in
-    /// between, until something holds.
+    /// Delivers one message on each `(from, to)` pair in turn, completing all writes in between,
+    /// until the condition holds.
     pub(crate) fn play(&mut self, wires: &[(usize, usize)], holds: impl Fn(&Self) -> bool) {
         for _ in 0..50 {
             for (from, to) in wires {
@@ -339,39 +327,37 @@ impl Cluster {
 
     /// Delivers the next message from one host to another; true if there was one.
     pub(crate) fn deliver_one(&mut self, from: usize, to: usize) -> bool {
-        let waits = self.wires.get(&(from, to)).is_some_and(|queue| !queue.is_empty());
-        if waits {
-            self.deliver((from, to));
-        }
-        waits
+        let Some(message) = self.wires.pop((from, to)) else { return false };
+        self.feed(to, Event::Message { from: self.hosts[from].config.seat, message });
+        true
     }
 
     /// The next message from one host to another.
     pub(crate) fn waiting(&self, from: usize, to: usize) -> Option<&Message> {
-        self.wires.get(&(from, to))?.front().map(|(_, message)| message)
+        self.wires.messages((from, to)).next()
     }
 
-    /// What is being written is written and reported.
+    /// Completes and reports the pending writes of all hosts.
     pub(crate) fn write_all(&mut self) {
         (0..self.hosts.len()).for_each(|host| self.write_of(host));
     }
 
-    /// What one host is writing is written and reported.
+    /// Completes and reports the pending writes of one host.
     pub(crate) fn write_of(&mut self, host: usize) {
-        while !self.hosts[host].writes.is_empty() {
+        while self.writes.messages(host).next().is_some() {
             self.write_one(host);
         }
     }
 
-    /// The oldest write of a host is done and reported.
+    /// Completes and reports a host's oldest pending write.
     pub(crate) fn write_one(&mut self, host: usize) {
-        if let Some((_, ticket, write)) = self.hosts[host].writes.pop_front() {
-            stored::apply(&mut self.hosts[host].disk, write);
+        if let Some((ticket, write)) = self.writes.pop(host) {
+            raft_store::apply(&mut self.hosts[host].disk, write);
             self.feed(host, Event::Persisted(ticket));
         }
     }
 
-    /// The host says whether it may vote and lead.
+    /// Sets whether a host may vote and lead, and tells its connected peers.
     pub(crate) fn can_vote(&mut self, host: usize, can_vote: bool) {
         self.hosts[host].config.can_vote = can_vote;
         let seat = self.hosts[host].config.seat;
@@ -383,28 +369,33 @@ impl Cluster {
         }
     }
 
-    /// The host asks for votes, ten seconds from now; only those linked to it hear.
+    /// Advances time by ten seconds and fires only this host's timer, so that it starts an
+    /// election.
     pub(crate) fn campaign(&mut self, host: usize) {
         self.now = self.now + Duration::from_secs(10);
         self.feed(host, Event::Timeout);
     }
 
-    /// Only these are linked, all with each other.
+    /// Makes a host campaign, and delivers all resulting messages.
+    pub(crate) fn run_election(&mut self, host: usize) {
+        self.campaign(host);
+        self.pump();
+    }
+
+    /// Connects these hosts to each other and disconnects all others.
     pub(crate) fn island(&mut self, hosts: &[usize]) {
-        for a in 0..self.hosts.len() {
-            for b in a + 1..self.hosts.len() {
-                self.unlink(a, b);
-                if hosts.contains(&a) && hosts.contains(&b) {
-                    self.cut.remove(&(a, b));
-                    self.link(a, b);
-                } else {
-                    self.cut.insert((a, b));
-                }
+        for (a, b) in pairs(self.hosts.len()) {
+            self.unlink(a, b);
+            if hosts.contains(&a) && hosts.contains(&b) {
+                self.net.heal(a, b);
+                self.link(a, b);
+            } else {
+                self.net.cut(a, b);
             }
         }
     }
 
-    /// Offers a fresh command of so many bytes.
+    /// Proposes a new command of this size.
     pub(crate) fn propose_large(&mut self, host: usize, bytes: usize) {
         self.next_command += 1;
         let mut data = item::long(bytes).to_vec();
@@ -414,20 +405,12 @@ impl Cluster {
         self.feed(host, Event::Propose { kind, count: 1, origin, data, asker });
     }
 
-    // --- the world -------------------------------------------------------------------------
+    // --- simulation ------------------------------------------------------------------------
 
-    fn between(&mut self, (low, high): (Duration, Duration)) -> Duration {
-        let span = (high - low).as_nanos() as u64;
-        low + Duration::from_nanos(self.rng.below(span + 1))
-    }
-
-    /// Does what comes next before `end`.
+    /// Runs the next event that is due before `end`. Returns false if there is none.
     pub(crate) fn step(&mut self, end: Instant) -> bool {
-        let message = self.wires.iter().filter_map(|(wire, queue)| Some((queue.front()?.0, *wire)));
-        let message = message.min();
+        let (message, write) = (self.wires.pending().min(), self.writes.pending().min());
         let timer = self.running().filter_map(|(at, raft)| Some((raft.deadline()?, at))).min();
-        let hosts = self.hosts.iter().enumerate();
-        let write = hosts.filter_map(|(at, host)| Some((host.writes.front()?.0, at))).min();
         let fetch = self.fetches.iter().map(|(at, host, _)| (*at, *host)).min();
         let next =
             [message.map(|m| m.0), timer.map(|t| t.0), write.map(|w| w.0), fetch.map(|f| f.0)];
@@ -435,25 +418,16 @@ impl Cluster {
             return false;
         };
         self.now = self.now.max(at);
-        if let Some((_, wire)) = message.filter(|message| message.0 == at) {
-            self.deliver(wire);
+        if let Some((_, (from, to))) = message.filter(|message| message.0 == at) {
+            self.deliver_one(from, to);
         } else if let Some((_, host)) = write.filter(|write| write.0 == at) {
-            let (_, ticket, write) = self.hosts[host].writes.pop_front().unwrap();
-            stored::apply(&mut self.hosts[host].disk, write);
-            self.feed(host, Event::Persisted(ticket));
+            self.write_one(host);
         } else if let Some((_, host)) = fetch.filter(|fetch| fetch.0 == at) {
             self.install(host);
         } else if let Some((_, host)) = timer {
             self.feed(host, Event::Timeout);
         }
         true
-    }
-
-    fn deliver(&mut self, (from, to): (usize, usize)) {
-        let queue = self.wires.get_mut(&(from, to)).expect("it has a message");
-        let (_, message) = queue.pop_front().expect("it has a message");
-        let from = self.hosts[from].config.seat;
-        self.feed(to, Event::Message { from, message });
     }
 
     fn execute(&mut self, host: usize, action: Action) {
@@ -467,17 +441,13 @@ impl Cluster {
                     *self.sent.entry(other).or_default() += bytes;
                 }
                 if self.is_linked(host, other) && !self.deaf.contains(&other) {
-                    let at = self.now + self.between(self.delay);
-                    let wire = self.wires.entry((host, other)).or_default();
-                    let at = wire.back().map_or(at, |(last, _)| at.max(*last));
-                    wire.push_back((at, message));
+                    let at = self.now + random_delay(&mut self.rng, self.delay);
+                    self.wires.push((host, other), at, message);
                 }
             }
             Action::Persist { ticket, write } => {
-                let at = self.now + self.between(self.disk_delay);
-                let writes = &mut self.hosts[host].writes;
-                let at = writes.back().map_or(at, |(last, ..)| at.max(*last));
-                writes.push_back((at, ticket, *write));
+                let at = self.now + random_delay(&mut self.rng, self.disk_delay);
+                self.writes.push(host, at, (ticket, *write));
             }
             Action::Accepted { first, .. } => {
                 self.proposed.insert((first.term.0, first.index.0), self.next_command);
@@ -518,7 +488,7 @@ impl Cluster {
         }
     }
 
-    /// A snapshot arrives: of any running host that has what is asked for.
+    /// Completes a host's snapshot fetch from any running host that has committed far enough.
     fn install(&mut self, host: usize) {
         let at = self.fetches.iter().position(|(_, to, _)| *to == host).expect("it was asked for");
         let (_, _, base) = self.fetches.remove(at);
@@ -527,7 +497,7 @@ impl Cluster {
         self.install_from(host, source);
     }
 
-    /// A snapshot arrives of what a host applied.
+    /// Installs a snapshot of the applied state of `source` on `host`.
     pub(crate) fn install_from(&mut self, host: usize, source: usize) {
         let raft = self.hosts[source].raft();
         let (commit, of_term) = (raft.commit(), raft.term());
@@ -535,10 +505,7 @@ impl Cluster {
         let applied = self.hosts[source].applied.clone();
         let Some((index, term, _)) = applied.last().cloned() else { return };
         assert_eq!(index, commit.0);
-        let last = mosaik_proto::raft::Position {
-            term: mosaik_proto::raft::Term(term),
-            index: LogIndex(index),
-        };
+        let last = Position { term: Term(term), index: LogIndex(index) };
         let commands = applied.iter().filter(|(_, _, data)| data.len() == 8).count() as u64;
         if self.hosts[host].raft().commit() < last.index {
             self.hosts[host].applied = applied;

@@ -1,4 +1,4 @@
-//! What must hold after every step (dissertation, figure 3.2).
+//! The Raft safety properties (dissertation, figure 3.2), checked after every step.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,18 @@ use crate::cluster::Host;
 
 #[derive(Default)]
 pub(crate) struct Invariants {
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, Seat>,
-    /// What was applied anywhere.
+    /// The term and data of every entry that any host has applied, by index.
     committed: BTreeMap<u64, (u64, Bytes)>,
-    /// What each host has shown: term, commit index, entries checked.
+    /// Each host's last observed term and commit index, and the number of its entries already
+    /// checked.
     seen: BTreeMap<usize, (Term, LogIndex, usize)>,
     steps: u64,
 }
 
 impl Invariants {
-    /// The host is gone; it may come back with less.
+    /// Forgets a stopped host, whose term and commit index may be lower after a restart.
     pub(crate) fn stopped(&mut self, host: usize) {
         self.seen.remove(&host);
     }
@@ -42,7 +43,7 @@ impl Invariants {
         if raft.role() == Role::Leader {
             let leader = *self.leaders.entry(raft.term()).or_insert_with(|| raft.seat());
             assert_eq!(leader, raft.seat(), "{now:?}: two leaders in {:?}", raft.term());
-            // One that was replaced and does not know it yet may lack what its successors committed.
+            // A stale leader may lack the entries that its successors committed.
             if self.leaders.last_key_value().is_some_and(|(last, _)| *last > raft.term()) {
                 return;
             }

@@ -1,4 +1,4 @@
-//! Rules that a short schedule shows.
+//! Tests individual Raft rules with short scripted scenarios.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,12 @@ use mosaik_proto::{
 };
 
 use crate::{
+    SECOND,
     cluster::{Cluster, seat},
-    scenarios::{SECOND, formed},
+    scenarios::{begun, formed},
 };
 
-/// A lone follower with a disk, and what it says.
+/// A single durable follower, to which tests send messages directly.
 struct Lone {
     raft: Raft,
     now: Instant,
@@ -44,7 +45,8 @@ impl Lone {
         self.feed(Event::Message { from: seat(from, 0), message })
     }
 
-    /// Asked for its vote, with everything written at once; `None` if it says nothing.
+    /// Requests the follower's vote and completes its writes. Returns `None` if it does not
+    /// respond.
     fn votes(&mut self, from: usize, term: u64) -> Option<bool> {
         let message =
             Message::Vote { term: Term(term), last: Position::default(), transfer: false };
@@ -65,12 +67,12 @@ impl Lone {
 }
 
 #[test]
-pub(crate) fn raft_02_one_vote_per_term_also_after_a_restart() {
+fn raft_02_one_vote_per_term_also_after_a_restart() {
     let mut lone = Lone::new(Stored::default());
     assert_eq!(lone.votes(1, 5), Some(true));
     assert_eq!(lone.votes(1, 5), Some(true), "it may ask again");
     assert_eq!(lone.votes(2, 5), Some(false));
-    // Stepping down within a term forgets nothing.
+    // The vote is kept when the member steps down within a term.
     let hard = lone.raft.hard_state();
     assert_eq!(hard, HardState { term: Term(5), vote: Some(seat(1, 0)) });
     let mut again = Lone::new(Stored { hard, ..Stored::default() });
@@ -79,7 +81,7 @@ pub(crate) fn raft_02_one_vote_per_term_also_after_a_restart() {
 }
 
 #[test]
-pub(crate) fn raft_03_who_hears_a_leader_topples_nobody() {
+fn raft_03_who_hears_a_leader_topples_nobody() {
     let mut cluster = formed(3, true);
     let term = cluster.hosts[1].raft().term();
     let last = cluster.hosts[2].raft().log().last();
@@ -94,7 +96,7 @@ pub(crate) fn raft_03_who_hears_a_leader_topples_nobody() {
 }
 
 #[test]
-pub(crate) fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
+fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
     let mut cluster = formed(3, true);
     let leaver = cluster.hosts[0].config.seat;
     cluster.island(&[1, 2]);
@@ -111,7 +113,7 @@ pub(crate) fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
     assert_eq!(cluster.hosts[1].raft().role(), Role::Leader);
     cluster.hosts[0].config.can_vote = false;
     cluster.feed(0, Event::CanVote(false));
-    cluster.cut.clear();
+    cluster.net.heal_all();
     cluster.link(1, 0);
     assert!(
         cluster.hosts[1].raft().membership().lists(&leaver),
@@ -122,10 +124,8 @@ pub(crate) fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
 }
 
 #[test]
-pub(crate) fn raft_11_who_votes_alone_writes_the_change_before_it_sends_it() {
-    let mut cluster = Cluster::new(1, 2, |_| true);
-    cluster.run(SECOND);
-    assert!(cluster.propose(0));
+fn raft_11_who_votes_alone_writes_the_change_before_it_sends_it() {
+    let mut cluster = begun(2, true);
     assert!(!cluster.hosts[0].raft().membership().is_joint());
     let change = cluster.hosts[0].raft().log().last().index;
     assert!(cluster.hosts[0].raft().durable() < change);
@@ -136,14 +136,12 @@ pub(crate) fn raft_11_who_votes_alone_writes_the_change_before_it_sends_it() {
     assert_eq!(cluster.hosts[1].raft().log().last().index, change);
 }
 
-/// Found by a walk (five with disks, seed 21894): the first command and the change behind it are not on
-/// the disk of the one who votes alone, and the others have the command. It is not committed: that
-/// one may crash, vote alone again, and lead without it.
+/// The followers have the first command, but the sole voter has persisted neither it nor the
+/// membership change after it. The command must not commit, because that voter could crash and be
+/// re-elected without it.
 #[test]
-pub(crate) fn raft_11_the_old_set_counts_until_the_change_is_written() {
-    let mut cluster = Cluster::new(1, 4, |_| true);
-    cluster.run(SECOND);
-    assert!(cluster.propose(0));
+fn raft_11_the_old_set_counts_until_the_change_is_written() {
+    let mut cluster = begun(4, true);
     let command = cluster.hosts[0].raft().log().last().index.prev();
     for _ in 0..3 {
         for other in 1..4 {
@@ -161,15 +159,13 @@ pub(crate) fn raft_11_the_old_set_counts_until_the_change_is_written() {
 }
 
 #[test]
-pub(crate) fn raft_12_learners_get_committed_entries_only() {
-    let mut cluster = Cluster::new(1, 6, |_| true);
-    cluster.run(SECOND);
-    assert!(cluster.propose(0));
+fn raft_12_learners_get_committed_entries_only() {
+    let mut cluster = begun(6, true);
     cluster.run(5 * SECOND);
     let voters = cluster.hosts[0].raft().membership().clone();
     let learner = cluster.hosts.iter().position(|host| !voters.lists(&host.config.seat)).unwrap();
     let commit = cluster.hosts[0].raft().commit();
-    // Only the learner is left to hear the leader, and it replaces no voter.
+    // The leader can reach only the learner, which does not count as a voter.
     cluster.can_vote(learner, false);
     cluster.island(&[0, learner]);
     assert!(cluster.propose(0));
@@ -177,13 +173,11 @@ pub(crate) fn raft_12_learners_get_committed_entries_only() {
     assert_eq!(cluster.hosts[learner].raft().log().last().index, commit);
 }
 
-/// Simulator, groups, seed 3281: a learner that had been silent for seconds, its link not yet given up, took
-/// the place of a voter that left. It did not know, and went; one more loss, and the history was.
+/// An unresponsive learner whose link is still up must not replace a voter that leaves. It would
+/// not know that it votes, and one more failure would lose the quorum.
 #[test]
-pub(crate) fn raft_12_a_learner_that_is_silent_gets_no_seat() {
-    let mut cluster = Cluster::new(1, 6, |_| true);
-    cluster.run(SECOND);
-    assert!(cluster.propose(0));
+fn raft_12_a_learner_that_is_silent_gets_no_seat() {
+    let mut cluster = begun(6, true);
     cluster.run(5 * SECOND);
     let voters = cluster.hosts[0].raft().membership().clone();
     let listed = |host: usize| voters.lists(&cluster.hosts[host].config.seat);
@@ -205,7 +199,7 @@ pub(crate) fn raft_12_a_learner_that_is_silent_gets_no_seat() {
     assert_eq!(lists(&cluster, learner), (true, 5));
 }
 
-/// The first command waits until the change behind it can list the founders.
+/// Checks that the first command waits until all initial members can be made voters.
 fn first_command_waits_for_the_third(founders: Founders) {
     let mut cluster = Cluster::new(1, 3, |_| true);
     cluster.hosts[0].config.founders = founders;
@@ -222,27 +216,27 @@ fn first_command_waits_for_the_third(founders: Founders) {
 }
 
 #[test]
-pub(crate) fn raft_14_founders_come_first() {
+fn raft_14_founders_come_first() {
     first_command_waits_for_the_third(Founders::Count(3));
     let named = BTreeSet::from([seat(2, 0).peer]);
     first_command_waits_for_the_third(Founders::Named(named));
 }
 
-/// A long tail that contradicts is replaced in few round trips, by term.
+/// A long conflicting log suffix is replaced in a few round trips, by skipping whole terms.
 #[test]
-pub(crate) fn raft_15_a_long_conflict_is_resolved_by_term() {
+fn raft_15_a_long_conflict_is_resolved_by_term() {
     let mut cluster = formed(3, true);
     cluster.island(&[]);
     (0..500).for_each(|_| assert!(cluster.propose(0)));
     let before = cluster.hosts[1].raft().log().last().index;
-    cluster.cut.clear();
+    cluster.net.heal_all();
     cluster.island(&[1, 2]);
     cluster.until("another leads", 30 * SECOND, |cluster| {
         cluster.leader().is_some_and(|leader| leader > 0)
     });
     cluster.run(SECOND);
     let leader = cluster.leader().unwrap();
-    cluster.cut.clear();
+    cluster.net.heal_all();
     cluster.link(0, leader);
     let mut rounds = 0;
     while cluster.hosts[0].raft().log().last() != cluster.hosts[leader].raft().log().last() {
@@ -255,10 +249,10 @@ pub(crate) fn raft_15_a_long_conflict_is_resolved_by_term() {
     assert!(cluster.hosts[0].raft().commit() >= before);
 }
 
-/// Entries that come again, from before the snapshot on and not up to the end of the log, are not
-/// written again, and what is behind them stays: it may have been acknowledged.
+/// Resent entries that overlap the snapshot are not written again. Later entries are kept, because
+/// they may have been acknowledged.
 #[test]
-pub(crate) fn raft_15_what_is_there_already_is_not_touched() {
+fn raft_15_what_is_there_already_is_not_touched() {
     let run = |term, first, count| Run {
         term: Term(term),
         first: LogIndex(first),
@@ -284,14 +278,14 @@ pub(crate) fn raft_15_what_is_there_already_is_not_touched() {
         assert!(!said.iter().any(|action| matches!(action, Action::Truncated(_))));
         assert_eq!(lone.raft.log().last(), at(3, 8));
     }
-    // What no log can hold is refused.
+    // An index that would overflow is rejected.
     let said = lone.hear(2, append(4, at(4, u64::MAX), vec![run(4, u64::MAX, 1)], 4));
     assert!(said.iter().any(|action| matches!(action, Action::Faulty { .. })));
 }
 
-/// A new leader begins with its own first entry: logs seldom differ before it.
+/// A new leader first sends only the first entry of its term, because logs rarely differ before it.
 #[test]
-pub(crate) fn raft_15_a_new_leader_does_not_send_the_log_again() {
+fn raft_15_a_new_leader_does_not_send_the_log_again() {
     let mut cluster = formed(3, true);
     (0..100).for_each(|_| assert!(cluster.propose(0)));
     cluster.run(SECOND);
@@ -304,7 +298,7 @@ pub(crate) fn raft_15_a_new_leader_does_not_send_the_log_again() {
 }
 
 #[test]
-pub(crate) fn raft_17_nothing_is_handed_to_who_cannot_be_reached() {
+fn raft_17_nothing_is_handed_to_who_cannot_be_reached() {
     let mut cluster = formed(3, true);
     cluster.unlink(0, 2);
     let to = cluster.hosts[2].config.seat;
@@ -313,7 +307,7 @@ pub(crate) fn raft_17_nothing_is_handed_to_who_cannot_be_reached() {
 }
 
 #[test]
-pub(crate) fn raft_14_the_named_come_before_others() {
+fn raft_14_the_named_come_before_others() {
     let named = BTreeSet::from([seat(1, 0).peer, seat(2, 0).peer]);
     let mut cluster = Cluster::with(1, 5, |config| Config {
         founders: Founders::Named(named.clone()),
@@ -327,16 +321,16 @@ pub(crate) fn raft_14_the_named_come_before_others() {
     assert!((0..3).all(|host| voters.lists(&seat(host, 0))), "{voters:?}");
 }
 
-/// A leader that has as many reads as it may still answers those of others.
+/// A leader at its limit of local reads still answers read requests from followers.
 #[test]
-pub(crate) fn raft_18_a_question_is_not_dropped() {
+fn raft_18_a_question_is_not_dropped() {
     let mut cluster = formed(3, true);
     cluster.island(&[]);
     (0..mosaik_proto::limits::READS).for_each(|_| {
         cluster.read(0);
     });
     let read = cluster.read(1);
-    cluster.cut.remove(&(0, 1));
+    cluster.net.heal(0, 1);
     cluster.link(0, 1);
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(0));
@@ -344,7 +338,7 @@ pub(crate) fn raft_18_a_question_is_not_dropped() {
 }
 
 #[test]
-pub(crate) fn raft_18_what_waits_is_bounded() {
+fn raft_18_what_waits_is_bounded() {
     let mut cluster = formed(3, true);
     cluster.island(&[]);
     let before = cluster.refused;
@@ -356,7 +350,7 @@ pub(crate) fn raft_18_what_waits_is_bounded() {
 }
 
 #[test]
-pub(crate) fn raft_19_a_dead_voter_is_replaced_or_dropped() {
+fn raft_19_a_dead_voter_is_replaced_or_dropped() {
     let mut cluster = formed(6, true);
     let voters = cluster.hosts[0].raft().membership().clone();
     let spare = cluster.hosts.iter().position(|host| !voters.lists(&host.config.seat)).unwrap();
@@ -366,7 +360,8 @@ pub(crate) fn raft_19_a_dead_voter_is_replaced_or_dropped() {
     cluster.run(SECOND);
     let voters = cluster.hosts[0].raft().membership();
     assert!(!voters.lists(&gone) && voters.lists(&cluster.hosts[spare].config.seat));
-    // Nobody is left to replace the next two: one is dropped, down to three none.
+    // No learner can replace the next two voters. One is removed, but the group keeps at least
+    // three.
     for host in (1..6).filter(|host| *host != dead).take(2) {
         cluster.crash(host);
         cluster.run(SECOND);

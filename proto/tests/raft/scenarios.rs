@@ -1,4 +1,4 @@
-//! Schedules with a name.
+//! Tests Raft in named failure scenarios.
 
 use std::time::Duration;
 
@@ -7,24 +7,34 @@ use mosaik_proto::{
     raft::{Event, Role},
 };
 
-use crate::cluster::Cluster;
+use crate::{SECOND, cluster::Cluster};
 
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
+/// Returns a cluster whose founder has just appended the first command.
+pub(crate) fn begun(hosts: usize, durable: bool) -> Cluster {
+    let mut cluster = Cluster::new(1, hosts, |_| durable);
+    cluster.run(SECOND);
+    assert!(cluster.propose(0));
+    cluster
+}
 
 pub(crate) fn formed(hosts: usize, durable: bool) -> Cluster {
-    let mut cluster = Cluster::new(1, hosts, |_| durable);
+    promoted(Cluster::new(1, hosts, |_| durable), hosts.min(5))
+}
+
+/// Proposes the first command of a new cluster, and waits until it has `count` voters.
+pub(crate) fn promoted(mut cluster: Cluster, count: usize) -> Cluster {
     cluster.run(SECOND);
     assert!(cluster.propose(0));
     cluster.until("all vote", 10 * SECOND, |cluster| {
         let voters = cluster.hosts[0].raft().membership();
-        !voters.is_joint() && voters.voters.len() == cluster.hosts.len().min(5)
+        !voters.is_joint() && voters.voters.len() == count
     });
     cluster.run(SECOND);
     cluster
 }
 
 #[test]
-pub(crate) fn raft_12_the_founder_leads_alone_until_the_first_command() {
+fn raft_12_the_founder_leads_alone_until_the_first_command() {
     let mut cluster = Cluster::new(1, 3, |_| true);
     cluster.run(5 * SECOND);
     assert_eq!(cluster.leader(), Some(0));
@@ -36,7 +46,7 @@ pub(crate) fn raft_12_the_founder_leads_alone_until_the_first_command() {
 }
 
 #[test]
-pub(crate) fn raft_04_a_minority_acknowledges_nothing_and_catches_up() {
+fn raft_04_a_minority_acknowledges_nothing_and_catches_up() {
     let mut cluster = formed(5, true);
     cluster.partition(&[0, 1]);
     let before = cluster.acknowledged.len();
@@ -54,9 +64,10 @@ pub(crate) fn raft_04_a_minority_acknowledges_nothing_and_catches_up() {
     assert_eq!(cluster.hosts[0].commands(), cluster.hosts[leader].commands());
 }
 
-/// Its heartbeats arrive, so nobody would ask for votes before it falls silent.
+/// A leader that receives nothing still sends heartbeats, so its followers would not start an
+/// election on their own.
 #[test]
-pub(crate) fn raft_04_a_leader_that_hears_nobody_has_another_campaign() {
+fn raft_04_a_leader_that_hears_nobody_has_another_campaign() {
     for offset in 0..10 {
         let mut cluster = formed(3, true);
         cluster.run(offset * Duration::from_millis(170));
@@ -71,10 +82,10 @@ pub(crate) fn raft_04_a_leader_that_hears_nobody_has_another_campaign() {
     }
 }
 
-/// Simulator, seed 867: each heartbeat, and each round of reads, asked anew where the logs agree, and who
-/// was receiving the question said that it had nothing: each time all was sent from the beginning.
+/// Heartbeats and reads must not restart log probing while a slow follower is still receiving, or
+/// the whole log would be sent again each time.
 #[test]
-pub(crate) fn raft_15_who_catches_up_over_a_slow_path_is_sent_everything_once() {
+fn raft_15_who_catches_up_over_a_slow_path_is_sent_everything_once() {
     let mut cluster = formed(3, true);
     let leader = cluster.leader().unwrap();
     let behind = (leader + 1) % 3;
@@ -85,7 +96,7 @@ pub(crate) fn raft_15_who_catches_up_over_a_slow_path_is_sent_everything_once() 
         cluster.propose_large(leader, 20_000);
         cluster.run(SECOND / 20);
     }
-    // The next leader does not know how far it is.
+    // The new leader does not know the follower's progress.
     cluster.feed(leader, Event::Transfer(None));
     let next = (leader + 2) % 3;
     cluster.until("another leads", SECOND, |c| c.hosts[next].raft().role() == Role::Leader);
@@ -108,7 +119,7 @@ pub(crate) fn raft_15_who_catches_up_over_a_slow_path_is_sent_everything_once() 
 }
 
 #[test]
-pub(crate) fn raft_01_pre_vote_keeps_terms_low() {
+fn raft_01_pre_vote_keeps_terms_low() {
     let mut cluster = formed(3, true);
     let term = cluster.hosts[0].raft().term();
     cluster.partition(&[2]);
@@ -119,7 +130,7 @@ pub(crate) fn raft_01_pre_vote_keeps_terms_low() {
 }
 
 #[test]
-pub(crate) fn a_member_without_a_disk_comes_back_as_another_seat() {
+fn a_member_without_a_disk_comes_back_as_another_seat() {
     let mut cluster = formed(3, false);
     cluster.crash(2);
     let old = cluster.hosts[2].config.seat;
@@ -130,14 +141,14 @@ pub(crate) fn a_member_without_a_disk_comes_back_as_another_seat() {
     });
 }
 
-/// The half rule: without it every pair without disks is stuck after one restart.
+/// Tests the rule that lets half of the voters elect a leader. Without it, two in-memory members
+/// are stuck after one restarts.
 #[test]
-pub(crate) fn pair_of_memory_members_one_restarts() {
+fn pair_of_memory_members_one_restarts() {
     let mut cluster = formed(2, false);
     let leader = cluster.leader().unwrap();
     for host in [1 - leader, leader] {
-        cluster.crash(host);
-        cluster.restart(host);
+        cluster.reboot(host);
         let seat = cluster.hosts[host].config.seat;
         cluster.until("it votes again", 20 * SECOND, |cluster| {
             let Some(leader) = cluster.leader() else { return false };
@@ -154,7 +165,7 @@ pub(crate) fn pair_of_memory_members_one_restarts() {
 }
 
 #[test]
-pub(crate) fn raft_17_leadership_is_handed_over() {
+fn raft_17_leadership_is_handed_over() {
     let mut cluster = formed(3, true);
     let to = cluster.hosts[2].config.seat;
     cluster.feed(0, Event::Transfer(Some(to)));
@@ -163,12 +174,10 @@ pub(crate) fn raft_17_leadership_is_handed_over() {
 }
 
 #[test]
-pub(crate) fn raft_19_a_leader_that_leaves_is_succeeded() {
+fn raft_19_a_leader_that_leaves_is_succeeded() {
     let mut cluster = formed(3, true);
     let seat = cluster.hosts[0].config.seat;
-    cluster.hosts[0].config.can_vote = false;
-    cluster.feed(0, Event::CanVote(false));
-    (1..3).for_each(|host| cluster.feed(host, Event::Linked { seat, can_vote: false }));
+    cluster.can_vote(0, false);
     cluster.until("somebody else leads", SECOND, |cluster| {
         cluster.leader().is_some_and(|leader| leader != 0)
     });
@@ -178,7 +187,7 @@ pub(crate) fn raft_19_a_leader_that_leaves_is_succeeded() {
 }
 
 #[test]
-pub(crate) fn raft_13_reads_are_answered_everywhere_and_not_by_a_minority() {
+fn raft_13_reads_are_answered_everywhere_and_not_by_a_minority() {
     let mut cluster = formed(3, true);
     let reads: Vec<_> = (0..3).map(|host| cluster.read(host)).collect();
     cluster.run(SECOND);
@@ -195,7 +204,7 @@ pub(crate) fn raft_13_reads_are_answered_everywhere_and_not_by_a_minority() {
 }
 
 #[test]
-pub(crate) fn raft_16_who_is_far_behind_fetches_a_snapshot() {
+fn raft_16_who_is_far_behind_fetches_a_snapshot() {
     let mut cluster = formed(3, true);
     cluster.partition(&[2]);
     (0..50).for_each(|_| assert!(cluster.propose(0)));
@@ -206,32 +215,30 @@ pub(crate) fn raft_16_who_is_far_behind_fetches_a_snapshot() {
     cluster.heal();
     cluster.run(5 * SECOND);
     assert_eq!(cluster.hosts[2].commands(), cluster.hosts[0].commands());
-    cluster.crash(2);
-    cluster.restart(2);
+    cluster.reboot(2);
     cluster.run(5 * SECOND);
     assert_eq!(cluster.hosts[2].commands(), cluster.hosts[0].commands());
 }
 
-/// Figure 8 of the Raft paper: an entry of an earlier term is on a majority and yet not committed,
-/// because who lacks it can still be elected.
+/// Figure 8 of the Raft paper: an entry of an earlier term is on a majority but not committed,
+/// because a member without it can still be elected.
 #[test]
-pub(crate) fn raft_figure_8_is_not_committed() {
+fn raft_figure_8_is_not_committed() {
     let mut cluster = formed(5, true);
-    // So large that the entry that follows it travels by itself.
+    // The entry is so large that the next one is sent in a separate message.
     let large = limits::APPEND_BYTES + 1;
     cluster.island(&[0, 1]);
     cluster.propose_large(0, large);
     cluster.pump();
     let index = cluster.hosts[0].raft().log().last().index;
-    // The fifth is elected by those that lack it, and has an entry of its own at that place.
+    // Host 4 is elected by the members without the entry, and appends its own at that index.
     cluster.island(&[2, 3, 4]);
     cluster.campaign(4);
     cluster.play(&[(4, 2), (2, 4), (4, 3), (3, 4)], |cluster| cluster.leader() == Some(4));
     assert_eq!(cluster.hosts[4].raft().log().last().index, index, "its first entry");
     cluster.island(&[0, 1, 2]);
-    // The first is elected again, and the third gets the large entry but not what follows it.
-    cluster.campaign(0);
-    cluster.pump();
+    // Host 0 is elected again, and host 2 gets the large entry but not the next one.
+    cluster.run_election(0);
     cluster.campaign(0);
     let has_it = |cluster: &Cluster| cluster.hosts[2].raft().log().last().index == index;
     cluster.play(&[(1, 0), (0, 1), (2, 0), (0, 2)], has_it);
@@ -240,24 +247,22 @@ pub(crate) fn raft_figure_8_is_not_committed() {
     let entry = cluster.hosts[0].raft().log().term_at(index);
     assert_eq!(cluster.hosts[2].raft().log().term_at(index), entry, "three have it");
     assert!(cluster.hosts[0].raft().commit() < index, "and yet it is not committed");
-    // Indeed the fifth can still be elected, and replaces it.
+    // Host 4 can still be elected, and overwrites the entry.
     cluster.island(&[2, 3, 4]);
-    cluster.campaign(4);
-    cluster.pump();
+    cluster.run_election(4);
     cluster.island(&[1, 2, 3, 4]);
-    cluster.campaign(4);
-    cluster.pump();
+    cluster.run_election(4);
     cluster.heal();
     cluster.run(30 * SECOND);
 }
 
-/// Nothing that promises a vote leaves before the vote is durable.
+/// A member sends its vote only after the vote is durable.
 #[test]
-pub(crate) fn raft_05_a_vote_in_flight_is_lost_with_its_voter() {
+fn raft_05_a_vote_in_flight_is_lost_with_its_voter() {
     let mut cluster = formed(3, true);
     cluster.island(&[1, 2]);
     cluster.campaign(1);
-    // The pre-vote passes; the vote is asked for and decided, but not written.
+    // The pre-vote succeeds. The vote is requested and granted, but not yet written.
     cluster.write_all();
     while cluster.deliver_one(1, 2) | cluster.deliver_one(2, 1) {
         if cluster.hosts[1].raft().role() == Role::Candidate {
@@ -271,15 +276,15 @@ pub(crate) fn raft_05_a_vote_in_flight_is_lost_with_its_voter() {
     assert!(cluster.deliver_one(2, 1), "the answer");
 }
 
-/// A write of entries that were replaced since says nothing about those that are there now.
+/// A late write completion for truncated entries does not make their replacements durable.
 #[test]
-pub(crate) fn raft_06_a_late_write_vouches_only_for_what_is_still_there() {
+fn raft_06_a_late_write_vouches_only_for_what_is_still_there() {
     let mut cluster = formed(3, true);
     cluster.island(&[]);
     let before = cluster.hosts[0].raft().log().last().index;
     assert!(cluster.propose(0) && cluster.propose(0));
-    // The first has two entries under way to its disk; the others go on without it.
-    cluster.cut.clear();
+    // Host 0 has two writes pending, while the others continue without it.
+    cluster.net.heal_all();
     cluster.island(&[1, 2]);
     cluster.campaign(1);
     for _ in 0..20 {
@@ -297,15 +302,12 @@ pub(crate) fn raft_06_a_late_write_vouches_only_for_what_is_still_there() {
     assert!(raft.log().last().index > before);
 }
 
-/// Who dies as the sole voter, before or after its first write, is nobody or the sole voter again.
+/// A sole voter that crashes restarts as the sole voter, or as no member if it had written nothing.
 #[test]
-pub(crate) fn a_founder_that_restarts_still_votes_alone() {
-    let mut cluster = Cluster::new(1, 1, |_| true);
+fn a_founder_that_restarts_still_votes_alone() {
+    let mut cluster = begun(1, true);
     cluster.run(SECOND);
-    assert!(cluster.propose(0));
-    cluster.run(SECOND);
-    cluster.crash(0);
-    cluster.restart(0);
+    cluster.reboot(0);
     cluster.until("it leads again", 10 * SECOND, |cluster| cluster.leader() == Some(0));
     assert!(cluster.propose(0));
     cluster.run(SECOND);

@@ -12,9 +12,9 @@ use mosaik_proto::{
 
 use crate::net::Process;
 
-/// Size of a frame without items, by which a channel's debt may exceed its bound.
+/// The size of the largest control frame, by which a send queue may exceed its limit.
 const FRAME: u64 = limits::SYNC_FRAME_BYTES as u64 + 64;
-/// Actions that one step may leave.
+/// The maximum number of actions that one step may emit.
 const ACTIONS: u64 = 200_000;
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ struct Producer {
     offered: (u64, u64),
 }
 
-/// Checks the debt of channels, the windows of producers and the actions of a step.
+/// Checks the limits on unsent bytes per channel, producer windows and actions per step.
 #[derive(Debug, Default)]
 pub struct Bounds {
     /// Bytes written to a channel and not drained.
@@ -31,7 +31,7 @@ pub struct Bounds {
     channels: BTreeMap<(Process, LinkId, ChannelId), ()>,
     /// Channels of groups, which have a bound of their own.
     groups: BTreeSet<(Process, ChannelId)>,
-    /// Channels opened by the other end, whose first byte has not yet said what they are for.
+    /// Incoming channels whose first byte, which names the protocol, has not arrived yet.
     unnamed: BTreeSet<(Process, ChannelId)>,
     producers: BTreeMap<(Process, ProducerId), Producer>,
     actions: u64,
@@ -83,7 +83,9 @@ impl Bounds {
                     let judged = number == 0 || !self.whole_batches;
                     let (offered, window) = (state.offered, state.window);
                     if judged && (offered.0 >= window.0 || offered.1 >= window.1) {
-                        return Err(format!("{process:?} {producer:?}: offered beyond {state:?}"));
+                        return Err(format!(
+                            "{process:?} {producer:?}: items offered beyond the window: {state:?}"
+                        ));
                     }
                     state.offered.0 += 1;
                     state.offered.1 += item.len() as u64;
@@ -116,13 +118,15 @@ impl Bounds {
                 *debt += size;
                 self.most_debt = self.most_debt.max(*debt);
                 let bound = if self.groups.contains(&(process, *channel)) {
-                    // A group may write one message beyond the debt at which it stops.
+                    // A group may write one more message after its send queue reaches the limit.
                     limits::BOND_DEBT + 2 * limits::APPEND_BYTES as u64
                 } else {
                     limits::CHANNEL_DEBT
                 };
                 if *debt > bound + FRAME.max(size) {
-                    return Err(format!("{process:?} {channel:?}: a debt of {debt} B"));
+                    return Err(format!(
+                        "{process:?} {channel:?}: {debt} unsent bytes exceed the limit"
+                    ));
                 }
             }
             Action::CloseChannel { channel, .. } => self.forget(process, *channel),
@@ -136,7 +140,10 @@ impl Bounds {
                 let ahead =
                     (items.saturating_sub(offered_items), bytes.saturating_sub(offered_bytes));
                 if ahead.0 > limits::TAIL_ITEMS || ahead.1 > limits::TAIL_BYTES {
-                    return Err(format!("{process:?} {producer:?}: the window is {ahead:?} ahead"));
+                    return Err(format!(
+                        "{process:?} {producer:?}: a window of {ahead:?} exceeds the replay \
+                     buffer limit"
+                    ));
                 }
             }
             _ => {}
@@ -144,7 +151,7 @@ impl Bounds {
         Ok(())
     }
 
-    /// A process has ended.
+    /// Discards the state of a process that has exited.
     pub fn ended(&mut self, process: Process) {
         self.debts.retain(|(of, _), _| *of != process);
         self.channels.retain(|(of, _, _), ()| *of != process);

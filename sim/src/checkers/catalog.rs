@@ -1,10 +1,11 @@
-//! After quiet everybody sees exactly those who are there, as they are now.
+//! Checks that, after faults end, every catalog lists exactly the running peers at their current
+//! versions.
 
 use std::collections::BTreeMap;
 
 use mosaik_proto::{NetworkId, PeerId, discovery::PeerEntryVersion};
 
-/// Own entry of one running node, and the entries that it sees.
+/// The version of a running node's own entry, and the contents of its catalog.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The node.
@@ -13,7 +14,7 @@ pub struct View {
     pub network: NetworkId,
     /// The version of the node's own entry.
     pub version: PeerEntryVersion,
-    /// The other nodes that it sees.
+    /// The peers in the node's catalog, with their entry versions.
     pub sees: BTreeMap<PeerId, PeerEntryVersion>,
 }
 

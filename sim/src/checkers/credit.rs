@@ -4,9 +4,9 @@
 //! the consumer's window. With half the window's bytes free, one item above what is left may come
 //! (STR-06).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use mosaik_proto::ids::ConsumerId;
+use mosaik_proto::{ids::ConsumerId, limits};
 
 use super::{Place, order::Arrived};
 use crate::net::Process;
@@ -23,6 +23,8 @@ pub struct Credit {
     windows: BTreeMap<(Process, ConsumerId), (u64, u64)>,
     accounts: BTreeMap<Place, Account>,
     most: (u64, u64),
+    /// Processes that have had a path on which default windows may grow.
+    distant: BTreeSet<Process>,
 }
 
 impl Credit {
@@ -37,7 +39,14 @@ impl Credit {
         self.windows.insert(consumer, (items, bytes));
     }
 
-    /// The application has taken this many items and bytes in all.
+    /// Records a round-trip time that a process measured.
+    pub fn measured(&mut self, process: Process, rtt: std::time::Duration) {
+        if rtt >= limits::LONG_PATH_RTT {
+            self.distant.insert(process);
+        }
+    }
+
+    /// Records the total number of items and bytes that the application has consumed.
     pub fn consumed(&mut self, place: Place, items: u64, bytes: u64) {
         self.accounts.entry(place).or_default().consumed = (items, bytes);
     }
@@ -52,9 +61,21 @@ impl Credit {
             *window.ok_or_else(|| format!("{place:?}: items for a consumer that is not open"))?;
         let (batch, last) = (items.len(), items.last().map_or(0, |item| item.size as u64));
         let account = self.accounts.entry(place).or_default();
+        // WIN-03: on a long path the default window grows, at most to what the application has taken.
+        let default = (max_items, max_bytes) == (limits::WINDOW_ITEMS, limits::WINDOW_BYTES);
+        let (max_items, max_bytes) = if default && self.distant.contains(&place.process) {
+            let item = max_bytes / max_items;
+            let bytes = (account.consumed.1 + account.consumed.0 * item)
+                .clamp(max_bytes, limits::WINDOW_BYTES_MAX);
+            (bytes / item, bytes)
+        } else {
+            (max_items, max_bytes)
+        };
         account.delivered.0 += items.len() as u64;
         account.delivered.1 += items.iter().map(|item| item.size as u64).sum::<u64>();
-        let waiting = |all: u64, taken: u64| all.checked_sub(taken).ok_or("more taken than came");
+        let waiting = |all: u64, taken: u64| {
+            all.checked_sub(taken).ok_or("more was consumed than was delivered")
+        };
         let items = waiting(account.delivered.0, account.consumed.0)?;
         let bytes = waiting(account.delivered.1, account.consumed.1)?;
         self.most = (self.most.0.max(items), self.most.1.max(bytes));

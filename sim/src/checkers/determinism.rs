@@ -1,11 +1,11 @@
-//! One seed, one trace.
+//! Checks that the same seed always produces the same trace.
 
 use std::fmt::Debug;
 
-/// Runs twice and compares what comes out, which should hold a trace hash.
+/// Calls `run` twice and compares the results, which should include a trace hash.
 ///
 /// # Errors
-/// If the runs differ.
+/// Fails if the results differ.
 pub fn check<T: PartialEq + Debug>(mut run: impl FnMut() -> T) -> Result<T, String> {
     let (first, second) = (run(), run());
     if first == second {

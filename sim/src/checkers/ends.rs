@@ -1,11 +1,11 @@
-//! Compares both ends of a subscription, and finds consumers that were cut off or lost items
-//! without a reason.
+//! Compares the producer's and the consumer's view of each subscription.
 //!
-//! - A gap that a consumer reports was reported by its producer, to the item.
-//! - What a producer reports as missing had left its tail.
-//! - A consumer that says it is connected was counted by its producer before (STR-04), and gets
-//!   everything that was offered since.
-//! - Nobody is cut off as too slow who was sent something within the lag timeout (STR-08).
+//! - Every gap that a consumer reports was reported identically by its producer.
+//! - A producer reports items as missing only after they have left its replay buffer.
+//! - A consumer is connected only after its producer registered it (STR-04), and receives every
+//!   item offered since.
+//! - A consumer is not disconnected as too slow if it was sent items within the lag timeout
+//!   (STR-08).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +26,7 @@ use crate::net::{HostId, Process};
 /// The kind of a frame of items, which is the first byte of its head.
 const ITEMS: u8 = 4;
 
-/// A producer by what stands in its items: its peer ([`short`]) and its start.
+/// Identifies a producer as item stamps do: by peer ([`short`]) and incarnation.
 type Key = (u64, u64);
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ struct Offers {
     batches: Vec<(u64, u64)>,
     next: u64,
     bytes: u64,
-    /// The next number at the time when each consumer was counted last.
+    /// For each consumer, the producer's next item number when it last registered that consumer.
     edges: BTreeMap<PeerId, u64>,
     gaps: BTreeSet<(PeerId, u64, u64)>,
 }
@@ -52,18 +52,18 @@ pub struct Ends {
     serves: BTreeMap<(Process, SubscriptionId), PeerId>,
     /// The peer that each subscription of a consumer follows.
     follows: BTreeMap<Place, PeerId>,
-    /// Consumers that have had an item of a producer's start.
+    /// Consumers that have received at least one item from a producer incarnation.
     begun: BTreeSet<(Process, ConsumerId, Key)>,
     /// When items were written last, per channel.
     written: BTreeMap<(Process, ChannelId), Instant>,
     lag: BTreeMap<Process, Duration>,
     cut_off: u64,
-    /// Set if items do not carry the id of their producer: then only cut-offs are judged.
+    /// True if items carry no producer id. Only slow-consumer disconnects are checked then.
     pub anonymous: bool,
 }
 
 impl Ends {
-    /// How often a consumer was cut off as too slow.
+    /// Returns how often a consumer was disconnected as too slow.
     #[must_use]
     pub const fn cut_off(&self) -> u64 {
         self.cut_off
@@ -76,12 +76,12 @@ impl Ends {
         gaps.map(|(_, first, last)| last - first + 1).sum()
     }
 
-    /// A process signed its entry.
+    /// Records the peer id of a process from the entry that it signed.
     pub fn signed(&mut self, process: Process, entry: &PeerEntry) {
         self.peers.insert(process.host, entry.id());
     }
 
-    /// True if a node of this world signed as this peer.
+    /// Returns true if `peer` is the id of an honest node in this simulation.
     #[must_use]
     pub fn knows(&self, peer: PeerId) -> bool {
         self.peers.values().any(|known| *known == peer)
@@ -119,7 +119,7 @@ impl Ends {
         }
     }
 
-    /// A producer lists a consumer.
+    /// Records that a producer registered a consumer.
     pub fn serves(
         &mut self,
         process: Process,
@@ -135,10 +135,10 @@ impl Ends {
         }
     }
 
-    /// A consumer lists a producer as connected.
+    /// Records that a consumer reports a producer as connected.
     ///
     /// # Errors
-    /// If no producer of that peer has counted it.
+    /// Fails if no producer of that peer has registered the consumer.
     pub fn connected(&mut self, place: Place, peer: PeerId) -> Result<(), String> {
         self.follows.insert(place, peer);
         let Some(me) = self.peers.get(&place.process.host) else { return Ok(()) };
@@ -148,13 +148,13 @@ impl Ends {
         if self.of_place(place).any(|offers| offers.edges.contains_key(me)) {
             return Ok(());
         }
-        Err(format!("{place:?} is connected with {peer:?}, which did not count it (STR-04)"))
+        Err(format!("{place:?} is connected to {peer:?}, which never registered it (STR-04)"))
     }
 
-    /// A producer reports items as missing.
+    /// Records that a producer reports items as missing.
     ///
     /// # Errors
-    /// If its tail still held them.
+    /// Fails if the items were still in its replay buffer.
     pub fn dropped(
         &mut self,
         process: Process,
@@ -163,7 +163,9 @@ impl Ends {
         (first, last): (u64, u64),
     ) -> Result<(), String> {
         let Some(peer) = self.serves.get(&(process, subscription)).copied() else {
-            return Err(format!("{process:?} {subscription:?}: a gap for nobody"));
+            return Err(format!(
+                "{process:?} {subscription:?}: gap reported for an unknown subscription"
+            ));
         };
         let anonymous = self.anonymous;
         let Some(offers) = self.of(process, producer) else { return Ok(()) };
@@ -174,7 +176,10 @@ impl Ends {
         if anonymous || offers.next - number > items || offers.bytes - before > bytes {
             return Ok(());
         }
-        Err(format!("{process:?} {producer:?}: {first}..={last} missing, but the tail has it"))
+        Err(format!(
+            "{process:?} {producer:?}: {first}..={last} reported missing but still in the replay \
+         buffer"
+        ))
     }
 
     /// A consumer reports items as missing.
@@ -187,13 +192,13 @@ impl Ends {
         if self.anonymous || self.of_place(place).any(|offers| offers.gaps.contains(&gap)) {
             return Ok(());
         }
-        Err(format!("{place:?}: {first}..={last} missing, which its producer does not say"))
+        Err(format!("{place:?}: {first}..={last} missing, but the producer reported no such gap"))
     }
 
-    /// Items reach a consumer.
+    /// Checks items that were delivered to a consumer.
     ///
     /// # Errors
-    /// If they are the first of their producer and something behind its edge is missing.
+    /// Fails if the first delivery skips items that were offered after the consumer subscribed.
     pub fn delivered(&mut self, place: Place, items: &[Arrived]) -> Result<(), String> {
         let Some(first) = items.first().map(|item| item.stamp) else { return Ok(()) };
         let key = (first.peer, first.start);
@@ -208,7 +213,10 @@ impl Ends {
         if first.number <= edge || reported {
             return Ok(());
         }
-        Err(format!("{place:?}: counted at {edge}, but {} comes first", first.number))
+        Err(format!(
+            "{place:?}: subscribed at item {edge}, but the first item received is {}",
+            first.number
+        ))
     }
 
     /// A process writes to a channel.
@@ -218,10 +226,10 @@ impl Ends {
         }
     }
 
-    /// A process cuts a consumer off as too slow.
+    /// Records that a process disconnected a consumer as too slow.
     ///
     /// # Errors
-    /// If it was sent something a short time ago.
+    /// Fails if the consumer was sent items within the lag timeout.
     pub fn too_slow(
         &mut self,
         now: Instant,
@@ -250,7 +258,7 @@ impl Ends {
         self.offers.get_mut(&key)
     }
 
-    /// The producers, of all starts, that a subscription of a consumer can be about.
+    /// Returns every producer incarnation that a consumer's subscription may refer to.
     fn of_place(&self, place: Place) -> impl Iterator<Item = &Offers> {
         let peer = self.follows.get(&place).map(short).unwrap_or_default();
         let stream = self.consumers.get(&(place.process, place.consumer)).copied();

@@ -1,18 +1,20 @@
-//! Invariants of groups, seen from what goes in and out of the members' cores.
+//! Checks the invariants of groups from the inputs and outputs of their members.
+//!
+//! A lineage is one independently bootstrapped or recovered log of a group, like a cluster id.
 //!
 //! | file | invariant |
 //! |---|---|
-//! | `members.rs` | commands are handed over one after the other; what is committed never goes back |
-//! | `lineages.rs` | one leader per term; one command per place; no command at two places; what was refused is never applied; machines that applied the same are the same |
-//! | `logs.rs` | stored logs that agree on an entry agree on all before it; what is committed is in every leader's log and never cut off; voter sets overlap |
-//! | `stops.rs` | lineages that meet never all stop |
-//! | `history.rs` | what clients asked and heard: linearizable, and nothing that was acknowledged is gone |
+//! | `members.rs` | commands are applied consecutively; the commit index never decreases |
+//! | `lineages.rs` | one leader per term; one command per index and one index per command; rejected commands are never applied; equal logs give equal states |
+//! | `logs.rs` | log matching; committed entries are in every leader's log and are never truncated; successive voter sets overlap |
+//! | `split_brain.rs` | a split brain never stops all lineages |
+//! | `history.rs` | client operations are linearizable, and no acknowledged command is lost |
 
 mod history;
 mod lineages;
 mod logs;
 mod members;
-mod stops;
+mod split_brain;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,20 +31,20 @@ use mosaik_proto::{
 };
 
 pub use self::history::{Asked, History, Judged};
-use self::{lineages::Lineages, logs::Logs, members::Member, stops::Stops};
+use self::{lineages::Lineages, logs::Logs, members::Member, split_brain::Stops};
 use crate::net::Process;
 
-/// One process's part in a group.
+/// Identifies a group member by its process and group.
 pub(crate) type Part = (Process, GroupId);
 
-/// Events of a run, counted.
+/// Counters for the group activity of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Commands that were acknowledged.
     pub committed: u64,
-    /// Commands that were refused for certain.
+    /// Commands that were definitely rejected.
     pub rejected: u64,
-    /// Commands whose outcome nobody could tell.
+    /// Commands whose outcome is unknown.
     pub unknown: u64,
     /// Linearizable reads that were answered.
     pub reads: u64,
@@ -50,13 +52,13 @@ pub struct Figures {
     pub failed_reads: u64,
     /// Leaders that were seen.
     pub leaders: u64,
-    /// Commands that machines applied.
+    /// Commands applied by state machines.
     pub applied: u64,
-    /// Writes that stores were asked for.
+    /// Writes submitted to log stores.
     pub persisted: u64,
     /// Snapshots that were installed.
     pub installed: u64,
-    /// Times that a member left its history for another.
+    /// The number of times that a member abandoned its lineage for a different one.
     pub superseded: u64,
 }
 
@@ -82,8 +84,9 @@ impl fmt::Display for Figures {
         let Self { leaders, applied, persisted, installed, superseded, .. } = self;
         write!(
             f,
-            "{committed} commands in force, {rejected} rejected, {unknown} unknown, {reads} reads, {failed_reads} failed, \
-             {applied} applied, {persisted} writes, {leaders} leaders, {installed} snapshots installed, {superseded} superseded"
+            "{committed} commands committed, {rejected} rejected, {unknown} unknown, {reads} \
+             reads, {failed_reads} failed, {applied} applied, {persisted} writes, {leaders} \
+             leaders, {installed} snapshots installed, {superseded} superseded"
         )
     }
 }
@@ -95,14 +98,14 @@ pub struct Groups {
     lineages: Lineages,
     logs: Logs,
     stops: Stops,
-    /// Questions of clients, with their answers.
+    /// The requests of clients and their responses.
     pub history: History,
     figures: Figures,
-    /// Lineages that members said they left, with commands that are not in force any more.
+    /// Lineages that members abandoned, each with the number of commands reported lost.
     left: BTreeMap<Lineage, u64>,
     /// Lineages that a conflict was reported with.
     conflicts: BTreeSet<Lineage>,
-    /// Lineages that were made from another: members forget that with the entry that says so.
+    /// Lineages forked from another. Members forget this once that log entry is compacted.
     forks: BTreeSet<Lineage>,
 }
 
@@ -113,7 +116,7 @@ impl Groups {
         self.figures
     }
 
-    /// Lineages that members left, with the most commands that one of them said were lost by it.
+    /// Returns the abandoned lineages, each with the highest loss of commands that was reported.
     #[must_use]
     pub const fn left(&self) -> &BTreeMap<Lineage, u64> {
         &self.left
@@ -125,14 +128,14 @@ impl Groups {
         &self.conflicts
     }
 
-    /// True if any member ever said that this lineage was made from another, whose answers count in
-    /// it.
+    /// Returns true if a member reported that this lineage was forked from another, and so inherits
+    /// that lineage's commands.
     #[must_use]
     pub fn is_fork(&self, lineage: Lineage) -> bool {
         self.forks.contains(&lineage)
     }
 
-    /// Looks at all that a step of a process asks for, before any of it is done.
+    /// Previews all actions of a step before any of them is executed.
     pub(crate) fn step<'a>(&mut self, process: Process, actions: impl Iterator<Item = &'a Action>) {
         for action in actions {
             let Action::Group { group, output } = action else { continue };
@@ -167,10 +170,10 @@ impl Groups {
         }
     }
 
-    /// Looks at an action of a process.
+    /// Checks an action of a process.
     ///
     /// # Errors
-    /// What must never happen, and did.
+    /// Returns a description of the violated invariant.
     pub(crate) fn action(
         &mut self,
         now: Instant,
@@ -184,12 +187,13 @@ impl Groups {
     }
 
     fn output(&mut self, _now: Instant, part: Part, output: &Output) -> Result<(), String> {
-        let member = self.members.get_mut(&part).ok_or("it says something before it joined")?;
+        let member =
+            self.members.get_mut(&part).ok_or("the member produced output before joining")?;
         match output {
             Output::Persist { ticket, write } => {
                 self.figures.persisted += 1;
                 if !member.durable {
-                    return Err("a member without a store writes".into());
+                    return Err("an in-memory member requested a disk write".into());
                 }
                 self.logs.write(part, *ticket, write, &self.lineages)
             }
@@ -221,7 +225,9 @@ impl Groups {
                 self.conflicts.insert(*lineage);
                 Ok(())
             }
-            Output::Notice(Notice::Diverged { at }) => Err(format!("machines differ at {at:?}")),
+            Output::Notice(Notice::Diverged { at }) => {
+                Err(format!("state machines diverged at {at:?}"))
+            }
             Output::Closed => {
                 self.members.remove(&part);
                 self.logs.forget(part);
@@ -254,24 +260,24 @@ impl Groups {
         Ok(())
     }
 
-    /// The lineage whose commands a part applies at present.
+    /// Returns the lineage whose commands a member is currently applying.
     pub(crate) fn lineage(&self, part: Part) -> Option<Lineage> {
         self.members.get(&part).and_then(Member::present)
     }
 
-    /// A machine has applied everything up to `at`, and its state has this digest.
+    /// Records the digest of a state machine that has applied all commands up to `at`.
     ///
     /// # Errors
-    /// If another machine that applied the same has a different digest.
+    /// Fails if another member had a different digest at the same index.
     pub fn machine(&mut self, lineage: Lineage, at: Index, digest: Digest) -> Result<(), String> {
         self.figures.applied += 1;
         self.lineages.machine(lineage, at, digest)
     }
 
-    /// A client is told that its command is in force.
+    /// Records that a client was told that its command is committed.
     ///
     /// # Errors
-    /// If the command was not applied at that place.
+    /// Fails if the command was not applied at that index.
     pub fn acknowledged(
         &mut self,
         of: Option<Lineage>,
@@ -284,10 +290,10 @@ impl Groups {
         Ok(lineage)
     }
 
-    /// A client is told that its command never was and never will be in force.
+    /// Records that a client was told that its command will never be committed.
     ///
     /// # Errors
-    /// If the command was applied.
+    /// Fails if the command was applied.
     pub fn rejected(
         &mut self,
         of: Option<Lineage>,
@@ -310,12 +316,12 @@ impl Groups {
         }
     }
 
-    /// The commands that clients were told are in force in a lineage, with their places.
+    /// Returns the acknowledged commands of a lineage, with their indexes.
     pub fn in_force(&self, lineage: Lineage) -> impl Iterator<Item = (u64, Index)> + '_ {
         self.lineages.in_force(lineage)
     }
 
-    /// The lineages in which clients were told that a command is in force.
+    /// Returns the lineages in which at least one command was acknowledged.
     #[must_use]
     pub fn lineages(&self) -> Vec<Lineage> {
         self.lineages.with_acknowledged()
@@ -326,7 +332,7 @@ impl Groups {
         self.lineages.histories()
     }
 
-    /// True if a second voter was ever seen in a lineage, be it in place of the first.
+    /// Returns true if a lineage ever had a second voter, even as a replacement for the first.
     #[must_use]
     pub fn had_second_voter(&self, lineage: Lineage) -> bool {
         self.lineages.had_second_voter(lineage)
@@ -343,7 +349,7 @@ impl Groups {
         self.members.keys().any(|(of, _)| *of == process)
     }
 
-    /// A process has ended.
+    /// Discards the state of a process that has exited.
     pub(crate) fn ended(&mut self, process: Process) {
         self.members.retain(|(of, _), _| *of != process);
         self.logs.ended(process);
@@ -366,7 +372,11 @@ fn commands(applying: &Applying) -> Result<Vec<Option<bytes::Bytes>>, String> {
     let items: Result<Vec<_>, _> = items.map(|item| item.map(Some)).collect();
     let items = items.map_err(|error| error.to_string())?;
     if items.len() != applying.count as usize {
-        return Err(format!("{} commands are said to be {}", items.len(), applying.count));
+        return Err(format!(
+            "batch contains {} commands but declares {}",
+            items.len(),
+            applying.count
+        ));
     }
     Ok(items)
 }

@@ -1,13 +1,13 @@
-//! After quiet there is one link per pair of hosts.
+//! Checks that, after faults end, each pair of hosts has at most one connection.
 
 use std::collections::BTreeSet;
 
 use crate::net::HostId;
 
-/// Looks at the ends of all links.
+/// Checks the host pairs of all connections for duplicates.
 ///
 /// # Errors
-/// The first pair with two links.
+/// Returns the first pair that has two connections.
 pub fn check(links: impl Iterator<Item = (HostId, HostId)>) -> Result<(), String> {
     let mut pairs = BTreeSet::new();
     for (a, b) in links {

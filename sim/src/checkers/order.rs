@@ -1,11 +1,11 @@
-//! Items come in order, none twice, none missing without a word.
+//! Checks that items arrive in order, without duplicates or unreported gaps.
 //!
-//! Every item names its producer and carries its number ([`Stamp`]), so the checker needs no
-//! trust in sequence numbers: it compares them with the stamps.
+//! Every item carries its producer and number in a [`Stamp`], which the checker compares with the
+//! protocol's sequence numbers.
 //!
-//! The promise is per subscription. A consumer that lost sight of a producer altogether (it left
-//! the catalog) follows it later under a new subscription; then nothing may come twice, but what
-//! was made in between is counted in [`Counts::between`] only, unless [`Order::strict`] is set.
+//! The guarantee holds per subscription. If a producer leaves a consumer's catalog and returns, the
+//! consumer subscribes again. Duplicates are still errors then, but items produced in between are
+//! only counted in [`Counts::between`], unless [`Order::strict`] is set.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::net::Process;
 pub struct Stamp {
     /// The producer's peer ([`short`]).
     pub peer: u64,
-    /// Counts the producer's starts: of its process, and within it.
+    /// The producer's incarnation, which increases whenever it or its process restarts.
     pub start: u64,
     /// Counts the producer's items from 0.
     pub number: u64,
@@ -60,7 +60,7 @@ pub fn write(batch: &mut Vec<u8>, stamp: Stamp, size: usize) {
 /// If they are not as [`write()`] made them.
 pub fn read(batch: &Bytes) -> Result<Vec<Arrived>, String> {
     let one = |payload: Bytes| {
-        let (head, padding) = payload.split_at_checked(STAMP).ok_or("an item is cut off")?;
+        let (head, padding) = payload.split_at_checked(STAMP).ok_or("an item is truncated")?;
         let word = |at: usize| {
             head[at..at + 8].iter().fold(0u64, |word, byte| word << 8 | u64::from(*byte))
         };
@@ -87,20 +87,20 @@ pub fn sizes(batch: &Bytes) -> Result<Vec<Arrived>, String> {
         .collect()
 }
 
-/// Items and reports, counted.
+/// Counters for delivered and missed items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Items that came in order.
     pub items: u64,
     /// Items that were reported as missing.
     pub reported: u64,
-    /// Reports of a producer that started anew.
+    /// The number of producer restarts that were reported.
     pub restarts: u64,
-    /// Items missed between two subscriptions to one start of a producer, without a report.
+    /// Unreported items missed between two subscriptions to the same producer incarnation.
     pub between: u64,
 }
 
-/// How far a consumer is with one producer.
+/// A consumer's position in the items of one producer.
 #[derive(Debug)]
 struct Cursor {
     /// The subscription through which the last item came.
@@ -118,7 +118,7 @@ pub struct Order {
     producers: BTreeMap<Place, u64>,
     cursors: BTreeMap<(Process, ConsumerId, u64), Cursor>,
     counts: Counts,
-    /// Reports of a producer that started anew.
+    /// The number of producer restarts that were reported.
     pub restarts: u64,
     /// Set if items missed between two subscriptions are a failure too.
     pub strict: bool,
@@ -131,7 +131,7 @@ impl Order {
         self.counts
     }
 
-    /// The number of the next item that a consumer expects of a peer, with the producer's start.
+    /// Returns the producer incarnation and item number that a consumer expects next from a peer.
     #[must_use]
     pub fn next(
         &self,
@@ -147,7 +147,7 @@ impl Order {
         Some((cursor.start, missing))
     }
 
-    /// A subscription follows this peer.
+    /// Records the producing peer of a subscription.
     pub fn subscribed(&mut self, place: Place, peer: PeerId) {
         self.producers.insert(place, short(&peer));
     }
@@ -171,7 +171,7 @@ impl Order {
         Ok(())
     }
 
-    /// The producer is reported as started anew.
+    /// Records that a subscription reported a restart of its producer.
     pub fn restarted(&mut self, place: Place) {
         self.counts.restarts += 1;
         if let Some(cursor) = self.cursor(place) {
@@ -180,17 +180,17 @@ impl Order {
         }
     }
 
-    /// Items arrive.
+    /// Checks a delivered batch of items.
     ///
     /// # Errors
-    /// If they are out of order, repeated, of somebody else, or others are missing.
+    /// Fails on reordering, a duplicate, an unreported gap or an item from the wrong producer.
     pub fn delivered(&mut self, place: Place, first: u64, items: &[Arrived]) -> Result<(), String> {
         for (sequence, Arrived { stamp, .. }) in (first..).zip(items) {
             if sequence != stamp.number {
                 return Err(format!("{place:?}: {stamp:?} came as number {sequence}"));
             }
             if *self.producers.entry(place).or_insert(stamp.peer) != stamp.peer {
-                return Err(format!("{place:?}: {stamp:?} is of another producer"));
+                return Err(format!("{place:?}: {stamp:?} is from a different producer"));
             }
             self.one(place, *stamp).map_err(|what| format!("{place:?}: {stamp:?} {what}"))?;
             self.counts.items += 1;
@@ -211,11 +211,14 @@ impl Order {
         let new = cursor.through != place;
         cursor.through = place;
         if stamp.start < cursor.start {
-            return Err(format!("is of an old start, {} was seen", cursor.start));
+            return Err(format!("is from an older producer incarnation than {}", cursor.start));
         }
         if stamp.start > cursor.start {
             if !cursor.restarted && !new {
-                return Err(format!("is of a new start behind {}, unreported", cursor.start));
+                return Err(format!(
+                    "is from a newer incarnation than {}, but no restart was reported",
+                    cursor.start
+                ));
             }
             (cursor.start, cursor.next) = (stamp.start, stamp.number);
             cursor.gaps.clear();
@@ -230,7 +233,10 @@ impl Order {
         if new && !self.strict && stamp.number > cursor.next {
             self.counts.between += stamp.number - cursor.next;
         } else if stamp.number != cursor.next {
-            return Err(format!("came when {} was next, gaps {:?}", cursor.next, cursor.gaps));
+            return Err(format!(
+                "arrived when {} was expected; reported gaps: {:?}",
+                cursor.next, cursor.gaps
+            ));
         }
         cursor.restarted = false;
         cursor.gaps.clear();

@@ -1,4 +1,4 @@
-//! Nodes never give up a peer to which they have a link (INV-DISC-5).
+//! Checks that a node never removes a connected peer from its catalog (INV-DISC-5).
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use mosaik_proto::PeerId;
 
 use crate::net::Process;
 
-/// Checks that no linked peer is given up.
+/// Tracks connections and checks that no connected peer is removed from a catalog.
 #[derive(Debug, Default)]
 pub struct Presence {
     linked: BTreeSet<(Process, PeerId)>,
@@ -22,18 +22,18 @@ impl Presence {
         }
     }
 
-    /// A process does not see a peer any more; `departed` if the peer said farewell.
+    /// Checks a peer's removal from a catalog. `departed` is true if it sent a leave message.
     ///
     /// # Errors
-    /// If they are linked and the peer did not say farewell.
+    /// Fails if the peer is still connected and sent no leave message.
     pub fn gone(&self, process: Process, peer: PeerId, departed: bool) -> Result<(), String> {
         if departed || !self.linked.contains(&(process, peer)) {
             return Ok(());
         }
-        Err(format!("{process:?} gives {peer:?} up, to which it has a link"))
+        Err(format!("{process:?} removed {peer:?} while still connected to it"))
     }
 
-    /// A process has ended.
+    /// Discards the state of a process that has exited.
     pub fn ended(&mut self, process: Process) {
         self.linked.retain(|(of, _)| *of != process);
     }

@@ -1,4 +1,4 @@
-//! Entries are what their owner signed, their versions never go back, and farewells are final.
+//! Checks that peer entries are authentic, versions never decrease and leave messages are final.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +13,14 @@ use crate::net::Process;
 /// Compares the entries that processes see with those that their owners signed.
 #[derive(Debug, Default)]
 pub struct Versions {
-    signed: BTreeMap<(PeerId, PeerEntryVersion), Digest>,
+    /// Two processes of a host may sign the same version, if the second raises its own above an
+    /// entry of the first that was not the last.
+    signed: BTreeSet<(PeerId, PeerEntryVersion, Digest)>,
     seen: BTreeMap<(Process, PeerId), PeerEntryVersion>,
     departed: BTreeMap<PeerId, PeerEntryVersion>,
-    /// Processes that let a peer go because of its farewell.
+    /// Pairs of a process and a peer that it removed because of a leave message.
     let_go: BTreeSet<(Process, PeerId)>,
-    /// Processes whose present step handles what others say.
+    /// Processes whose current step handles data from a peer.
     told: BTreeSet<Process>,
 }
 
@@ -34,28 +36,28 @@ impl Versions {
 
     /// A host signed its entry.
     pub fn signed(&mut self, entry: &PeerEntry) {
-        self.signed.insert((entry.id(), entry.update_version()), entry.digest());
+        self.signed.insert((entry.id(), entry.update_version(), entry.digest()));
     }
 
-    /// A host said farewell in this version.
+    /// Records that a peer signed a leave message with this version.
     pub fn departed(&mut self, peer: PeerId, version: PeerEntryVersion) {
         self.departed.insert(peer, version);
-        // Having let the peer go before was about an earlier departure.
+        // Any earlier removal of this peer belongs to an earlier departure.
         self.let_go.retain(|(_, other)| *other != peer);
     }
 
-    /// True if what a process sees of a peer is over by the peer's own word.
+    /// Returns true if the peer's leave message supersedes the entry that the process knows.
     #[must_use]
     pub fn has_departed(&self, process: Process, peer: &PeerId) -> bool {
         let seen = self.seen.get(&(process, *peer)).copied().unwrap_or_default();
         self.departed.get(peer).is_some_and(|last| seen <= *last)
     }
 
-    /// A process does not see a peer any more. What others say makes it let go only of peers that
-    /// said farewell (DISC-35). A silent peer is given up by timers alone (DISC-32), and not for
-    /// good (DISC-38): it may come back in the same version, to say its farewell here as well.
+    /// Records that a process removed a peer. A removal caused by a message is final, since it
+    /// requires a leave message (DISC-35). A removal by timeout (DISC-32) is not (DISC-38): the
+    /// peer may return with the same version.
     pub fn gone(&mut self, process: Process, peer: PeerId) {
-        // Letting an older version go says nothing of the last farewell.
+        // Removing an older version does not show that the latest leave message was received.
         let seen = self.seen.get(&(process, peer));
         let last = seen.is_some() && seen == self.departed.get(&peer);
         if last && self.told.contains(&process) {
@@ -63,23 +65,26 @@ impl Versions {
         }
     }
 
-    /// A process sees an entry.
+    /// Checks an entry that a process added to its catalog.
     ///
     /// # Errors
-    /// If its owner never signed it like that, it is older than one seen before, or it is over for
-    /// good.
+    /// Fails if the entry is forged, older than one seen before, or superseded by a leave message.
     pub fn seen(&mut self, process: Process, entry: &PeerEntry) -> Result<(), String> {
         let (peer, version) = (entry.id(), entry.update_version());
-        if self.signed.get(&(peer, version)) != Some(&entry.digest()) {
+        if !self.signed.contains(&(peer, version, entry.digest())) {
             return Err(format!("{process:?} sees {peer:?} in {version}, which it never signed"));
         }
         let before = self.seen.insert((process, peer), version).unwrap_or_default();
         if version < before {
-            return Err(format!("{process:?} sees {peer:?} go back from {before} to {version}"));
+            return Err(format!(
+                "{process:?} saw the version of {peer:?} decrease from {before} to {version}"
+            ));
         }
         let over = self.departed.get(&peer).is_some_and(|last| version <= *last);
         if over && self.let_go.contains(&(process, peer)) {
-            return Err(format!("{process:?} sees {peer:?} in {version} again after its farewell"));
+            return Err(format!(
+                "{process:?} added {peer:?} at {version} again after its leave message"
+            ));
         }
         Ok(())
     }

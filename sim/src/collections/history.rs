@@ -1,4 +1,4 @@
-//! What players and watchers told, and the order of commands that explains all of it.
+//! Records writes and observed states, and searches for an order that explains them.
 
 use std::{
     cmp::Reverse,
@@ -10,46 +10,46 @@ use serde::{Deserialize, Serialize};
 use super::{
     leases::Settled,
     model::{Kind, Model},
-    op::{Answer, Entry, Op},
+    operations::{Answer, Entry, Op},
 };
-use crate::verdict::Failure;
+use crate::failure::Failure;
 
-/// Choices after which a search ends without a verdict.
+/// The number of search states after which the check gives up.
 const CHOICES: usize = 200_000;
 
-/// What became of a write, as its caller knows.
+/// The outcome of a write, as known to its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
-    /// It may be in force, now or later.
+    /// The outcome is unknown: the write may have committed, or may commit later.
     Open,
-    /// It is not in force and will not be.
+    /// The write did not commit and never will.
     Never,
-    /// It is in force since this version; what came of it, if that was heard.
+    /// The write committed at this version, with its result if the caller received one.
     At(u64, Option<Answer>),
-    /// It is in force since a version that was not heard.
+    /// The write committed at an unknown version.
     Somewhere(Option<Answer>),
 }
 
-/// What players and watchers tell.
+/// An observation reported by a writer or watcher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// A write is about to be sent. It can only be in force behind a version that was there before.
+    /// A write is about to be sent. It must commit after every version that is already known.
     Began {
         /// A number that names the write.
         call: u64,
-        /// The last version known before.
+        /// The latest version known when the write began.
         behind: u64,
         /// The write.
         op: Op,
     },
-    /// The caller of a write heard this.
+    /// A write returned to its caller.
     Ended {
         /// The number of the write.
         call: u64,
-        /// What it heard.
+        /// The outcome that the caller received.
         end: End,
     },
-    /// A member showed this version.
+    /// A member's replica was observed at this version.
     Saw {
         /// The version.
         version: u64,
@@ -67,16 +67,16 @@ pub enum Event {
     },
     /// The run has ended after a long time without faults or writes.
     Settled(Settled),
-    /// The collection removed these keys by itself.
+    /// The collection removed these keys because they expired.
     Over {
         /// The version without them.
         version: u64,
         /// The keys.
         keys: Vec<i64>,
-        /// When somebody heard of it.
+        /// The time at which the expiry was observed.
         now: u64,
     },
-    /// Something happened that must never happen.
+    /// An invariant was violated.
     Wrong(String),
 }
 
@@ -87,7 +87,7 @@ struct Call {
     end: End,
 }
 
-/// Everything that was told about one collection.
+/// All events reported for one collection.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     calls: BTreeMap<u64, Call>,
@@ -95,28 +95,28 @@ pub struct History {
     /// The contents of the maps of a store, by version and map.
     parts: BTreeMap<(u64, i64), Vec<Entry>>,
     settled: Option<Settled>,
-    /// What the collection did by itself, by versions.
+    /// The expiry commands that the collection issued, by version.
     ends: BTreeMap<u64, Call>,
-    /// The last version that anybody knew.
+    /// The highest version observed by any member.
     known: u64,
     wrong: Option<String>,
 }
 
-/// A history that has an order.
+/// Statistics of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checked {
-    /// Writes in force.
+    /// The number of committed writes.
     pub versions: u64,
-    /// Writes whose callers heard their version.
+    /// The number of writes whose version was returned to the caller.
     pub acknowledged: usize,
-    /// Writes that nobody heard of, whether in force or not.
+    /// The number of writes whose version is unknown, whether or not they committed.
     pub unheard: usize,
-    /// Versions whose content somebody saw.
+    /// The number of versions whose contents were observed.
     pub seen: usize,
 }
 
 impl History {
-    /// Takes an event.
+    /// Records an event.
     pub fn hear(&mut self, event: Event) {
         match event {
             Event::Began { call, behind, op } => {
@@ -150,7 +150,7 @@ impl History {
             Event::Settled(settled) => self.settled = Some(settled),
             Event::Over { version, keys, now } => {
                 let first = self.ends.get(&version).map(|call| &call.op);
-                // Who hears of it first knows best when it was.
+                // The earliest observation is closest to the actual expiry time.
                 let now = match first {
                     Some(Op::End(_, first)) => now.min(*first),
                     _ => now,
@@ -170,8 +170,8 @@ impl History {
         self.calls.len() as u64
     }
 
-    /// Takes an event where events are heard in the order in which they happen: a write that begins now comes into
-    /// force behind all that anybody knows.
+    /// Records an event that is reported in real-time order. A write that begins now must commit
+    /// after every version observed so far.
     pub fn hear_now(&mut self, mut event: Event) {
         if let Event::Began { behind, .. } = &mut event {
             *behind = self.known;
@@ -179,11 +179,11 @@ impl History {
         self.hear(event);
     }
 
-    /// Finds an order of the writes up to version `last`, which all members hold in the end, that explains every
-    /// answer and every state that was seen.
+    /// Searches for an order of the writes, up to the final version `last`, that explains every
+    /// result and every observed state.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Returns the reason why no such order was found.
     pub fn check(&self, kind: Kind, last: u64) -> Result<Checked, Failure> {
         if let Some(what) = &self.wrong {
             return Err(Failure::Safety(what.clone()));
@@ -193,7 +193,7 @@ impl History {
             match call.end {
                 End::At(version, _) => {
                     if version <= call.behind {
-                        let what = format!("{call:?} was in force before it began");
+                        let what = format!("{call:?} committed before it began");
                         return Err(Failure::Safety(what));
                     }
                     if let Some(other) = placed.insert(version, call) {
@@ -207,7 +207,7 @@ impl History {
         }
         if self.known > last {
             let (known, lost) = (self.known, placed.range(last + 1..).count() as u64);
-            let what = format!("there was a version {known}, and all members end at {last}");
+            let what = format!("version {known} was observed, but all members end at {last}");
             return Err(Failure::Lost { commands: lost, what });
         }
         // What was written last before a version is its likeliest cause.
@@ -229,16 +229,16 @@ impl History {
     }
 }
 
-/// The search for writes that explain versions which nobody claims.
+/// A backtracking search that assigns writes with unknown versions to unclaimed versions.
 struct Search<'a> {
     placed: BTreeMap<u64, &'a Call>,
-    /// Writes whose version nobody heard.
+    /// The writes whose version is unknown.
     loose: Vec<&'a Call>,
     seen: &'a BTreeMap<u64, Vec<Entry>>,
     parts: &'a BTreeMap<(u64, i64), Vec<Entry>>,
     settled: Option<&'a Settled>,
     last: u64,
-    /// Situations that lead nowhere: a version, the writes used before it, and the state there.
+    /// The visited search states: a version, the writes used before it, and the model's state.
     tried: BTreeSet<(u64, Vec<bool>, Model)>,
     /// The contradiction at the highest version.
     found: (u64, String),
@@ -249,13 +249,16 @@ impl Search<'_> {
         if self.follow(0, model, used) {
             Ok(())
         } else if self.tried.len() >= CHOICES {
-            Err(Failure::Liveness(format!("no verdict; at most this far: {}", self.found.1)))
+            Err(Failure::Liveness(format!(
+                "search limit reached; deepest contradiction: {}",
+                self.found.1
+            )))
         } else {
             Err(Failure::Safety(self.found.1))
         }
     }
 
-    /// Carries out all writes behind version `at`.
+    /// Replays all versions after `at`. Returns false if no consistent order exists.
     fn follow(&mut self, at: u64, mut model: Model, used: &mut [bool]) -> bool {
         for version in at + 1..=self.last {
             let Some(call) = self.placed.get(&version).copied() else {
@@ -265,7 +268,8 @@ impl Search<'_> {
             if !self.fits(version, call, &mut model) {
                 let seen = self.seen.get(&version);
                 let what = format!(
-                    "version {version} is {call:?} on {before:?}, which gives {model:?}; seen was {seen:?}"
+                    "version {version} is {call:?} on {before:?}, which gives {model:?}; \
+                     observed {seen:?}"
                 );
                 return self.complain(version, what);
             }
@@ -284,7 +288,7 @@ impl Search<'_> {
         }
     }
 
-    /// Tries every write that may be this version.
+    /// Tries each candidate write for an unclaimed version.
     fn explain(&mut self, version: u64, model: &Model, used: &mut [bool]) -> bool {
         if self.tried.len() >= CHOICES
             || !self.tried.insert((version, used.to_vec(), model.clone()))
@@ -323,14 +327,14 @@ impl Search<'_> {
             }
         }
         let what = format!(
-            "no write explains version {version}, behind {model:?}; seen was {:?}",
+            "no write explains version {version} after {model:?}; observed {:?}",
             self.seen.get(&version)
         );
         self.complain(version, what)
     }
 
-    /// Carries out a write as this version. False if it gives another answer than was heard, or another state than
-    /// was seen.
+    /// Applies a write at this version. Returns false if the result or the new state contradicts an
+    /// observation.
     fn fits(&self, version: u64, call: &Call, model: &mut Model) -> bool {
         if let (Model::Leases(leases), Op::End(keys, _), Some(settled)) =
             (&*model, &call.op, self.settled)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::op::{Action, Answer, Check, Entry, Lease, Op};
+use super::operations::{Action, Answer, Check, Entry, Lease, Op};
 
 /// One map, or the maps of a store, whose keys are disjoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +19,7 @@ struct Slot {
     lease: Option<(Lease, u64)>,
 }
 
-/// The calm end of a run.
+/// Describes the fault-free period at the end of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
     /// The time from which all members were online, without faults.

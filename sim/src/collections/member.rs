@@ -5,11 +5,11 @@ use mosaik_collections::{CollectionFromDef, StoreId, Version, When};
 use mosaik_driver::Network;
 
 use super::{
+    changes::{Following, behind, told},
     model::{CAPACITY, Kind},
-    op::{Answer, Entry, Op},
-    told::{Following, behind, told},
-    transact::{call_single, call_store, call_transact},
-    writing::{Writing, done, ended, exchanged, took},
+    operations::{Answer, Entry, Op},
+    transactions::{call_single, call_store, call_transact},
+    write_results::{Writing, done, ended, exchanged, took},
 };
 
 /// One node's handle of a collection.
@@ -90,7 +90,7 @@ macro_rules! each {
     };
 }
 
-/// Two kinds are maps of the same types, and two collections.
+/// Derives a separate id for `Kind::Leases`, which has the same types as `Kind::Map`.
 fn name(kind: Kind, store: StoreId) -> StoreId {
     if kind == Kind::Leases { store.derive("leases") } else { store }
 }
@@ -104,22 +104,22 @@ impl Member<false> {
 }
 
 impl<const IS_WRITER: bool> Member<IS_WRITER> {
-    /// Futures for what becomes of the collection.
+    /// Returns the collection's state conditions, which can be awaited.
     #[must_use]
     pub const fn when(&self) -> &When {
         each!(self, it => it.when())
     }
 
-    /// The version that is here.
+    /// Returns the version of the local replica.
     #[must_use]
     pub fn version(&self) -> u64 {
         each!(self, it => it.version()).0.0
     }
 
-    /// The version that is here, and its content.
+    /// Returns the version and contents of the local replica.
     ///
     /// # Panics
-    /// If reads of one version contradict each other.
+    /// Panics if two reads of the same version disagree.
     #[must_use]
     pub fn look(&self) -> (u64, Vec<Entry>) {
         loop {
@@ -173,7 +173,7 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
         }
     }
 
-    /// The content by iteration, and whether single reads say the same.
+    /// Iterates over the contents. The flag is true if point reads agree with the iteration.
     fn read(&self) -> (Vec<Entry>, bool) {
         let slot = |value: Option<i64>| value.map(|value| (0, 0, value)).into_iter().collect();
         let (entries, agree): (Vec<Entry>, bool) = match self {

@@ -1,4 +1,4 @@
-//! What a sequential program would see: the same commands on types of the standard library.
+//! The sequential reference model, built on the standard library's collections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     leases::Leases,
-    op::{Answer, Entry, Op},
+    operations::{Answer, Entry, Op},
 };
 
 /// The capacity of [`Kind::Bounded`].
@@ -47,7 +47,7 @@ impl Kind {
     ];
 }
 
-/// One collection in one process, by the types of the standard library.
+/// The reference model of one collection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "named as in `mosaik-collections`")]
 pub enum Model {
@@ -163,7 +163,7 @@ fn apply_to_map(map: &mut BTreeMap<i64, i64>, op: &Op) -> Answer {
 }
 
 fn apply_to_row(row: &mut Vec<i64>, op: &Op) -> Answer {
-    // Places beyond the end of every vector are as far away as any other.
+    // An index that does not fit in `usize` is simply out of range.
     let place = |at: &u64| usize::try_from(*at).unwrap_or(usize::MAX);
     let took = |value: Option<i64>| Answer::Took(value.map(|value| (0, 0, value)));
     match op {

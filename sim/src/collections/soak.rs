@@ -1,19 +1,20 @@
-//! Real processes with a collection of every kind, which are killed and started again while they write and read.
+//! A soak test in which real processes use every kind of collection while they are killed and
+//! restarted.
 //!
-//! This crate knows no runtime, so the caller supplies the program of a member: the facade's example
-//! `soak_collections`. Parent and members speak by lines:
+//! This crate depends on no async runtime, so the caller supplies the member program, such as the
+//! `soak_collections` example. The parent and the members use a line protocol:
 //!
-//! | to a member | |
+//! | to a member | meaning |
 //! |---|---|
-//! | `known ADDRESS` | another member is there |
-//! | `write` | begin to write |
-//! | `over` | write no more |
+//! | `known ADDRESS` | the address of another member |
+//! | `write` | start writing |
+//! | `over` | stop writing |
 //!
-//! | from a member | |
+//! | from a member | meaning |
 //! |---|---|
-//! | `at ADDRESS` | where it can be reached |
-//! | `online` | all its collections are |
-//! | `event HEX` | an [`Event`] of the collection of a kind |
+//! | `at ADDRESS` | the member's address |
+//! | `online` | all of its collections are online |
+//! | `event HEX` | a collection kind and an [`Event`] |
 
 use std::{
     collections::BTreeMap,
@@ -29,12 +30,12 @@ use std::{
 use mosaik_proto::{rng::Rng, wire};
 
 use super::{Checked, Event, History, Kind};
-use crate::{scenario::generator, swarm::millis, verdict::Failure};
+use crate::{failure::Failure, scenario::generator, swarm::millis};
 
-/// How often members are looked at.
-const GLANCE: Duration = Duration::from_millis(20);
-/// How long all members must have shown the same before that is the end.
-const STILL: Duration = Duration::from_secs(2);
+/// The interval at which members are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long all members must report the same versions before the run ends.
+const STABLE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Parameters of a run.
 #[derive(Clone, Debug)]
@@ -43,7 +44,7 @@ pub struct Soak {
     pub writers: usize,
     /// Members that only read.
     pub readers: usize,
-    /// How long members are killed.
+    /// The duration of the phase in which members are killed.
     pub time: Duration,
     /// The longest time in milliseconds from one kill to the next, and for which a member stays away.
     pub pauses: (u64, u64),
@@ -55,7 +56,7 @@ pub struct Soak {
     pub dir: PathBuf,
 }
 
-/// One start of a member.
+/// The parameters for starting a member process.
 #[derive(Clone, Debug)]
 pub struct Start {
     /// The member's data directory.
@@ -82,16 +83,16 @@ impl Start {
 /// Makes the command that starts a member.
 pub type Launch<'a> = dyn Fn(&Start) -> Command + 'a;
 
-/// What a run showed.
+/// The results of a successful run.
 #[derive(Clone, Debug)]
 pub struct Soaked {
     /// Processes that were killed.
     pub kills: u64,
-    /// What was checked of each kind.
+    /// The statistics of the check, for each kind of collection.
     pub checked: BTreeMap<Kind, Checked>,
 }
 
-/// The line by which a member tells an event of its collection of this kind.
+/// Encodes an event as the line that a member prints to report it.
 #[must_use]
 pub fn line(kind: Kind, event: &Event) -> String {
     let bytes = wire::encode(&(kind, event));
@@ -106,17 +107,17 @@ fn event(hex: &str) -> Option<(Kind, Event)> {
 }
 
 impl Soak {
-    /// Three writers and two readers.
+    /// Creates a run with three writers and two readers.
     #[must_use]
     pub const fn new(seed: u64, time: Duration, dir: PathBuf) -> Self {
         let (pauses, settle) = ((4_000, 2_000), Duration::from_secs(60));
         Self { writers: 3, readers: 2, time, pauses, seed, settle, dir }
     }
 
-    /// Runs members, kills them, and judges what they told.
+    /// Starts the members, kills them at random, and checks the events that they report.
     ///
     /// # Errors
-    /// What no order of writes explains, a member that ended by itself, or members that do not come online.
+    /// Fails if the history is inconsistent, or if a member exits or does not come online.
     pub fn run(&self, launch: &Launch<'_>) -> Result<Soaked, Failure> {
         let mut rng = generator(self.seed).fork("collections soak");
         let count = self.writers + self.readers;
@@ -148,7 +149,7 @@ impl Soak {
             if now != last {
                 (last, since) = (now, Instant::now());
             }
-            last.is_some() && since.elapsed() > STILL
+            last.is_some() && since.elapsed() > STABLE_PERIOD
         })?;
         let last = last.unwrap_or_default();
         let histories = lock(&fleet.histories);
@@ -166,13 +167,13 @@ impl Soak {
 
 type Histories = Arc<Mutex<BTreeMap<Kind, History>>>;
 
-/// All members, and what they told.
+/// The member processes and the histories that they reported.
 struct Fleet<'a> {
     soak: &'a Soak,
     launch: &'a Launch<'a>,
     members: Vec<Option<Process>>,
     histories: Histories,
-    /// Members write.
+    /// True once the members have been told to write.
     begun: bool,
 }
 
@@ -184,12 +185,12 @@ struct Process {
     listener: JoinHandle<()>,
 }
 
-/// What a member said of itself.
+/// The state that a member has reported.
 #[derive(Default)]
 struct Heard {
     address: Option<String>,
     online: bool,
-    /// The version that it showed last, of each kind.
+    /// The latest version reported for each kind of collection.
     shown: BTreeMap<Kind, u64>,
 }
 
@@ -207,13 +208,13 @@ impl Fleet<'_> {
         command.stderr(log.map_err(|error| failed(&error))?);
         let mut child = command.spawn().map_err(|error| failed(&error))?;
         let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(failed(&"it has no pipes"));
+            return Err(failed(&"failed to open the process's stdin and stdout"));
         };
         let heard = Arc::default();
         let (to, histories) = (Arc::clone(&heard), Arc::clone(&self.histories));
         let listener = thread::spawn(move || listen(output, &to, &histories));
         self.members[index] = Some(Process { child, input, heard, listener });
-        self.wait("does not say where it is", |fleet| fleet.address(index).is_some())?;
+        self.wait("did not report an address", |fleet| fleet.address(index).is_some())?;
         let all: Vec<_> = (0..self.members.len()).filter_map(|at| self.address(at)).collect();
         all.iter().for_each(|address| self.say(&format!("known {address}")));
         if self.begun {
@@ -226,7 +227,7 @@ impl Fleet<'_> {
         lock(&self.members[index].as_ref()?.heard).address.clone()
     }
 
-    /// Kills a member with SIGKILL, and takes what it said before.
+    /// Kills a member with SIGKILL and reads its remaining output.
     fn kill(&mut self, index: usize) {
         let Some(mut member) = self.members[index].take() else { return };
         let _ = member.child.kill();
@@ -234,15 +235,15 @@ impl Fleet<'_> {
         let _ = member.listener.join();
     }
 
-    /// Says a line to all members.
+    /// Sends a line to all members.
     fn say(&mut self, line: &str) {
         for member in self.members.iter_mut().flatten() {
-            // One that ended is noticed elsewhere.
+            // `watch` detects members that have exited.
             let _ = writeln!(member.input, "{line}").and_then(|()| member.input.flush());
         }
     }
 
-    /// Lets time pass. Fails if a member ends by itself.
+    /// Sleeps for `time`. Fails if a member exits unexpectedly.
     fn watch(&mut self, time: Duration) -> Result<(), Failure> {
         let until = Instant::now() + time;
         loop {
@@ -250,7 +251,7 @@ impl Fleet<'_> {
                 let status = member.as_mut().and_then(|member| member.child.try_wait().ok()?);
                 if let Some(status) = status {
                     let dir = self.soak.dir.display();
-                    let what = format!("member {index} ended by itself, {status}; see {dir}");
+                    let what = format!("member {index} exited unexpectedly, {status}; see {dir}");
                     return Err(Failure::Crash(what));
                 }
             }
@@ -258,14 +259,14 @@ impl Fleet<'_> {
             if left.is_zero() {
                 return Ok(());
             }
-            thread::sleep(left.min(GLANCE));
+            thread::sleep(left.min(POLL_INTERVAL));
         }
     }
 
     fn wait(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) -> Result<(), Failure> {
         let until = Instant::now() + self.soak.settle;
         while !holds(self) {
-            self.watch(GLANCE)?;
+            self.watch(POLL_INTERVAL)?;
             if Instant::now() > until {
                 let shown = self.members.iter().flatten().map(|it| lock(&it.heard).shown.clone());
                 let shown: Vec<_> = shown.collect();
@@ -293,7 +294,7 @@ impl Drop for Fleet<'_> {
     }
 }
 
-/// Takes the lines of a member until it ends.
+/// Reads a member's output until it exits.
 fn listen(output: ChildStdout, heard: &Mutex<Heard>, histories: &Histories) {
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         match line.split_once(' ') {
@@ -317,12 +318,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl fmt::Display for Soaked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} kills; nothing lost, doubled or reordered", self.kills)?;
+        write!(f, "{} kills; no writes lost, duplicated or reordered", self.kills)?;
         for (kind, checked) in &self.checked {
             let Checked { versions, acknowledged, unheard, seen } = checked;
             write!(
                 f,
-                "\n  {kind:?}: {acknowledged} of {versions} writes acknowledged, {unheard} unheard of, {seen} versions seen"
+                "\n  {kind:?}: {acknowledged} of {versions} writes acknowledged, {unheard} \
+                 with unknown outcome, {seen} versions seen"
             )?;
         }
         Ok(())

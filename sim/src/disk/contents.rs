@@ -10,12 +10,12 @@ use mosaik_proto::{
 
 use super::Loaded;
 
-/// A change that is written, and counts as a whole or not at all.
+/// An atomic change to the contents of a store.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     /// A write, with the snapshot that its reset refers to.
     Write(Box<Write>, Option<Bytes>),
-    /// The log begins behind this snapshot; entries behind it stay.
+    /// Compacts the log up to this snapshot and keeps the later entries.
     Base(Box<Snapshot>, Bytes),
     Boot(u64),
     Seen(Seat, u64),
@@ -35,7 +35,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Empty contents under a new seat.
+    /// Creates empty contents with a new replica id.
     pub(super) fn new(rng: &mut Rng) -> Self {
         let mut seat = [0; 16];
         seat.copy_from_slice(&rng.bytes()[..16]);
@@ -50,13 +50,13 @@ impl Contents {
         }
     }
 
-    /// The name of the store.
+    /// Returns the id of the replica that owns the store.
     #[must_use]
     pub const fn seat(&self) -> SeatId {
         self.seat
     }
 
-    /// The history of the log; the default one if the log is empty.
+    /// Returns the lineage of the log, or the default lineage if the log is empty.
     #[must_use]
     pub const fn lineage(&self) -> Lineage {
         self.base.lineage
@@ -68,7 +68,7 @@ impl Contents {
         self.boot
     }
 
-    /// True if the seat decides alone by its log: it is not one of several voters.
+    /// Returns true if the latest membership in the log has a voter set with a single voter.
     #[must_use]
     pub fn votes_alone(&self) -> bool {
         let mut voters = self.base.membership.clone();
@@ -78,7 +78,7 @@ impl Contents {
         voters.sets().any(|set| set.len() == 1)
     }
 
-    /// The highest boot number seen of another seat.
+    /// Returns the highest boot number recorded for another replica.
     #[must_use]
     pub fn seen(&self, seat: &Seat) -> Option<u64> {
         self.boots.iter().find(|(known, _)| known == seat).map(|(_, boot)| *boot)
@@ -115,11 +115,14 @@ impl Contents {
         match change {
             Change::Write(write, snapshot) => self.write(*write, snapshot),
             Change::Base(base, snapshot) => {
-                assert!(base.last.index >= self.base.last.index, "the base does not move back");
+                assert!(
+                    base.last.index >= self.base.last.index,
+                    "a snapshot must not be older than the current one"
+                );
                 if self.log.term_at(base.last.index) == Some(base.last.term) {
                     self.log.compact(base.last.index);
                 } else {
-                    // The entries behind the snapshot may be of another history.
+                    // The entries after the snapshot may conflict with it.
                     self.log = Log::behind(base.last, base.commands);
                 }
                 (self.base, self.snapshot) = (*base, Some(snapshot));
@@ -135,7 +138,10 @@ impl Contents {
             (self.base, self.snapshot) = (base, snapshot);
         }
         if let Some(from) = write.truncate {
-            assert!(from > self.base.last.index, "what a snapshot covers stays");
+            assert!(
+                from > self.base.last.index,
+                "entries covered by the snapshot must not be truncated"
+            );
             if from <= self.log.last().index {
                 self.log.truncate(from);
             }

@@ -1,4 +1,4 @@
-//! Tests that a disk does all that it may do, and nothing else.
+//! Tests that the simulated disk produces every permitted behaviour and no others.
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -22,6 +22,13 @@ impl Bench {
     fn new(seed: u8) -> Self {
         let disk = Disk::new(Rng::new([seed; 32]), Habits::default());
         Self { disk, now: Instant::ZERO, reports: Vec::new() }
+    }
+
+    /// Returns a disk with a new, open store, and the store's replica id.
+    fn opened(seed: u8) -> (Self, SeatId) {
+        let mut bench = Self::new(seed);
+        let seat = bench.open().unwrap().seat;
+        (bench, seat)
     }
 
     fn submit(&mut self, task: Task) {
@@ -124,7 +131,7 @@ fn store_01_a_crash_leaves_what_was_reported_and_a_prefix_of_the_rest() {
         let reported =
             tickets(&take(&mut bench.reports)).into_iter().map(|(ticket, _)| ticket).max();
         bench.disk.crash();
-        assert_eq!(bench.disk.deadline(), None, "a dead process hears nothing");
+        assert_eq!(bench.disk.deadline(), None, "a crash must cancel pending reports");
         let lost = bench.disk.tally().lost;
         let loaded = bench.open().unwrap();
         let last = last(&loaded);
@@ -140,8 +147,7 @@ fn store_01_a_crash_leaves_what_was_reported_and_a_prefix_of_the_rest() {
 
 #[test]
 fn store_17_what_waits_shares_a_sync() {
-    let mut bench = Bench::new(2);
-    bench.open().unwrap();
+    let (mut bench, _) = Bench::opened(2);
     (1..=100).for_each(|index| bench.write(index));
     let reports = bench.run();
     assert!(tickets(&reports).iter().map(|(ticket, _)| *ticket).eq(1..=100));
@@ -169,8 +175,7 @@ fn reports_come_late_and_in_any_order() {
 #[test]
 fn store_07_what_an_error_stopped_is_written_when_the_device_works() {
     for (seed, error) in (0..16).zip([DiskError::Full, DiskError::Io].into_iter().cycle()) {
-        let mut bench = Bench::new(seed);
-        let seat = bench.open().unwrap().seat;
+        let (mut bench, seat) = Bench::opened(seed);
         bench.write(1);
         bench.run();
         bench.disk.fail(error);
@@ -193,8 +198,7 @@ fn store_07_what_an_error_stopped_is_written_when_the_device_works() {
 
 #[test]
 fn a_store_on_a_broken_device_is_opened_or_wiped_when_that_works() {
-    let mut bench = Bench::new(5);
-    let seat = bench.open().unwrap().seat;
+    let (mut bench, seat) = Bench::opened(5);
     bench.write(1);
     bench.run();
     bench.disk.crash();
@@ -222,7 +226,7 @@ fn store_14_a_flipped_bit_is_damage_until_the_store_is_wiped() {
     bench.run();
     bench.disk.flip(Part::Log);
     bench.write(2);
-    assert_eq!(tickets(&bench.run()), [(2, None)], "who runs does not notice");
+    assert_eq!(tickets(&bench.run()), [(2, None)], "an open store must not detect the corruption");
     bench.disk.crash();
     for _ in 0..2 {
         assert_eq!(bench.open().unwrap_err(), DiskError::Damaged);
@@ -238,8 +242,7 @@ fn store_14_a_flipped_bit_is_damage_until_the_store_is_wiped() {
 
 #[test]
 fn store_16_a_copy_comes_back_with_an_old_boot_number() {
-    let mut bench = Bench::new(7);
-    let seat = bench.open().unwrap().seat;
+    let (mut bench, seat) = Bench::opened(7);
     bench.write(1);
     bench.run();
     let copy = bench.disk.copy();
@@ -250,16 +253,19 @@ fn store_16_a_copy_comes_back_with_an_old_boot_number() {
     bench.disk.crash();
     bench.disk.roll_back(copy);
     let loaded = bench.open().unwrap();
-    assert_eq!((loaded.seat, loaded.boot, last(&loaded)), (seat, 2, 1), "2 was there before");
+    assert_eq!(
+        (loaded.seat, loaded.boot, last(&loaded)),
+        (seat, 2, 1),
+        "boot number 2 must be reused"
+    );
 }
 
 #[test]
 fn a_deleted_directory_is_empty_for_the_next_process() {
-    let mut bench = Bench::new(8);
-    let seat = bench.open().unwrap().seat;
+    let (mut bench, seat) = Bench::opened(8);
     bench.disk.delete();
     bench.write(1);
-    assert_eq!(tickets(&bench.run()), [(1, None)], "open files go on");
+    assert_eq!(tickets(&bench.run()), [(1, None)], "writes to deleted files must still succeed");
     assert!(bench.disk.copy().is_none());
     bench.disk.crash();
     let loaded = bench.open().unwrap();
@@ -268,8 +274,7 @@ fn a_deleted_directory_is_empty_for_the_next_process() {
 
 #[test]
 fn store_12_a_snapshot_counts_from_the_write_that_refers_to_it() {
-    let mut bench = Bench::new(9);
-    bench.open().unwrap();
+    let (mut bench, _) = Bench::opened(9);
     (1..=4).for_each(|index| bench.write(index));
     bench.run();
     bench.submit(Task::Compact(position(1, 3)));
@@ -290,7 +295,7 @@ fn store_12_a_snapshot_counts_from_the_write_that_refers_to_it() {
     let reset = Write { reset: Some(snapshot(2, 9)), ..entry(2, 10) };
     bench.submit(Task::Write(Ticket(1), reset.clone()));
     let failed = [(1, Some(DiskError::NoSnapshot))];
-    assert_eq!(tickets(&bench.run()), failed, "what was staged is gone");
+    assert_eq!(tickets(&bench.run()), failed, "a crash must discard the staged snapshot");
     bench.disk.crash();
     bench.open().unwrap();
     bench.stage(&snapshot(2, 9), b"nine");
@@ -308,8 +313,7 @@ fn store_12_a_snapshot_counts_from_the_write_that_refers_to_it() {
 
 #[test]
 fn a_snapshot_that_cannot_be_written_leaves_the_log_alone() {
-    let mut bench = Bench::new(10);
-    bench.open().unwrap();
+    let (mut bench, _) = Bench::opened(10);
     bench.disk.fail(DiskError::Full);
     bench.stage(&snapshot(1, 0), b"none");
     assert!(matches!(bench.run()[..], [Report::Staged(Err(DiskError::Full))]));
@@ -322,8 +326,7 @@ fn a_snapshot_that_cannot_be_written_leaves_the_log_alone() {
 fn whatever_is_under_way_a_crash_leaves_the_old_or_the_new() {
     let (mut olds, mut news) = (0, 0);
     for seed in 0..40 {
-        let mut bench = Bench::new(seed);
-        let seat = bench.open().unwrap().seat;
+        let (mut bench, seat) = Bench::opened(seed);
         (1..=4).for_each(|index| bench.write(index));
         bench.stage(&snapshot(1, 3), b"three");
         bench.run();
@@ -341,8 +344,7 @@ fn whatever_is_under_way_a_crash_leaves_the_old_or_the_new() {
 
 #[test]
 fn store_18_the_queue_is_bounded() {
-    let mut bench = Bench::new(11);
-    bench.open().unwrap();
+    let (mut bench, _) = Bench::opened(11);
     // The first write is begun at once, so one more fits.
     for index in 1..=limits::STORE_TASKS as u64 + 1 {
         bench.write(index);

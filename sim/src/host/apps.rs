@@ -25,7 +25,7 @@ pub struct ProducerSpec {
     pub config: ProducerConfig,
     /// The stream of the items.
     pub stream: StreamId,
-    /// The number of items in one life of the process.
+    /// The number of items to produce after each start of the process.
     pub items: u64,
     /// The most items that are made at once.
     pub batch: u64,
@@ -145,10 +145,10 @@ impl ProducerApp {
 #[derive(Debug)]
 pub(crate) struct ConsumerApp {
     pub(crate) spec: ConsumerSpec,
-    /// Items that wait: subscription, payload bytes and, if known, the sender of each.
+    /// The unconsumed items: each one's subscription, payload size and sender, if known.
     waiting: VecDeque<(SubscriptionId, u64, Option<PeerId>)>,
     taken: BTreeMap<SubscriptionId, (u64, u64)>,
-    /// The moment until which the application takes nothing.
+    /// The time until which the application stops consuming.
     pub(crate) paused_until: Instant,
     pub(crate) ticking: bool,
 }

@@ -1,4 +1,4 @@
-//! A host's part in a group: a machine, a store, and clients that use it.
+//! A simulated group member: its state machine, store and clients.
 
 mod clients;
 mod executor;
@@ -16,36 +16,36 @@ use mosaik_proto::{
 
 pub use self::machine::Op;
 pub(crate) use self::{
-    clients::{Clients, Waiting, Wish},
+    clients::{ClientOp, Clients, Waiting},
     executor::{Executor, Job},
     machine::{Command, Machine},
 };
 use crate::disk::{DiskError, Habits};
 
-/// The specification of a host's part in a group.
+/// The specification of a simulated group member.
 #[derive(Clone, Debug)]
 pub struct GroupSpec {
-    /// The group's configuration in the node. The part has a store if
-    /// [`durable`](GroupConfig::durable) is set.
+    /// The group's configuration. The member has a store if [`durable`](GroupConfig::durable) is
+    /// set.
     pub config: GroupConfig,
     /// The behaviour of the disk.
     pub disk: Habits,
-    /// The time that the machine takes for one batch of commands: at least, at most.
+    /// The minimum and maximum time that the state machine takes to apply a batch.
     pub apply: (Duration, Duration),
-    /// The number of clients. Each asks for one thing after the other.
+    /// The number of clients. Each has at most one request in flight.
     pub clients: u64,
-    /// The longest time that a client waits between two questions.
+    /// The maximum time that a client waits between two requests.
     pub think: Duration,
     /// The number of registers that the clients use.
     pub keys: u8,
     /// The number of reads in a million operations.
     pub reads: u32,
-    /// The most bytes by which a command is longer than it must be.
+    /// The maximum number of padding bytes added to a command.
     pub padding: u64,
 }
 
 impl GroupSpec {
-    /// Three clients that use four registers; a machine that takes no time.
+    /// Creates a member with three clients, four registers and an instantaneous state machine.
     #[must_use]
     pub fn new(config: GroupConfig) -> Self {
         Self {
@@ -72,12 +72,12 @@ pub(crate) struct Used {
 #[derive(Clone, Debug)]
 pub(crate) struct Frozen {
     pub(crate) snapshot: Snapshot,
-    /// The head that the core wrote, and the machine's bytes behind it.
+    /// The snapshot header followed by the encoded state machine.
     pub(crate) bytes: Bytes,
 }
 
 impl Frozen {
-    /// The machine that was frozen.
+    /// Decodes the state machine in this snapshot.
     pub(crate) fn machine(&self) -> Option<Machine> {
         Machine::decode(&self.bytes[head_length(&self.bytes)?..])
     }
@@ -93,7 +93,7 @@ impl Frozen {
     }
 }
 
-/// A part in a group while its process runs.
+/// The state of a group member in a running process.
 #[derive(Debug)]
 pub(crate) struct GroupApp {
     pub(crate) spec: GroupSpec,
@@ -104,15 +104,15 @@ pub(crate) struct GroupApp {
     pub(crate) used: Used,
     /// The snapshot that others may read.
     pub(crate) frozen: Option<Frozen>,
-    /// The snapshot that is being fetched, as far as it came.
+    /// The snapshot being fetched, with the bytes received so far.
     pub(crate) fetched: Option<(Snapshot, BytesMut)>,
     /// A snapshot that the store has not confirmed.
     pub(crate) staging: Option<Frozen>,
     pub(crate) status: Option<Status>,
     pub(crate) leaving: bool,
-    /// True if the host takes part again once it has left.
+    /// True if the host rejoins the group as soon as it has left.
     pub(crate) again: bool,
-    /// The moment until which the machine begins nothing.
+    /// The time until which the state machine starts no new job.
     pub(crate) paused_until: Instant,
     /// True if the machine failed: it applies nothing more.
     pub(crate) failed: bool,
@@ -149,7 +149,7 @@ impl GroupApp {
     }
 }
 
-/// The fault that an error of a disk is for a group.
+/// Converts a disk error to the fault that is reported to the group.
 pub(crate) fn fault(error: DiskError) -> StoreFault {
     match error {
         DiskError::Damaged => StoreFault::Damaged(error.to_string()),

@@ -1,4 +1,4 @@
-//! Frames that are written without the cores, so that they may say anything.
+//! Encodes frames without the protocol's own encoders, so that they can be invalid.
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -31,7 +31,7 @@ pub(super) fn entry(entry: &SignedPeerEntry) -> Vec<u8> {
     wire::encode(&(0u8, entry)).to_vec()
 }
 
-/// A farewell as an item of a sync.
+/// Encodes a leave message as an item of a catalog sync.
 pub(super) fn farewell(tombstone: &Tombstone) -> Vec<u8> {
     wire::encode(&(1u8, tombstone)).to_vec()
 }
@@ -68,7 +68,7 @@ pub(super) fn numbers(a: u64, b: u64) -> Bytes {
     wire::encode(&(a, b))
 }
 
-/// Items of a stream: `count` are there, `said` are announced.
+/// Encodes a batch that contains `count` items but declares `said`.
 pub(super) fn items(first: u64, said: u32, count: u32, size: usize) -> Vec<u8> {
     let mut payload = [&first.to_be_bytes()[..], &said.to_be_bytes()].concat();
     for _ in 0..count {

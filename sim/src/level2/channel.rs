@@ -12,8 +12,8 @@ use mosaik_proto::{
 };
 
 use super::{
-    kernel::{Kernel, State},
-    port::ChannelPort,
+    shared_state::{Kernel, State},
+    transport_state::ChannelPort,
 };
 use crate::net::Process;
 
@@ -49,7 +49,7 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    /// The reason why the link is down, or the process gone.
+    /// Returns why the connection is down, or `None` while it is up and the process is running.
     fn down(&self, state: &mut State) -> Option<DownReason> {
         match state.port(self.process) {
             None => Some(DownReason::Lost),
@@ -61,7 +61,7 @@ impl Handle {
         state.port(self.process)?.channels.get_mut(&self.channel)
     }
 
-    /// Changes the channel, unless it is gone.
+    /// Calls `change` with the kernel's state if the channel still exists.
     fn change(&self, change: impl FnOnce(&mut State)) {
         self.kernel.with(|state| {
             if self.port(state).is_some() {

@@ -1,5 +1,5 @@
-//! The world of shared collections: three writers and three readers of one, on disks that lose what was not synced,
-//! under faults. Then calm: everybody has the same, and a sequential program explains it.
+//! Simulates one collection with three writers and three readers under faults, on disks that lose
+//! unsynced data. Afterwards, all replicas must converge and match the sequential model.
 
 use std::{
     collections::BTreeMap,
@@ -22,42 +22,42 @@ use mosaik_driver::{
 };
 use mosaik_proto::{Digest, ids::GroupId, rng::Rng, time::Instant};
 
-use super::{Fault, Host, Network, Options, World};
+use super::{Host, Network, Options, World};
 use crate::{
     collections::{
         Bookmark, Checked, Entry, Event, History, Kind, Member, Settled, Site, follow, watch, write,
     },
+    failure::Failure,
     net::{self, HostId},
     scenario::generator,
     swarm::{Swarm, millis},
-    verdict::Failure,
 };
 
 const WRITERS: usize = 3;
 const MEMBERS: usize = 6;
-/// Of the writers and of the readers the last may leave the collection and open it anew while its node goes on.
+/// The writer and the reader that repeatedly close and reopen the collection without restarting.
 const LEAVING: [usize; 2] = [WRITERS - 1, MEMBERS - 1];
-/// Bytes of the log after which a snapshot is made, and that stay behind it: little, so that members that were away
-/// fetch snapshots.
+/// The log size that triggers a snapshot and the size retained, in bytes. Both are small so that
+/// lagging members must fetch snapshots.
 pub(super) const LOG: (u64, u64) = (2_048, 512);
-/// The longest pause of a player between two writes.
+/// The maximum pause of a writer between two writes.
 const PAUSE: Duration = Duration::from_millis(120);
 /// The time for all members to be online after the faults.
 const RECOVERY: Duration = Duration::from_secs(60);
-/// The time for the last writes to end, and for programs to end when they are asked to.
-const GOODBYE: Duration = Duration::from_secs(10);
+/// The timeout for the last writes to finish, and for programs to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time after the last write within which members stop leaving and all leases that are to end do.
+/// The time after the last write within which members stop leaving and leases expire.
 const EXPIRY: Duration = Duration::from_secs(20);
 
-/// The parameters.
+/// The parameters of a collection simulation.
 #[derive(Clone, Debug)]
 pub struct Collections {
-    /// The seed of the world, of the players and of the faults.
+    /// The seed for the scheduler, the workload and the faults.
     pub seed: u64,
     /// The kind of collection.
     pub kind: Kind,
-    /// The time for which there are faults.
+    /// The duration of the fault phase.
     pub faults: Duration,
     /// The kinds of faults; drawn from the seed if not given.
     pub swarm: Option<Swarm>,
@@ -65,23 +65,23 @@ pub struct Collections {
     pub trace: bool,
 }
 
-/// How a run went.
+/// The results of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CollectionsReport {
     /// The kind of collection.
     pub kind: Kind,
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: Swarm,
     /// How long after the faults all members were online.
     pub online: Duration,
-    /// What was checked.
+    /// The statistics of the history check.
     pub checked: Checked,
     /// The hash of the trace.
     pub trace: Digest,
 }
 
 impl Collections {
-    /// The defaults for a seed: faults for 12 s, and a kind after the other.
+    /// Creates a run with 12 s of faults. Consecutive seeds use consecutive kinds of collection.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         let kind = Kind::ALL[(seed % Kind::ALL.len() as u64) as usize];
@@ -95,34 +95,26 @@ impl Collections {
         Swarm { hostile: false, ..self.swarm.unwrap_or_else(draw) }
     }
 
-    /// Runs it.
+    /// Runs the simulation.
     ///
     /// # Errors
-    /// What a checker found, what no order of writes explains, or that members do not come online.
+    /// Fails if an invariant is violated, the history is inconsistent or a member stays offline.
     pub fn run(&self) -> Result<CollectionsReport, Failure> {
         let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
         let mut rng = generator(self.seed).fork("collection faults");
-        let wan = rng.chance(300_000);
-        let net = if wan { net::Options::wan() } else { net::Options::default() };
+        let net = net::Options::random(&mut rng, 300_000);
         let options = Options { net, trace: self.trace, ..Options::default() };
         let mut world = World::with_options(self.seed, options);
-        for member in 0..MEMBERS {
-            let (kind, ledger) = (self.kind, Arc::clone(&ledger));
-            world.spawn_node(&format!("member {member}"), move |host| {
-                run(host, kind, Arc::clone(&ledger))
-            });
-        }
-        let hosts: Vec<_> = world.hosts().collect();
+        let kind = self.kind;
+        world.spawn_nodes("member", MEMBERS, &ledger, move |host, ledger| run(host, kind, ledger));
         let calm = Instant::ZERO + self.faults;
-        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO, calm);
-        faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
-        world.run_until(calm)?;
+        world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
         ledger.book().calm = true;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
         // The faults may have prevented every write so far.
         world.run_for(4 * PAUSE)?;
         ledger.book().over = true;
-        world.run_for(GOODBYE)?;
+        world.run_for(SHUTDOWN_TIMEOUT)?;
         if matches!(self.kind, Kind::Leases | Kind::Store) {
             world.run_for(EXPIRY)?;
             let book = &mut *ledger.book();
@@ -133,22 +125,16 @@ impl Collections {
         let mut last = 0;
         world.run_until_holds(limit, |_| ledger.alike().map(|version| last = version))?;
         let checked = ledger.book().history.check(self.kind, last)?;
-        hosts.iter().for_each(|host| world.inject(Fault::Shutdown(*host)));
-        let gone = |world: &World| match hosts.iter().find(|host| world.is_running(**host)) {
-            Some(host) => Err(format!("{host} was asked to end and still runs")),
-            None => Ok(()),
-        };
-        world.run_until_holds(world.now() + GOODBYE, gone)?;
-        world.run_for(GOODBYE)?;
-        let (kind, online, trace) = (self.kind, online.since(calm), world.trace_hash());
+        world.shut_down(SHUTDOWN_TIMEOUT)?;
+        let (online, trace) = (online.since(calm), world.trace_hash());
         Ok(CollectionsReport { kind, swarm, online, checked, trace })
     }
 }
 
-/// The version and the content that a member shows, if it is online.
+/// A callback that returns a member's version and contents, or `None` if it is offline.
 type Look = Arc<dyn Fn() -> Option<(u64, Vec<Entry>)> + Send + Sync>;
 
-/// What was told, and by whom.
+/// The state shared by all hosts of a run, including the history of reported events.
 #[derive(Default)]
 struct Ledger(Mutex<Book>);
 
@@ -156,13 +142,13 @@ struct Ledger(Mutex<Book>);
 struct Book {
     history: History,
     members: BTreeMap<HostId, Look>,
-    /// Where the followers on each host are.
+    /// The position of each change feed follower, by host and map.
     bookmarks: BTreeMap<(HostId, Option<i64>), Arc<Bookmark>>,
     /// The last session of each host.
     sessions: BTreeMap<HostId, u64>,
-    /// Nobody leaves any more.
+    /// True once faults have ended and members no longer close the collection.
     calm: bool,
-    /// Nobody writes any more.
+    /// True once writers should stop.
     over: bool,
 }
 
@@ -171,7 +157,7 @@ impl Ledger {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes the handle that a host has now.
+    /// Registers the current collection handle of a host, or removes it.
     fn enter(&self, host: HostId, look: Option<Look>) {
         let former = match look {
             Some(look) => self.book().members.insert(host, look),
@@ -181,14 +167,14 @@ impl Ledger {
         drop(former);
     }
 
-    /// What all members show.
+    /// Returns the version and contents of every member. Fails if one is offline.
     fn looks(&self) -> Result<Vec<(u64, Vec<Entry>)>, String> {
         let members = self.book().members.clone();
         let look =
             |(host, look): (&HostId, &Look)| look().ok_or_else(|| format!("{host} is not online"));
         let looks: Vec<_> = members.iter().map(look).collect::<Result<_, _>>()?;
         if looks.len() < MEMBERS {
-            return Err(format!("{} members are there", looks.len()));
+            return Err(format!("only {} members have opened the collection", looks.len()));
         }
         Ok(looks)
     }
@@ -197,7 +183,7 @@ impl Ledger {
         self.looks().map(drop)
     }
 
-    /// The version that all members have.
+    /// Returns the members' common version, or an error if their versions differ.
     fn alike(&self) -> Result<u64, String> {
         let looks = self.looks()?;
         let versions: Vec<_> = looks.iter().map(|(version, _)| *version).collect();
@@ -228,7 +214,7 @@ impl Stores for Disks {
     }
 }
 
-/// A player or watcher on a simulated host.
+/// The environment of a writer or watcher on a simulated host.
 struct Place {
     host: Host,
     ledger: Arc<Ledger>,
@@ -264,10 +250,10 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
     let network = host.network("collections").with_discovery(discovery);
     let network =
         network.with_stores(Arc::new(Disks { host: host.clone(), log_bytes: LOG })).build().await;
-    let network = network.expect("nothing runs on this host");
+    let network = network.expect("no other node is running");
     let place = Place { host: host.clone(), ledger: Arc::clone(&ledger) };
     loop {
-        // Numbers are drawn anew each time, because writes are told apart by them.
+        // Each session needs a different generator, because writes are identified by random ids.
         let mut rng = host.rng(&format!("member since {:?}", host.world_now()));
         let part = rng.fork("part");
         let leaves = LEAVING.contains(&host.id().0) && !ledger.book().calm;
@@ -339,7 +325,9 @@ impl fmt::Display for CollectionsReport {
         let Checked { versions, acknowledged, unheard, seen } = checked;
         write!(
             f,
-            "{kind:?}: online {online:?} after calm, {acknowledged} of {versions} writes acknowledged, {unheard} unheard of, {seen} versions seen [{swarm}]"
+            "{kind:?}: online {online:?} after faults ended, {acknowledged} of {versions} \
+             writes acknowledged, {unheard} with unknown outcome, {seen} versions seen \
+             [{swarm}]"
         )
     }
 }

@@ -1,5 +1,4 @@
-//! Disks of simulated hosts, for the stores of their groups: what was not synced when a host dies is lost, from
-//! some byte on.
+//! A simulated file system for log stores. A crash keeps only a random prefix of unsynced writes.
 
 use std::{
     collections::BTreeMap,
@@ -10,18 +9,18 @@ use std::{
 use mosaik_driver::storage::disk::{Disk, DiskFile};
 use mosaik_proto::rng::Rng;
 
-/// A directory on the disk of a host. It outlives programs and crashes; whoever opened it before a crash can do
-/// nothing with it any more.
+/// A directory on a host's simulated disk. Its contents survive crashes, but handles opened before
+/// a crash fail afterwards.
 #[derive(Clone)]
 pub struct SimDisk {
-    platter: Arc<Mutex<Platter>>,
-    /// The life of the host in which this was opened.
+    directory: Arc<Mutex<Directory>>,
+    /// The host's crash count when this handle was opened.
     life: u64,
     lock: Option<Arc<()>>,
 }
 
-/// What lies in a directory.
-pub(super) struct Platter {
+/// The contents of a simulated directory.
+pub(super) struct Directory {
     names: BTreeMap<String, u64>,
     files: BTreeMap<u64, File>,
     next: u64,
@@ -34,7 +33,7 @@ pub(super) struct Platter {
 struct File {
     now: Vec<u8>,
     synced: Vec<u8>,
-    /// What was done since the last sync.
+    /// The changes since the last sync.
     changes: Vec<Change>,
 }
 
@@ -44,17 +43,17 @@ enum Change {
 }
 
 impl SimDisk {
-    pub(super) fn open(platter: &Arc<Mutex<Platter>>) -> Self {
-        let platter = Arc::clone(platter);
-        let life = lock(&platter).life;
-        Self { platter, life, lock: None }
+    pub(super) fn open(directory: &Arc<Mutex<Directory>>) -> Self {
+        let directory = Arc::clone(directory);
+        let life = lock(&directory).life;
+        Self { directory, life, lock: None }
     }
 
-    /// The directory, for whoever lives.
-    fn platter(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        let platter = lock(&self.platter);
-        let lives = platter.life == self.life;
-        lives.then_some(platter).ok_or_else(|| io::Error::other("the process is dead"))
+    /// Locks the directory's contents. Fails if the host has crashed since this was opened.
+    fn directory(&self) -> io::Result<MutexGuard<'_, Directory>> {
+        let directory = lock(&self.directory);
+        let lives = directory.life == self.life;
+        lives.then_some(directory).ok_or_else(|| io::Error::other("the process is dead"))
     }
 
     fn file(&self, file: u64) -> Box<dyn DiskFile> {
@@ -62,13 +61,13 @@ impl SimDisk {
     }
 }
 
-impl Platter {
+impl Directory {
     pub(super) fn new(rng: Rng) -> Self {
         let (names, files) = (BTreeMap::new(), BTreeMap::new());
         Self { names, files, next: 0, life: 0, holder: Weak::new(), rng }
     }
 
-    /// The host dies: of what was done to a file since its last sync a beginning survives.
+    /// Simulates a crash: each file keeps a random prefix of its unsynced changes.
     pub(super) fn lose(&mut self) {
         self.life += 1;
         self.holder = Weak::new();
@@ -119,51 +118,51 @@ impl Disk for SimDisk {
         }
         let lock = Arc::new(());
         {
-            let mut platter = self.platter()?;
-            if platter.holder.strong_count() > 0 {
+            let mut directory = self.directory()?;
+            if directory.holder.strong_count() > 0 {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            platter.holder = Arc::downgrade(&lock);
+            directory.holder = Arc::downgrade(&lock);
         }
         self.lock = Some(lock);
         Ok(())
     }
 
     fn entropy(&self) -> [u8; 32] {
-        lock(&self.platter).rng.bytes()
+        lock(&self.directory).rng.bytes()
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(self.platter()?.names.keys().cloned().collect())
+        Ok(self.directory()?.names.keys().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.platter()?.names.get(name).copied();
+        let file = self.directory()?.names.get(name).copied();
         Ok(self.file(file.ok_or(io::ErrorKind::NotFound)?))
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let platter = &mut *self.platter()?;
-        platter.next += 1;
-        platter.files.insert(platter.next, File::default());
-        platter.names.insert(name.to_owned(), platter.next);
-        Ok(self.file(platter.next))
+        let directory = &mut *self.directory()?;
+        directory.next += 1;
+        directory.files.insert(directory.next, File::default());
+        directory.names.insert(name.to_owned(), directory.next);
+        Ok(self.file(directory.next))
     }
 
-    /// Names are durable at once: what becomes of others is tried in `driver/tests/store`.
+    /// Renames durably. `driver/tests/store` covers renames that a crash undoes.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut platter = self.platter()?;
-        let file = platter.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        platter.names.insert(to.to_owned(), file);
+        let mut directory = self.directory()?;
+        let file = directory.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        directory.names.insert(to.to_owned(), file);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.platter()?.names.remove(name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.directory()?.names.remove(name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync_names(&self) -> io::Result<()> {
-        self.platter().map(drop)
+        self.directory().map(drop)
     }
 }
 
@@ -175,8 +174,8 @@ struct Handle {
 
 impl Handle {
     fn change(&self, change: Change) -> io::Result<()> {
-        let mut platter = self.disk.platter()?;
-        let file = platter.of(self.file)?;
+        let mut directory = self.disk.directory()?;
+        let file = directory.of(self.file)?;
         change.apply(&mut file.now);
         file.changes.push(change);
         Ok(())
@@ -185,12 +184,12 @@ impl Handle {
 
 impl DiskFile for Handle {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.disk.platter()?.of(self.file)?.now.len() as u64)
+        Ok(self.disk.directory()?.of(self.file)?.now.len() as u64)
     }
 
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        let mut platter = self.disk.platter()?;
-        let rest = platter.of(self.file)?.now.get(at as usize..).unwrap_or_default();
+        let mut directory = self.disk.directory()?;
+        let rest = directory.of(self.file)?.now.get(at as usize..).unwrap_or_default();
         let count = into.len().min(rest.len());
         into[..count].copy_from_slice(&rest[..count]);
         Ok(count)
@@ -206,15 +205,15 @@ impl DiskFile for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut platter = self.disk.platter()?;
-        let File { synced, changes, .. } = platter.of(self.file)?;
+        let mut directory = self.disk.directory()?;
+        let File { synced, changes, .. } = directory.of(self.file)?;
         std::mem::take(changes).iter().for_each(|change| change.apply(synced));
         Ok(())
     }
 }
 
-fn lock(platter: &Mutex<Platter>) -> MutexGuard<'_, Platter> {
-    platter.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(directory: &Mutex<Directory>) -> MutexGuard<'_, Directory> {
+    directory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for SimDisk {

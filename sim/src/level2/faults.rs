@@ -2,11 +2,11 @@
 
 use std::task::Waker;
 
-use super::kernel::{Due, State};
+use super::shared_state::{Due, State};
 use crate::world::Fault;
 
 impl State {
-    /// Carries out a fault that concerns no task.
+    /// Injects a fault that does not start, stop or wake tasks.
     pub(super) fn inject(&mut self, fault: Fault) {
         let now = self.now;
         match fault {
@@ -35,7 +35,7 @@ impl State {
                 let wakers: Vec<Waker> = std::mem::take(&mut host.wakers);
                 self.wakes.extend(wakers);
             }
-            // Machines, stores and parts in groups belong to programs here.
+            // At this level, programs own their state machines, stores and group memberships.
             Fault::CrashAtWrite(..)
             | Fault::Disk(..)
             | Fault::SlowMachine(..)
@@ -46,7 +46,7 @@ impl State {
         }
     }
 
-    /// Ends all faults: all paths work, nothing is lost, nobody is frozen or slow.
+    /// Ends all faults: heals partitions, stops packet loss and resumes paused hosts.
     pub(super) fn calm(&mut self) {
         self.net.options.loss_ppm = 0;
         self.net.options.dial_failure_ppm = 0;

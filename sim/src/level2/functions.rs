@@ -1,34 +1,34 @@
-//! The function world of level 2: handlers that are slow, silent, full, withdrawn and killed, callers that give up and
-//! ask again, faults. Then calm: every call is answered.
+//! Simulates RPC under faults. Handlers are slow, unresponsive, overloaded, withdrawn or killed,
+//! and callers cancel and retry. After the faults end, every call must succeed.
 
-mod cut;
-mod ledger;
+mod call_history;
+mod interruptions;
 mod programs;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_proto::{Digest, time::Instant};
 
-pub use self::cut::CallCut;
-use self::ledger::{Ledger, Phase};
-use super::{Fault, Options, World};
-use crate::{clock::Clock, net, scenario::generator, swarm::Swarm, verdict::Failure};
+use self::call_history::{Ledger, Phase};
+pub use self::interruptions::CallCut;
+use super::{Options, World};
+use crate::{clock::Clock, failure::Failure, net, scenario::generator, swarm::Swarm};
 
 const HANDLERS: usize = 3;
 const CALLERS: usize = 2;
-/// Faults begin after this.
+/// The delay before faults begin.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// The time after the faults for every player to have calls answered in a row.
+/// The timeout, after faults end, for every client to complete several consecutive calls.
 const RECOVERY: Duration = Duration::from_secs(90);
-/// The time for which every call has to be answered then.
+/// The period after recovery during which every call must succeed.
 const STABLE: Duration = Duration::from_secs(3);
-/// The time for all programs to end when they are asked to, and for their tasks to be gone.
-const GOODBYE: Duration = Duration::from_secs(10);
+/// The timeout for all programs and their tasks to stop after a shutdown request.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The parameters.
+/// The parameters of an RPC simulation.
 #[derive(Clone, Debug)]
 pub struct Functions {
-    /// The seed of the world, of the players and of the faults.
+    /// The seed for the scheduler, the workload and the faults.
     pub seed: u64,
     /// When faults end.
     pub faults: Duration,
@@ -38,12 +38,12 @@ pub struct Functions {
     pub trace: bool,
 }
 
-/// How a run went.
+/// The results of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FunctionsReport {
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: Swarm,
-    /// How long after the faults every player had calls answered in a row.
+    /// The time after faults ended until every client had completed several consecutive calls.
     pub recovered: Duration,
     /// Calls, and how they ended.
     pub calls: CallCounts,
@@ -56,13 +56,13 @@ pub struct FunctionsReport {
 pub struct CallCounts {
     /// Calls that were made.
     pub made: u64,
-    /// Calls that the function answered, be it with an error of its own.
+    /// Calls that returned a response or an application error.
     pub answered: u64,
     /// Calls that ended with an error which says that they did not run.
     pub denied: u64,
     /// Calls that ended with an error which says that they may have run.
     pub doubtful: u64,
-    /// Runs of functions.
+    /// The number of handler invocations.
     pub runs: u64,
 }
 
@@ -80,38 +80,23 @@ impl Functions {
         Swarm { hostile: false, ..self.swarm.unwrap_or_else(draw) }
     }
 
-    /// Runs it.
+    /// Runs the simulation.
     ///
     /// # Errors
-    /// What a checker found: a call without an end, a wrong answer, a run that was denied, or a call with a key that ran
-    /// twice.
+    /// Fails if a call hangs, gets a wrong response, runs although it was reported as not run, or
+    /// runs twice despite an idempotency key.
     pub fn run(&self) -> Result<FunctionsReport, Failure> {
         let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
         let mut rng = generator(self.seed).fork("level 2 function faults");
-        let wan = rng.chance(300_000);
-        let net = if wan { net::Options::wan() } else { net::Options::default() };
-        let clock = |_| Clock::new(rng.below(401) as i32 - 200, rng.below(10_000) as i64 - 5_000);
-        let clocks = (0..HANDLERS + CALLERS).map(clock).collect();
+        let net = net::Options::random(&mut rng, 300_000);
+        let clocks = (0..HANDLERS + CALLERS).map(|_| Clock::random(&mut rng)).collect();
         let clocks = if swarm.drift { clocks } else { Vec::new() };
         let options = Options { net, clocks, stamped: false, trace: self.trace };
         let mut world = World::with_options(self.seed, options);
-        for handler in 0..HANDLERS {
-            let ledger = Arc::clone(&ledger);
-            world.spawn_node(&format!("handler {handler}"), move |host| {
-                programs::serve(host, ledger.clone())
-            });
-        }
-        for caller in 0..CALLERS {
-            let ledger = Arc::clone(&ledger);
-            world.spawn_node(&format!("caller {caller}"), move |host| {
-                programs::call(host, ledger.clone())
-            });
-        }
-        let hosts: Vec<_> = world.hosts().collect();
+        world.spawn_nodes("handler", HANDLERS, &ledger, programs::serve);
+        world.spawn_nodes("caller", CALLERS, &ledger, programs::call);
         let calm = Instant::ZERO + self.faults;
-        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO + WARM_UP, calm);
-        faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
-        world.run_until(calm)?;
+        world.run_faults(swarm, &mut rng, WARM_UP, calm)?;
         ledger.enter(Phase::Calm);
         let players = CALLERS * programs::PLAYERS;
         let recovered = world.run_until_holds(calm + RECOVERY, |_| ledger.recovered(players))?;
@@ -119,13 +104,7 @@ impl Functions {
         world.run_for(STABLE)?;
         ledger.enter(Phase::Over);
         world.run_until_holds(world.now() + RECOVERY, |_| ledger.settled())?;
-        hosts.iter().for_each(|host| world.inject(Fault::Shutdown(*host)));
-        let gone = |world: &World| match hosts.iter().find(|host| world.is_running(**host)) {
-            Some(host) => Err(format!("{host} was asked to end and still runs")),
-            None => Ok(()),
-        };
-        world.run_until_holds(world.now() + GOODBYE, gone)?;
-        world.run_for(GOODBYE)?;
+        world.shut_down(SHUTDOWN_TIMEOUT)?;
         Ok(FunctionsReport {
             swarm,
             recovered: recovered.since(calm),
@@ -138,7 +117,7 @@ impl Functions {
 impl fmt::Display for FunctionsReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { swarm, recovered, calls, .. } = self;
-        write!(f, "recovered {recovered:?} after calm, {calls} [{swarm}]")
+        write!(f, "recovered {recovered:?} after faults ended, {calls} [{swarm}]")
     }
 }
 

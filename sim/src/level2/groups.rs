@@ -1,5 +1,5 @@
-//! The group world of level 2: three members with stores on disks that lose what was not synced, clients at each
-//! of them, faults. Then calm: everybody has the same, and in it everything that was acknowledged.
+//! Simulates a durable group of three members under faults and client load, on disks that lose
+//! unsynced data. Afterwards, all members must agree and have every acknowledged command.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,28 +20,28 @@ use mosaik_driver::{
 };
 use mosaik_proto::{Digest, PeerId, ids::UniqueId, time::Instant};
 
-use super::{Fault, Host, Options, World};
+use super::{Host, Options, World};
 use crate::{
+    failure::Failure,
     net::{self, HostId},
     scenario::generator,
     swarm::{Swarm, millis},
-    verdict::Failure,
 };
 
 const MEMBERS: usize = 3;
 /// Clients of each member.
 const CLIENTS: usize = 2;
-/// Bytes of the log after which a snapshot is made, and that stay behind it: little, so that members that were
-/// away fetch snapshots.
+/// The log size that triggers a snapshot and the size retained, in bytes. Both are small so that
+/// lagging members must fetch snapshots.
 const LOG: (u64, u64) = (4_096, 1_024);
 /// Reads that may fail before a member counts as broken.
 const ATTEMPTS: usize = 100;
 /// The time after the faults for all members to be online.
 const RECOVERY: Duration = Duration::from_secs(60);
-/// The time for all programs to end when they are asked to, and for their tasks to be gone.
-const GOODBYE: Duration = Duration::from_secs(10);
+/// The timeout for all programs and their tasks to stop after a shutdown request.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The parameters.
+/// The parameters of a group simulation.
 #[derive(Clone, Debug)]
 pub struct Groups {
     /// The seed of the world, of the clients and of the faults.
@@ -54,16 +54,16 @@ pub struct Groups {
     pub trace: bool,
 }
 
-/// How a run went.
+/// The results of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupsReport {
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: Swarm,
     /// How long after the faults all members were online.
     pub online: Duration,
     /// Commands that were acknowledged.
     pub acknowledged: usize,
-    /// Commands in force.
+    /// The number of committed commands.
     pub commands: usize,
     /// The hash of the trace.
     pub trace: Digest,
@@ -83,39 +83,27 @@ impl Groups {
         Swarm { hostile: false, ..self.swarm.unwrap_or_else(draw) }
     }
 
-    /// Runs it.
+    /// Runs the simulation.
     ///
     /// # Errors
-    /// What a checker found, what was acknowledged and is not there, or that members do not come online.
+    /// Fails if an invariant is violated, an acknowledged command is lost or a member stays
+    /// offline.
     pub fn run(&self) -> Result<GroupsReport, Failure> {
         let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
         let mut rng = generator(self.seed).fork("level 2 group faults");
-        let wan = rng.chance(300_000);
-        let net = if wan { net::Options::wan() } else { net::Options::default() };
+        let net = net::Options::random(&mut rng, 300_000);
         let options = Options { net, trace: self.trace, ..Options::default() };
         let mut world = World::with_options(self.seed, options);
-        for member in 0..MEMBERS {
-            let ledger = Arc::clone(&ledger);
-            world.spawn_node(&format!("member {member}"), move |host| run(host, ledger.clone()));
-        }
-        let hosts: Vec<_> = world.hosts().collect();
+        world.spawn_nodes("member", MEMBERS, &ledger, run);
         let calm = Instant::ZERO + self.faults;
-        let faults = swarm.plan(&mut rng, &hosts, Instant::ZERO, calm);
-        faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
-        world.run_until(calm)?;
+        world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
         ledger.book().over = true;
         let last = Arc::clone(&ledger);
         let limit = world.now() + RECOVERY;
         let held = world.block_on(limit, async move { last.compare().await })?;
         let commands = held.map_err(Failure::Safety)?;
-        hosts.iter().for_each(|host| world.inject(Fault::Shutdown(*host)));
-        let gone = |world: &World| match hosts.iter().find(|host| world.is_running(**host)) {
-            Some(host) => Err(format!("{host} was asked to end and still runs")),
-            None => Ok(()),
-        };
-        world.run_until_holds(world.now() + GOODBYE, gone)?;
-        world.run_for(GOODBYE)?;
+        world.shut_down(SHUTDOWN_TIMEOUT)?;
         Ok(GroupsReport {
             swarm,
             online: online.since(calm),
@@ -126,7 +114,7 @@ impl Groups {
     }
 }
 
-/// Commands in the order in which they are in force. Each has a number of its own.
+/// A state machine that lists the applied commands in order. Each command is a unique number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Journal(Vec<u64>);
 
@@ -168,26 +156,26 @@ impl SnapshotMachine for Journal {
     fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let (commands, rest) = bytes.as_chunks();
         if !rest.is_empty() {
-            return Err("half a command".into());
+            return Err("the snapshot ends with a truncated command".into());
         }
         Ok(Self(commands.iter().map(|command| u64::from_be_bytes(*command)).collect()))
     }
 }
 
-/// What clients asked for and heard.
+/// The outcomes of the clients' commands, shared by all hosts.
 #[derive(Default)]
 struct Ledger(Mutex<Book>);
 
 #[derive(Default)]
 struct Book {
-    /// Numbers that were given to commands.
+    /// The last number assigned to a command.
     given: u64,
-    /// Commands in force, by their places.
+    /// The acknowledged commands, by index.
     acknowledged: BTreeMap<u64, u64>,
-    /// Commands that are not, and never will be.
+    /// The commands that were rejected and must never be applied.
     refused: BTreeSet<u64>,
     members: BTreeMap<HostId, Group<Journal>>,
-    /// Clients ask for nothing more.
+    /// True once clients should stop.
     over: bool,
 }
 
@@ -203,7 +191,9 @@ impl Ledger {
             Some((host, group)) => {
                 Err(format!("{host} is not online: {:?}", group.status().blocked))
             }
-            None if book.members.len() < MEMBERS => Err("somebody never began".to_owned()),
+            None if book.members.len() < MEMBERS => {
+                Err("at least one member never started".to_owned())
+            }
             None => Ok(()),
         }
     }
@@ -219,20 +209,20 @@ impl Ledger {
             self.check(&all, &known)?;
             // Commands whose clients gave up may still have come in between.
             if !all.starts_with(&before) {
-                return Err("members differ".to_owned());
+                return Err("the members' journals diverged".to_owned());
             }
             before = all;
         }
         Ok(before.len())
     }
 
-    /// What was acknowledged is in its place, nothing is there twice, and nothing that was refused.
+    /// Checks that acknowledged commands are at their index, and none is duplicated or rejected.
     fn check(&self, all: &[u64], acknowledged: &BTreeMap<u64, u64>) -> Result<(), String> {
         for (place, command) in acknowledged {
             let there = all.get(*place as usize - 1);
             if there != Some(command) {
                 return Err(format!(
-                    "command {command} was in force at {place}, where {there:?} is"
+                    "command {command} was acknowledged at index {place}, which holds {there:?}"
                 ));
             }
         }
@@ -241,13 +231,13 @@ impl Ledger {
             return Err("a command took effect twice".to_owned());
         }
         match self.book().refused.iter().find(|command| distinct.contains(command)) {
-            Some(command) => Err(format!("command {command} was refused, and is in force")),
+            Some(command) => Err(format!("command {command} was rejected but applied")),
             None => Ok(()),
         }
     }
 }
 
-/// Everything that a member holds. A member may lose its leader once more after the faults.
+/// Reads a member's journal linearizably. It retries because the leader may still change.
 async fn ask(group: &Group<Journal>) -> Result<Vec<u64>, String> {
     for _ in 0..ATTEMPTS {
         group.when().online().await;
@@ -266,7 +256,7 @@ async fn run(host: Host, ledger: Arc<Ledger>) {
     let others: Vec<_> = all.into_iter().filter(|peer| peer.id != me).collect();
     let discovery = ConfigBuilder::default().with_bootstrap(others);
     let network = host.network("level 2 groups").with_discovery(discovery).build().await;
-    let network = network.expect("nothing runs on this host");
+    let network = network.expect("no other node is running");
     let group = network
         .groups()
         .with_key(GroupKey::from_secret("journal"))
@@ -285,7 +275,7 @@ async fn run(host: Host, ledger: Arc<Ledger>) {
     network.shutdown().await;
 }
 
-/// Asks for one command after the other. Some are given up, and may be in force nevertheless.
+/// Executes commands one at a time. Some are cancelled and may still commit.
 async fn write(host: Host, ledger: Arc<Ledger>, group: Group<Journal>, client: usize) {
     let mut rng = host.rng(&format!("client {client}"));
     loop {
@@ -312,7 +302,7 @@ async fn write(host: Host, ledger: Arc<Ledger>, group: Group<Journal>, client: u
     }
 }
 
-/// Whoever asks sees everything that was acknowledged anywhere before.
+/// Checks repeatedly that a linearizable read includes every command acknowledged before it.
 async fn read(host: Host, ledger: Arc<Ledger>, group: Group<Journal>) {
     let mut rng = host.rng("reader");
     while !ledger.book().over {
@@ -333,7 +323,8 @@ impl fmt::Display for GroupsReport {
         let Self { swarm, online, acknowledged, commands, .. } = self;
         write!(
             f,
-            "online {online:?} after calm, {acknowledged} of {commands} commands acknowledged [{swarm}]"
+            "online {online:?} after faults ended, {acknowledged} of {commands} commands \
+             acknowledged [{swarm}]"
         )
     }
 }

@@ -5,15 +5,15 @@ use std::{fmt, future::Future, time::Duration};
 use mosaik_driver::{Config, conformance::Harness};
 use mosaik_proto::time::Instant;
 
-use super::{World, kernel::Kernel, runtime::SimRuntime, transport::SimTransport};
+use super::{World, runtime::SimRuntime, shared_state::Kernel, transport::SimTransport};
 
-/// Worlds in which every scenario runs, each with a scheduler and latencies of its own.
+/// The number of seeds with which each scenario runs.
 const SEEDS: u64 = if cfg!(debug_assertions) { 4 } else { 20 };
-/// The longest that a scenario may take in virtual time, far beyond any.
+/// The timeout of a scenario in virtual time.
 const LIMIT: Duration = Duration::from_secs(3_600);
 
-/// Runs scenarios of the [conformance suite](mod@mosaik_driver::conformance), in the worlds of twenty
-/// seeds each, of four where code is not optimised.
+/// Runs each scenario of the [conformance suite](mod@mosaik_driver::conformance) in the simulator,
+/// with twenty seeds (four in debug builds).
 pub struct SimHarness {
     kernel: Kernel,
 }

@@ -23,11 +23,11 @@ use mosaik_proto::{
 };
 
 use super::{
-    disk::{Platter, SimDisk},
-    kernel::{Due, Kernel, Owner, SWEEP},
+    disk::{Directory, SimDisk},
+    observer::Recorder,
     runtime::{SimRuntime, SimTimer},
+    shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT},
     socket::SimSocket,
-    tap::Recorder,
     transport::SimTransport,
 };
 use crate::net::{HostId, Process};
@@ -68,7 +68,7 @@ impl Host {
     #[must_use]
     pub fn current() -> Self {
         let current = CURRENT.with_borrow(Clone::clone);
-        current.expect("called by a program that runs in a simulated world")
+        current.expect("`Host::current` must be called from a simulated program")
     }
 
     /// Runs `task` as a part of the program of a host.
@@ -156,11 +156,11 @@ impl Host {
         Ok(network)
     }
 
-    /// The runtime and the transport for a node on this host, for programs that start the event loop
-    /// by themselves. They go to [`start`](Self::start) then.
+    /// Creates a runtime and a transport for programs that wrap them before calling
+    /// [`start`](Self::start).
     ///
     /// # Errors
-    /// If a node is running here.
+    /// Fails if a node is already running on this host.
     pub fn boot(&self, peer: PeerId) -> io::Result<(SimRuntime, SimTransport)> {
         let in_use = || io::Error::from(io::ErrorKind::AddrInUse);
         let process = self.kernel.boot(self.id, peer).ok_or_else(in_use)?;
@@ -168,11 +168,11 @@ impl Host {
         Ok((SimRuntime { kernel: kernel.clone(), process }, SimTransport { kernel, process }))
     }
 
-    /// Starts the event loop on a runtime and a transport made of those of [`boot`](Self::boot).
-    /// The node has the address books of the world, is recorded, and is checked.
+    /// Starts a node on the runtime and transport from [`boot`](Self::boot), or on wrappers of
+    /// them. The node uses the simulation's address sources, trace and checkers.
     ///
     /// # Errors
-    /// As [`mosaik_driver::start`].
+    /// See [`mosaik_driver::start`].
     pub fn start<R, T>(&self, runtime: R, transport: T, config: Config) -> Result<Running, Error>
     where
         R: mosaik_driver::runtime::Runtime,
@@ -188,28 +188,28 @@ impl Host {
     fn wired(&self, process: Process, config: Config) -> Config {
         let books = self.kernel.with(|state| state.books.clone());
         let kernel = self.kernel.clone();
-        config.or_books(books).or_tap(Arc::new(Recorder { kernel, process }))
+        config.without_env_secret().or_books(books).or_tap(Arc::new(Recorder { kernel, process }))
     }
 
-    /// Checks that nothing of a driver is left after the end of its network.
+    /// Schedules a check that no driver task outlives the network.
     fn sweep(&self, process: Process, network: &Running) {
         let (closed, kernel) = (network.closed(), self.kernel.clone());
         self.kernel.spawn(Owner::World, async move {
             closed.await;
             kernel.with(|state| {
                 state.checkers.ended(process);
-                state.queue.push(state.now + SWEEP, Due::Swept(process));
+                state.queue.push(state.now + TASK_EXIT_TIMEOUT, Due::Swept(process));
             });
         });
     }
 
-    /// Both clocks of the host.
+    /// Reads the host's monotonic and wall clocks.
     #[must_use]
     pub fn now(&self) -> Now {
         self.kernel.read_clock(self.id)
     }
 
-    /// The time of the world, which no program can know.
+    /// Returns the global simulation time, which a real program could not observe.
     #[must_use]
     pub fn world_now(&self) -> Instant {
         self.kernel.now()
@@ -231,13 +231,13 @@ impl Host {
     /// `with_log_storage(Wal::on(Box::new(host.disk("group"))))`.
     #[must_use]
     pub fn disk(&self, name: &str) -> SimDisk {
-        let platter = self.kernel.with(|state| {
+        let directory = self.kernel.with(|state| {
             let rng = state.rng.fork(&format!("disk {} {name}", self.id));
             let disks = &mut state.hosts[self.id.0].disks;
             let disk = disks.entry(name.to_owned());
-            Arc::clone(disk.or_insert_with(|| Arc::new(Mutex::new(Platter::new(rng)))))
+            Arc::clone(disk.or_insert_with(|| Arc::new(Mutex::new(Directory::new(rng)))))
         });
-        SimDisk::open(&platter)
+        SimDisk::open(&directory)
     }
 
     /// Random numbers of this host. The same label gives the same numbers.
@@ -246,7 +246,7 @@ impl Host {
         self.kernel.with(|state| state.rng.fork(&format!("{} {label}", self.id)))
     }
 
-    /// Resolves when the program is asked to end in good order.
+    /// Resolves when the program is asked to shut down gracefully.
     pub async fn stopping(&self) {
         poll_fn(|cx| {
             self.kernel.with(|state| {
@@ -261,7 +261,7 @@ impl Host {
         .await;
     }
 
-    /// The time for which the program is to be slow ([`Fault::Pause`](crate::Fault::Pause)).
+    /// Returns the remaining time of the current [`Fault::Pause`](crate::Fault::Pause).
     #[must_use]
     pub fn pause(&self) -> Duration {
         self.kernel.with(|state| {
@@ -270,12 +270,12 @@ impl Host {
         })
     }
 
-    /// Writes a line into the record of the world.
+    /// Adds a line to the trace.
     pub fn note(&self, what: fmt::Arguments<'_>) {
         self.kernel.with(|state| state.trace.note(state.now, format_args!("{} {what}", self.id)));
     }
 
-    /// Ends the world with this failure: something happened that must never happen.
+    /// Fails the simulation with a safety violation.
     pub fn fail(&self, what: impl fmt::Display) {
         self.kernel.with(|state| {
             let failure = crate::Failure::Safety(format!("{}: {what}", self.id));

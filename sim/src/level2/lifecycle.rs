@@ -2,18 +2,18 @@
 //! changes, restores and recovers a cluster while clients write.
 
 mod cluster;
-mod ledger;
 mod membership;
 mod node;
 mod outages;
 mod recovery;
+mod write_history;
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use mosaik_proto::Digest;
 
 use self::cluster::Cluster;
-use crate::{scenario::generator, verdict::Failure};
+use crate::{failure::Failure, scenario::generator};
 
 /// A life-cycle run: a bootstrap with late seeds, followed by [`steps`](Self::steps).
 #[derive(Clone, Debug)]
@@ -154,6 +154,12 @@ impl Step {
         cluster.resize(3)?;
         cluster.verify()?;
         Ok(outage)
+    }
+}
+
+impl fmt::Display for LifecycleReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} writes acknowledged, outages {:.2?}", self.acknowledged, self.outages)
     }
 }
 

@@ -1,4 +1,4 @@
-//! NATs in front of hosts: how each maps ports, and whom it lets in (RFC 4787).
+//! Simulated NATs, with the mapping and filtering behaviours of RFC 4787.
 
 use std::{
     collections::BTreeMap,
@@ -10,17 +10,18 @@ use mosaik_proto::time::Instant;
 
 use crate::nat::{Gateway, Nat};
 
-/// How long a gateway remembers a flow after its last packet, as Linux does for one without an answer.
-const LIFE: Duration = Duration::from_secs(30);
+/// How long a NAT keeps a flow after its last packet. Linux uses this timeout for unanswered flows.
+const FLOW_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A gateway with its table of flows.
+/// A simulated NAT and its flow table.
 #[derive(Debug)]
 pub(super) struct NatBox {
     gateway: Gateway,
     pub(super) public: IpAddr,
-    /// The outer port and the last packet of each flow, by its inner port and its remote address.
+    /// The external port and last packet time of each flow, by internal port and remote address.
     flows: BTreeMap<(u16, SocketAddr), (u16, Instant)>,
-    /// Flows that ended at the gateway itself, by outer port and remote address.
+    /// Unsolicited flows that were delivered to the gateway itself, by external port and remote
+    /// address.
     strays: BTreeMap<(u16, SocketAddr), Instant>,
     last_port: u16,
 }
@@ -30,7 +31,7 @@ impl NatBox {
         Self { gateway, public, flows: BTreeMap::new(), strays: BTreeMap::new(), last_port: 20_000 }
     }
 
-    /// The source that a packet from this inner port has outside.
+    /// Translates an outgoing packet and returns its external source address.
     pub(super) fn out(&mut self, port: u16, to: SocketAddr, now: Instant) -> SocketAddr {
         self.expire(now);
         let other = self.gateway.nat == Nat::Symmetric || self.strays.contains_key(&(port, to));
@@ -42,7 +43,7 @@ impl NatBox {
         SocketAddr::new(self.public, flow.0)
     }
 
-    /// The inner port for a packet to this outer one, if it is let in.
+    /// Translates an incoming packet and returns its internal port, or `None` if it is filtered.
     pub(super) fn inward(&mut self, port: u16, from: SocketAddr, now: Instant) -> Option<u16> {
         self.expire(now);
         let mut flows = self.flows.iter_mut();
@@ -68,7 +69,7 @@ impl NatBox {
     }
 
     fn expire(&mut self, now: Instant) {
-        self.flows.retain(|_, (_, last)| now.since(*last) < LIFE);
-        self.strays.retain(|_, last| now.since(*last) < LIFE);
+        self.flows.retain(|_, (_, last)| now.since(*last) < FLOW_TIMEOUT);
+        self.strays.retain(|_, last| now.since(*last) < FLOW_TIMEOUT);
     }
 }

@@ -1,42 +1,57 @@
-//! A network of packets, for worlds whose nodes speak QUIC.
+//! The simulated packet network for worlds whose nodes run real QUIC.
 //!
-//! Paths lose packets, hold some up, repeat them, and swallow those that are too large. In front of a host that was not
-//! [placed](super::World::place) is a NAT: who is
-//! dialled by the host sees a port that may change with any packet, and the port at which the host listens is passed on.
+//! Paths drop, delay and duplicate packets, enforce an MTU, and may have a rate limit. A host that
+//! was not [placed](super::World::place) is behind a default NAT. That NAT forwards the host's
+//! listen port, and may change the source port of an outgoing flow with any packet.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     task::Waker,
+    time::Duration,
 };
 
 use bytes::Bytes;
-use mosaik_proto::rng::Rng;
+use mosaik_proto::{rng::Rng, time::Instant};
 
 use super::nat::NatBox;
 use crate::net::{HostId, Process};
 
-/// What happens to packets, besides what [`net::Options`](crate::net::Options) says of latency, jitter and loss.
+/// Packet faults in addition to the latency, jitter and loss of
+/// [`net::Options`](crate::net::Options).
 #[derive(Clone, Copy, Debug)]
 pub struct Paths {
     /// Packets per million that arrive twice.
     pub twice_ppm: u32,
-    /// Packets per million that take three times as long, so that others overtake them.
+    /// Packets per million that are delayed threefold, which reorders them.
     pub late_ppm: u32,
-    /// Packets per million with which the port changes that a dialled host sees of its dialler.
+    /// Packets per million at which the default NAT changes the source port of an outgoing flow.
     pub rebind_ppm: u32,
-    /// Bytes of the largest packet, without the headers of UDP and IP.
+    /// The maximum UDP payload in bytes. Larger packets are dropped.
     pub mtu: usize,
 }
 
 impl Default for Paths {
-    /// Ethernet without faults.
+    /// Returns a fault-free path with Ethernet's MTU.
     fn default() -> Self {
         Self { twice_ppm: 0, late_ppm: 0, rebind_ppm: 0, mtu: 1_472 }
     }
 }
 
-/// A packet on its way.
+/// A link with a limited rate and a drop-tail queue, like a router in front of a slow line.
+#[derive(Clone, Copy, Debug)]
+pub struct Bottleneck {
+    /// The rate in each direction, including the UDP and IP headers.
+    pub bits_per_second: u64,
+    /// The size of the queue, as the time that it takes to drain. Packets that would wait longer
+    /// are dropped.
+    pub queue: Duration,
+}
+
+/// The size of the UDP and IPv4 headers.
+const HEADER_BYTES: u64 = 28;
+
+/// A UDP packet in flight.
 #[derive(Debug)]
 pub(super) struct Datagram {
     pub(super) from: SocketAddr,
@@ -44,24 +59,26 @@ pub(super) struct Datagram {
     pub(super) data: Bytes,
 }
 
-/// Packets that arrived for a process.
+/// The receive queue of a simulated socket.
 pub(super) struct Mailbox {
     pub(super) process: Process,
     pub(super) arrived: VecDeque<(SocketAddr, Bytes)>,
     pub(super) reader: Option<Waker>,
 }
 
-/// The sockets of a world, and the NATs between them.
+/// The state of a world's packet network: its sockets, NATs and bottlenecks.
 pub(super) struct Packets {
     pub(super) paths: Paths,
     pub(super) rng: Rng,
-    /// The sockets of hosts; `true` marks the spare one.
+    /// The receive queue of each socket. The flag is true for a host's spare socket.
     pub(super) mailboxes: BTreeMap<(HostId, bool), Mailbox>,
-    /// Hosts that were given a place of their own: behind this gateway, or behind none.
+    /// The hosts that were placed explicitly, each with its NAT if it has one.
     pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
-    /// The port that somebody sees of a host that spoke first.
+    /// The rate-limited paths, each with the time at which its queue will be empty.
+    pub(super) bottlenecks: BTreeMap<(HostId, HostId), (Bottleneck, Instant)>,
+    /// The external port that the default NAT assigned to each outgoing flow.
     ports: BTreeMap<(HostId, SocketAddr), u16>,
-    /// Those who spoke first to a host, and see the port at which it listens.
+    /// The flows that a remote address started, which use the host's listen port.
     guests: BTreeSet<(HostId, SocketAddr)>,
     last_port: u16,
 }
@@ -73,18 +90,40 @@ impl Packets {
             rng,
             mailboxes: BTreeMap::new(),
             placed: BTreeMap::new(),
+            bottlenecks: BTreeMap::new(),
             ports: BTreeMap::new(),
             guests: BTreeSet::new(),
             last_port: 10_000,
         }
     }
 
-    /// The process of a host is gone, and its packets with it.
+    /// Queues a packet at the path's bottleneck, if it has one. Returns the packet's queueing and
+    /// transmission delay, or `None` if the queue is full.
+    pub(super) fn enqueue(
+        &mut self,
+        path: (HostId, HostId),
+        len: usize,
+        now: Instant,
+    ) -> Option<Duration> {
+        let Some((link, idle_at)) = self.bottlenecks.get_mut(&path) else {
+            return Some(Duration::ZERO);
+        };
+        let wait = now.max(*idle_at).since(now);
+        if wait > link.queue {
+            return None;
+        }
+        let bits = 8 * (len as u64 + HEADER_BYTES);
+        let delay = wait + Duration::from_nanos(bits * 1_000_000_000 / link.bits_per_second);
+        *idle_at = now + delay;
+        Some(delay)
+    }
+
+    /// Removes the sockets of a host whose process has ended, and drops their queued packets.
     pub(super) fn unplug(&mut self, host: HostId) {
         self.mailboxes.retain(|(of, _), _| *of != host);
     }
 
-    /// The address that `to` sees of a host.
+    /// Returns the source address of a packet from `host` to `to` after the default NAT.
     pub(super) fn seen(
         &mut self,
         host: HostId,
@@ -104,12 +143,32 @@ impl Packets {
         home
     }
 
-    /// False if the NAT of a host has no use for a packet.
+    /// Returns true if a host's default NAT forwards this incoming packet.
     pub(super) fn lets_in(&mut self, host: HostId, home: SocketAddr, packet: &Datagram) -> bool {
         let port = self.ports.get(&(host, packet.from)).copied();
         if packet.to == home && port.is_none() {
             self.guests.insert((host, packet.from));
         }
         packet.to == home || port == Some(packet.to.port())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bottleneck_delays_packets_and_drops_those_beyond_its_queue() {
+        let (ms, path) = (Duration::from_millis, (HostId(0), HostId(1)));
+        let mut packets = Packets::new(Paths::default(), Rng::new([0; 32]));
+        let link = Bottleneck { bits_per_second: 8_000_000, queue: ms(2) };
+        packets.bottlenecks.insert(path, (link, Instant::ZERO));
+        let delays =
+            [0, 0, 0, 0, 1, 9].map(|at| packets.enqueue(path, 972, Instant::from_millis(at)));
+        assert_eq!(
+            delays,
+            [Some(1), Some(2), Some(3), None, Some(3), Some(1)].map(|it| it.map(ms))
+        );
+        assert_eq!(packets.enqueue((path.1, path.0), 972, Instant::ZERO), Some(ms(0)));
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use mosaik_driver::runtime::{Machines, Runtime, Timer};
 use mosaik_proto::time::{Instant, Now};
 
-use super::kernel::{Due, Kernel, Owner, TimerState};
+use super::shared_state::{Due, Kernel, Owner, TimerState};
 use crate::net::{HostId, Process};
 
 /// A simulated [`Runtime`] for one node.
@@ -35,7 +35,7 @@ impl Runtime for SimRuntime {
         self.kernel.spawn(Owner::Node(self.process), task);
     }
 
-    /// A task of its own, after a while: threads are rare and disks slow, as the seed wants it.
+    /// Runs `work` as a task after a random delay, which simulates busy threads and slow disks.
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
         let delay = self.kernel.with(|state| match state.delays.below(20) {
             0 => Duration::from_micros(state.delays.below(60_000)),

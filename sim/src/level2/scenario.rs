@@ -1,31 +1,26 @@
-//! The fault world of level 2: programs with producers, consumers, syncs, predicates and handles
-//! that come and go. After the faults comes calm, and then everything must be well.
+//! The level 2 stream simulation: producers and consumers come and go under faults. After the
+//! faults end, catalogs must converge and new items must be delivered.
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_proto::{Digest, rng::Rng, time::Instant};
 
 use super::{
-    Fault, Options, Paths, World,
-    program::{self, Plan},
+    Options, Paths, World,
+    stream_program::{self, Plan},
 };
 use crate::{
-    checkers::order::Counts,
-    clock::Clock,
-    net::{self, HostId},
-    scenario::generator,
-    swarm::Swarm,
-    verdict::Failure,
+    checkers::order::Counts, clock::Clock, failure::Failure, net, scenario::generator, swarm::Swarm,
 };
 
 /// The time before faults begin.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The time for fresh items to arrive after the world has converged.
 const DELIVERY: Duration = Duration::from_secs(60);
-/// The time after the delivery in which nothing may fall apart.
+/// The period after delivery during which the cluster must stay converged.
 const STABLE: Duration = Duration::from_secs(6);
-/// The time for all programs to end when they are asked to, and for their tasks to be gone.
-const GOODBYE: Duration = Duration::from_secs(6);
+/// The timeout for all programs and their tasks to stop after a shutdown request.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -47,11 +42,11 @@ pub struct Scenario {
 /// The results of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: Swarm,
     /// The time from the end of the faults until the world had converged.
     pub converged: Duration,
-    /// Items as the cores delivered them.
+    /// The counts of items that the protocol cores delivered or reported missing.
     pub items: Counts,
     /// Items that programs took from their handles.
     pub taken: u64,
@@ -105,10 +100,7 @@ impl Scenario {
         let plan = Arc::new(Plan::new(self.nodes));
         let mut world = self.build(&rng, swarm, &plan, paths);
         let calm = Instant::ZERO + self.faults;
-        let hosts: Vec<_> = world.hosts().collect();
-        let faults = swarm.plan(&mut rng.fork("faults"), &hosts, Instant::ZERO + WARM_UP, calm);
-        faults.into_iter().for_each(|(at, fault)| world.schedule(at, fault));
-        world.run_until(calm)?;
+        world.run_faults(swarm, &mut rng.fork("faults"), WARM_UP, calm)?;
         plan.be_calm();
         let limit = Instant::ZERO + self.until;
         let converged =
@@ -118,7 +110,7 @@ impl Scenario {
         world.run_until_holds(world.now() + DELIVERY, well)?;
         world.run_for(STABLE)?;
         well(&world).map_err(|what| Failure::Liveness(format!("not stable: {what}")))?;
-        self.part(&mut world, &hosts)?;
+        world.shut_down(SHUTDOWN_TIMEOUT)?;
         Ok(Report {
             swarm,
             converged: converged.since(calm),
@@ -130,37 +122,15 @@ impl Scenario {
         })
     }
 
-    /// Has all programs end in good order, one after the other, and checks that nothing is left.
-    fn part(&self, world: &mut World, hosts: &[HostId]) -> Result<(), Failure> {
-        hosts.iter().for_each(|host| world.inject(Fault::Shutdown(*host)));
-        let gone = |world: &World| match hosts.iter().find(|host| world.is_running(**host)) {
-            Some(host) => Err(format!("{host} was asked to end and still runs")),
-            None => Ok(()),
-        };
-        world.run_until_holds(world.now() + GOODBYE, gone)?;
-        world.run_for(GOODBYE)
-    }
-
     fn build(&self, rng: &Rng, swarm: Swarm, plan: &Arc<Plan>, paths: Option<Paths>) -> World {
         let mut draw = rng.fork("level 2 world");
-        let wan = draw.chance(300_000);
-        let net = net::Options {
-            window: 1 << (17 + draw.below(4)),
-            uplink: 1 << (23 + draw.below(5)),
-            ..if wan { net::Options::wan() } else { net::Options::default() }
-        };
-        let clock = |draw: &mut Rng| {
-            Clock::new(draw.below(401) as i32 - 200, draw.below(10_000) as i64 - 5_000)
-        };
-        let clocks = (0..self.nodes).map(|_| clock(&mut draw));
+        let net = net::Options::random(&mut draw, 300_000).with_random_capacity(&mut draw);
+        let clocks = (0..self.nodes).map(|_| Clock::random(&mut draw));
         let clocks = if swarm.drift { clocks.collect() } else { Vec::new() };
         let options = Options { net, clocks, stamped: true, trace: self.trace };
         let mut world = World::with_options(self.seed, options);
         paths.into_iter().for_each(|paths| world.speak_quic(paths));
-        for node in 0..self.nodes {
-            let plan = Arc::clone(plan);
-            world.spawn_node(&format!("node {node}"), move |host| program::run(host, plan.clone()));
-        }
+        world.spawn_nodes("node", self.nodes, plan, stream_program::run);
         world
     }
 }
@@ -170,7 +140,8 @@ impl fmt::Display for Report {
         let Counts { items, reported, between, .. } = self.items;
         write!(
             f,
-            "converged {:?} after calm, {items} items, {} taken, {reported} reported missing, {between} between subscriptions, {} polls, {} lines [{}]",
+            "converged {:?} after faults ended, {items} items, {} consumed, {reported} \
+             reported missing, {between} between subscriptions, {} polls, {} lines [{}]",
             self.converged, self.taken, self.polls, self.lines, self.swarm
         )
     }

@@ -1,4 +1,4 @@
-//! The UDP socket of a simulated process, and the way of its packets through the world.
+//! The UDP socket of a simulated process, and the routing of its packets.
 
 use std::{
     collections::VecDeque,
@@ -17,20 +17,20 @@ use quinn::{
 };
 
 use super::{
-    kernel::{Due, Kernel, State},
     packets::{Datagram, Mailbox, Paths},
+    shared_state::{Due, Kernel, State},
     transport::SimTransport,
 };
 use crate::net::{HostId, Process};
 
-/// The port of the socket from which a node checks others.
+/// The port of the spare socket, from which a node checks the reachability of peers.
 const SPARE: u16 = 4_434;
 
-/// A socket of a process.
+/// A simulated UDP socket.
 pub(super) struct SimSocket {
     kernel: Kernel,
     process: Process,
-    /// The place of the process in the network, which its main socket holds until it is dropped.
+    /// The process's registration in the network. Only the main socket holds it.
     place: Option<SimTransport>,
 }
 
@@ -131,7 +131,7 @@ impl State {
 
     fn send_packets(&mut self, from: HostId, home: SocketAddr, transmit: &Transmit<'_>) {
         let to = transmit.destination;
-        // A system sends nothing from an address that it has lost.
+        // A host cannot send from an address that it no longer has.
         let ours = transmit.src_ip.is_none_or(|ip| ip == home.ip());
         let Some(target) = self.host_at(to).filter(|_| ours) else { return };
         let Some(packets) = &mut self.packets else { return };
@@ -150,7 +150,11 @@ impl State {
             if lost || data.len() > mtu || self.net.is_cut(from, target) {
                 continue;
             }
+            let Some(queued) = packets.enqueue((from, target), data.len(), self.now) else {
+                continue;
+            };
             let mut delay = self.net.flight(from, target);
+
             if packets.rng.chance(late_ppm) {
                 delay *= 3;
             }
@@ -158,12 +162,12 @@ impl State {
             let times = if packets.rng.chance(twice_ppm) { 2 } else { 1 };
             for time in 1..=times {
                 let packet = Datagram { from: source, to, data: data.clone() };
-                self.queue.push(self.now + delay * time, Due::Datagram(packet));
+                self.queue.push(self.now + queued + delay * time, Due::Datagram(packet));
             }
         }
     }
 
-    /// Hands a packet to the process that it is for, if the NAT there lets it in.
+    /// Queues a packet at its destination socket, unless the destination's NAT drops it.
     pub(super) fn deliver(&mut self, packet: Datagram) {
         let Some(host) = self.host_at(packet.to) else { return };
         let Some(packets) = &mut self.packets else { return };
@@ -181,7 +185,7 @@ impl State {
     }
 }
 
-/// There is always room.
+/// A poller that always reports the socket as writable.
 #[derive(Debug)]
 struct Always;
 

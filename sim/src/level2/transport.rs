@@ -23,13 +23,13 @@ use mosaik_proto::{
 
 use super::{
     channel::{Handle, LinkHandle, SimRead, SimWrite},
-    kernel::{Kernel, State},
-    port::{ChannelPort, DialPort, LinkPort},
     runtime::SimRuntime,
+    shared_state::{Kernel, State},
+    transport_state::{ChannelPort, DialPort, LinkPort},
 };
 use crate::net::Process;
 
-/// The time for which a closed transport listens for the acknowledgements of its goodbyes.
+/// How long a closed transport waits for peers to acknowledge the close.
 const DRAIN: Duration = Duration::from_millis(50);
 
 /// A simulated [`Transport`] for one node.
@@ -38,7 +38,7 @@ pub struct SimTransport {
     pub(super) process: Process,
 }
 
-/// A guard that gives a dial up when it is dropped.
+/// A guard that cancels a dial when it is dropped.
 struct Dialling<'a> {
     transport: &'a SimTransport,
     number: u64,
@@ -112,7 +112,7 @@ impl Transport for SimTransport {
         self.kernel.with(|state| [state.hosts[self.process.host.0].addr].into())
     }
 
-    /// Does nothing: the network has no limits, and those of the node hold.
+    /// Does nothing: the simulated transport leaves all limits to the node.
     fn set_limits(&self, _: LinkLimits) {}
 
     /// Does nothing: no link is refused here.
@@ -256,7 +256,7 @@ impl Link for SimLink {
     async fn closed(&self) -> DownReason {
         match self.until(|_, _| None::<()>).await {
             Err(reason) => reason,
-            Ok(()) => unreachable!("nothing was waited for"),
+            Ok(()) => unreachable!("the condition never holds"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Workers of a shared stream under faults: each good job is done, none twice without a word, and each bad job becomes a
-//! dead letter.
+//! Simulates a consumer group under faults. Every valid job must complete, every redelivery must be
+//! marked as one, and every bad job must become a dead letter.
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +20,9 @@ use mosaik_driver::{
 use mosaik_proto::{Digest, time::Instant};
 
 use super::{Fault, Host, Options, World, host::Network};
-use crate::{net::HostId, scenario::generator, swarm::Swarm, verdict::Failure};
+use crate::{failure::Failure, net::HostId, scenario::generator, swarm::Swarm};
 
-/// The host that makes the jobs; nothing kills it.
+/// The host that produces the jobs. It is never killed.
 const PRODUCER: HostId = HostId(0);
 /// The time before faults begin.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -51,7 +51,8 @@ pub struct Workers {
     pub every: Duration,
     /// The time that one job takes.
     pub work: Duration,
-    /// Kinds of faults, drawn from the seed if not given; or else one worker is killed every so often, and starts again.
+    /// If set, a worker is killed and restarted at this interval instead of injecting random
+    /// faults.
     pub kills: Option<Duration>,
     /// Some jobs always fail, kill their worker or do not decode, one worker hangs, and the producer has a delivery limit.
     pub bad_jobs: bool,
@@ -59,7 +60,7 @@ pub struct Workers {
     pub trace: bool,
 }
 
-/// How a run went.
+/// The results of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkersReport {
     /// The number of jobs, all of which were confirmed or became dead letters.
@@ -76,7 +77,7 @@ pub struct WorkersReport {
     pub trace: Digest,
 }
 
-/// What became of each job, as the workers saw it.
+/// The outcome of each job and the state that all hosts share.
 #[derive(Default)]
 struct Ledger {
     jobs: Mutex<BTreeMap<u64, Outcome>>,
@@ -110,7 +111,7 @@ impl Ledger {
         }
     }
 
-    /// Checks what became of a job that the producer no longer waits for.
+    /// Checks the outcome of a job that was acknowledged or dead-lettered.
     fn check(&self, job: u64, outcome: Outcome) -> Result<(), Failure> {
         let kind = self.kind(job);
         let right = match (kind, outcome.dead) {
@@ -167,11 +168,7 @@ impl Workers {
         let (every, work) = (self.every, self.work);
         let of = Arc::clone(&ledger);
         world.spawn_node("producer", move |host| produce(host, every, Arc::clone(&of)));
-        for worker in 0..self.workers {
-            let of = Arc::clone(&ledger);
-            let program = move |host| do_jobs(host, work, Arc::clone(&of));
-            world.spawn_node(&format!("worker {worker}"), program);
-        }
+        world.spawn_nodes("worker", self.workers, &ledger, move |host, of| do_jobs(host, work, of));
         let (from, calm) = (Instant::ZERO + WARM_UP, Instant::ZERO + WARM_UP + self.faults);
         let mut killed = 0;
         for (at, fault) in self.plan(&world, from, calm) {
@@ -190,7 +187,7 @@ impl Workers {
             }
             if world.now() >= calm + RECOVERY {
                 let done = lock(&ledger.jobs).len();
-                return Err(Failure::Liveness(format!("{done} jobs were done, and not all")));
+                return Err(Failure::Liveness(format!("timed out with only {done} jobs started")));
             }
         };
         let all = lock(&ledger.jobs);
@@ -241,28 +238,28 @@ async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
         let (host, ledger) = (host.clone(), Arc::clone(&ledger));
         let sink = move |letter: DeadLetter<(u64, u8)>| {
             let dead = (letter.reason(), letter.deliveries());
-            let (job, _) = letter.item().expect("the producer's own type");
+            let (job, _) = letter.item().expect("the producer can decode its own item");
             if lock(&ledger.jobs).entry(job).or_default().dead.replace(dead).is_some() {
                 host.fail(format_args!("job {job} became a dead letter twice"));
             }
         };
         producer = producer.with_max_deliveries(MAX_DELIVERIES).with_dead_letter_sink(sink);
     }
-    let producer = producer.build().expect("the only one");
+    let producer = producer.build().expect("no other producer");
     let mut jobs = 0;
     while !ledger.calm.load(Ordering::SeqCst) {
         // Workers read the second field as a `bool`.
         let flag = if ledger.kind(jobs) == Kind::Undecodable { 2 } else { 0 };
-        producer.send((jobs, flag)).await.expect("the node goes on");
+        producer.send((jobs, flag)).await.expect("the node is running");
         jobs += 1;
         host.sleep(every).await;
     }
-    producer.flush().await.expect("the node goes on");
+    producer.flush().await.expect("the node is running");
     *lock(&ledger.finished) = Some(jobs);
     host.stopping().await;
 }
 
-/// Does jobs until it is asked to end. Of some it gives up the first attempt.
+/// Processes jobs until shutdown. It abandons the first delivery of some jobs.
 async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
     let network = node(&host).await;
     let worker = network.streams().consumer::<(u64, bool)>().with_stream_id("jobs");
@@ -282,7 +279,9 @@ async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
             outcome.begun += 1;
             outcome.deliveries = outcome.deliveries.max(job.deliveries());
             if outcome.begun > outcome.deliveries {
-                host.fail(format_args!("job {number} came again and does not say so"));
+                host.fail(format_args!(
+                    "job {number} was redelivered without being marked as such"
+                ));
             }
         }
         let kind = ledger.kind(number);

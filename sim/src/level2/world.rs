@@ -1,5 +1,4 @@
-//! The world of level 2: an executor whose scheduler is the seed, and time that moves when no task
-//! can run.
+//! The level 2 executor: the seed schedules tasks, and time advances when no task is ready.
 
 use std::{
     collections::BTreeMap,
@@ -15,23 +14,23 @@ use mosaik_proto::{Digest, crypto::SecretKey, rng::Rng, time::Instant};
 
 use super::{
     Options,
-    disk::Platter,
+    disk::Directory,
     host::Host,
-    kernel::{Due, Kernel, Owner, SWEEP, Task},
     nat::NatBox,
-    packets::{Packets, Paths},
-    ready::{Ready, TaskId, Wakeup},
+    packets::{Bottleneck, Packets, Paths},
+    ready_queue::{Ready, TaskId, Wakeup},
+    shared_state::{Due, Kernel, Owner, TASK_EXIT_TIMEOUT, Task},
 };
 use crate::{
     checkers::order::Counts,
+    failure::Failure,
+    fault_triggers::Traps,
     nat::Gateway,
     net::{HostId, Packet, Process},
-    traps::Traps,
-    verdict::Failure,
     world::Fault,
 };
 
-/// Polls at one moment before the world counts as stuck.
+/// The number of polls without time advancing after which a livelock is reported.
 const POLLS_AT_ONCE: u64 = 2_000_000;
 
 struct Running {
@@ -45,7 +44,7 @@ struct Running {
 
 type Program = Box<dyn Fn(Host) -> Task>;
 
-/// A seeded world in which real nodes run: their event loops, pumps and handles, in virtual time.
+/// A deterministic simulation that runs real nodes, with their event loops and handles.
 pub struct World {
     seed: u64,
     kernel: Kernel,
@@ -88,7 +87,7 @@ impl World {
         }
     }
 
-    /// From now on nodes that start speak QUIC, over paths like these. Those that speak it already have the new paths.
+    /// Makes nodes that start from now on use real QUIC, and sets the packet faults of all paths.
     pub fn speak_quic(&mut self, paths: Paths) {
         self.kernel.with(|state| state.trace.lengths_only = true);
         self.kernel.with(|state| match &mut state.packets {
@@ -97,10 +96,22 @@ impl World {
         });
     }
 
+    /// Limits the rate of QUIC packets between two hosts, in each direction separately.
+    ///
+    /// # Panics
+    /// Panics if the rate is zero, or if [`speak_quic`](Self::speak_quic) has not been called.
+    pub fn limit_link(&mut self, a: HostId, b: HostId, link: Bottleneck) {
+        assert!(link.bits_per_second > 0, "the rate of a link must be positive");
+        self.kernel.with(|state| {
+            let packets = state.packets.as_mut().expect("`speak_quic` must be called first");
+            packets.bottlenecks.extend([(a, b), (b, a)].map(|path| (path, (link, state.now))));
+        });
+    }
+
     // --- hosts -----------------------------------------------------------------------------
 
-    /// Adds a host on which this program runs, now and after every restart. When the program
-    /// returns, its process exits: whatever else it started ends without a word.
+    /// Adds a host that runs `program` now and after every restart. When the program returns, the
+    /// process exits and its other tasks are dropped.
     pub fn spawn_node<F>(&mut self, name: &str, program: impl Fn(Host) -> F + 'static) -> HostId
     where
         F: Future<Output = ()> + Send + 'static,
@@ -111,14 +122,14 @@ impl World {
         host
     }
 
-    /// Puts a host at a public address, behind a gateway or without one. A host that had a place moves, and its gateway
-    /// forgets all flows.
+    /// Assigns a public address to a host, optionally behind a NAT. Calling this again moves the
+    /// host and clears its NAT's flows.
     ///
     /// # Panics
-    /// Before [`speak_quic`](Self::speak_quic): only packets pass gateways.
+    /// Panics if [`speak_quic`](Self::speak_quic) has not been called.
     pub fn place(&mut self, host: HostId, public: IpAddr, gateway: Option<Gateway>) {
         self.kernel.with(|state| {
-            let packets = state.packets.as_mut().expect("the world speaks QUIC");
+            let packets = state.packets.as_mut().expect("`speak_quic` must be called first");
             packets.placed.insert(host, gateway.map(|gateway| NatBox::new(gateway, public)));
             if gateway.is_none() {
                 state.hosts[host.0].addr.set_ip(public);
@@ -148,15 +159,15 @@ impl World {
     }
 
     /// Copies all directories of a host, whether it runs or not.
-    pub(super) fn copy_disks(&self, host: HostId) -> Vec<(String, Platter)> {
+    pub(super) fn copy_disks(&self, host: HostId) -> Vec<(String, Directory)> {
         let disks = self.kernel.with(|state| state.hosts[host.0].disks.clone());
         let copy =
-            |disk: &Mutex<Platter>| disk.lock().unwrap_or_else(PoisonError::into_inner).copy();
+            |disk: &Mutex<Directory>| disk.lock().unwrap_or_else(PoisonError::into_inner).copy();
         disks.into_iter().map(|(name, disk)| (name, copy(&disk))).collect()
     }
 
     /// Replaces all directories of a stopped host.
-    pub(super) fn restore_disks(&self, host: HostId, copy: Vec<(String, Platter)>) {
+    pub(super) fn restore_disks(&self, host: HostId, copy: Vec<(String, Directory)>) {
         let disks = copy.into_iter().map(|(name, disk)| (name, Arc::new(Mutex::new(disk))));
         self.kernel.with(|state| state.hosts[host.0].disks = disks.collect());
     }
@@ -168,7 +179,7 @@ impl World {
             let mut rng = state.rng.fork(&format!("reinstall {id} {}", host.boots));
             host.key = SecretKey::from(rng.bytes());
             for (name, disk) in &mut host.disks {
-                *disk = Arc::new(Mutex::new(Platter::new(rng.fork(name))));
+                *disk = Arc::new(Mutex::new(Directory::new(rng.fork(name))));
             }
         });
     }
@@ -192,7 +203,7 @@ impl World {
         }
     }
 
-    /// Ends the process of a host without a word.
+    /// Kills a host's process without notifying its peers.
     fn crash(&mut self, id: HostId) {
         self.kernel.with(|state| {
             let host = &mut state.hosts[id.0];
@@ -246,7 +257,7 @@ impl World {
         self.traps.set(path, count, faults);
     }
 
-    /// True if every trap of [`after_messages`](Self::after_messages) was sprung.
+    /// Returns true if all faults set with [`after_messages`](Self::after_messages) were triggered.
     #[must_use]
     pub const fn is_sprung(&self) -> bool {
         self.traps.are_sprung()
@@ -263,14 +274,14 @@ impl World {
         }
     }
 
-    /// Wakes every task of a host, though nothing happened.
+    /// Wakes every task of a host spuriously.
     fn wake_all(&self, host: HostId) {
         let of_host = self.tasks.values().filter(|task| task.owner.host() == Some(host));
         of_host.for_each(|task| task.wakeup.ring());
     }
 
     fn calm(&mut self) {
-        self.kernel.with(super::kernel::State::calm);
+        self.kernel.with(super::shared_state::State::calm);
         self.thaw();
         self.hosts().for_each(|host| self.start(host));
     }
@@ -301,11 +312,10 @@ impl World {
         self.run_until(self.now() + time)
     }
 
-    /// Runs until `holds`, looking every 10 ms, or fails at `limit`.
+    /// Runs until `holds` succeeds, checking every 10 ms.
     ///
     /// # Errors
-    /// The failure that a checker found; [`Failure::Liveness`] with the last complaint at the
-    /// limit.
+    /// Returns a checker's failure, or [`Failure::Liveness`] with the last error at `limit`.
     pub fn run_until_holds(
         &mut self,
         limit: Instant,
@@ -322,10 +332,10 @@ impl World {
         }
     }
 
-    /// Runs until a future of the world itself is ready, or `limit` passes.
+    /// Runs the simulation until `future`, which belongs to no host, resolves.
     ///
     /// # Errors
-    /// The failure that a checker found; [`Failure::Liveness`] at the limit.
+    /// Returns a checker's failure, or [`Failure::Liveness`] at `limit`.
     pub fn block_on<T: Send + 'static>(
         &mut self,
         limit: Instant,
@@ -347,7 +357,7 @@ impl World {
                 return Ok(value);
             }
             if !self.step(limit)? {
-                return Err(Failure::Liveness(format!("by {limit:?}: nothing came of it")));
+                return Err(Failure::Liveness(format!("by {limit:?}: the future did not resolve")));
             }
         }
     }
@@ -395,13 +405,17 @@ impl World {
         running.wakeup.answer();
         let waker = running.wakeup.waker();
         let host = running.owner.host().map(|host| self.host(host));
-        let seed = Blame(self.seed, running.name);
+        let seed = PanicContext(self.seed, running.name);
         let done = Host::enter(host, || {
             running.task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready()
         });
         std::mem::forget(seed);
         if self.polls_at_once > POLLS_AT_ONCE {
-            let what = format!("the world does not get past {:?}: {}", self.now(), running.name);
+            let what = format!(
+                "livelock: time does not advance past {:?} in task {}",
+                self.now(),
+                running.name
+            );
             self.kernel.with(|state| state.fail(Failure::Safety(what)));
         }
         match (done, running.owner) {
@@ -418,7 +432,7 @@ impl World {
         }
     }
 
-    /// Takes the tasks that were spawned.
+    /// Moves newly spawned tasks into the executor.
     fn adopt(&mut self) {
         let spawned = self.kernel.with(|state| std::mem::take(&mut state.spawned));
         for spawned in spawned {
@@ -447,10 +461,11 @@ impl World {
         });
     }
 
-    /// Fails if a driver still has tasks [`SWEEP`] after the end of its network.
+    /// Fails if a driver still has tasks [`TASK_EXIT_TIMEOUT`] after the end of its network.
     fn swept(&mut self, process: Process) {
-        let thawed = self.kernel.with(|state| state.hosts[process.host.0].frozen_until + SWEEP);
-        if thawed > self.now() && thawed > Instant::ZERO + SWEEP {
+        let thawed =
+            self.kernel.with(|state| state.hosts[process.host.0].frozen_until + TASK_EXIT_TIMEOUT);
+        if thawed > self.now() && thawed > Instant::ZERO + TASK_EXIT_TIMEOUT {
             return self.kernel.with(|state| state.queue.push(thawed, Due::Swept(process)));
         }
         let of_node = |task: &&Running| task.owner == Owner::Node(process);
@@ -493,7 +508,7 @@ impl World {
         self.tasks.values().filter(of_node).count()
     }
 
-    /// The counts of the checker of items' order ([`Options::stamped`]).
+    /// Returns the item counts of the order checker, which needs [`Options::stamped`].
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.kernel.with(|state| state.checkers.order.counts())
@@ -510,12 +525,12 @@ impl Drop for World {
     }
 }
 
-/// A guard that names the world if a task panics.
-struct Blame(u64, &'static str);
+/// A guard that prints the seed and the task's name if the task panics.
+struct PanicContext(u64, &'static str);
 
-impl Drop for Blame {
+impl Drop for PanicContext {
     fn drop(&mut self) {
-        eprintln!("in the world of seed {}, in {}", self.0, self.1);
+        eprintln!("panic with seed {} in task {}", self.0, self.1);
     }
 }
 

@@ -1,4 +1,4 @@
-//! A list that grows at its end.
+//! The sequential model of an append-only log.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum LogOp {
 /// Answers of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LogRet {
-    /// The value is at this place, from 0.
+    /// The value was appended at this zero-based index.
     At(u64),
     /// The whole content.
     Content(Content),

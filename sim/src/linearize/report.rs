@@ -1,4 +1,4 @@
-//! The report of a history that no order explains.
+//! Describes a history that is not linearizable.
 
 use std::fmt;
 
@@ -7,12 +7,12 @@ use super::{
     search::{Found, Search},
 };
 
-/// Operations that are printed at most: those that ended last before the answer.
+/// The maximum number of operations printed before the inconsistent response.
 const PRINTED: usize = 24;
-/// Operations that are printed of the order found before the answer.
+/// The maximum number of operations printed from the last valid order.
 const ORDERED: usize = 8;
 
-/// A history that is not linearizable, cut behind the first answer that no order explains.
+/// The prefix of a history that ends with the first response that is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The client that got the answer.
@@ -25,7 +25,7 @@ pub struct Violation {
     pub operations: usize,
     /// The last operations before the answer, one per line; the one in question is marked.
     pub lines: Vec<String>,
-    /// The end of an order of everything else, and what the object holds behind it.
+    /// The end of a valid order of the other operations, and the resulting state.
     pub before: String,
 }
 
@@ -35,7 +35,7 @@ impl fmt::Display for Violation {
         writeln!(f, "not linearizable: no order explains {answer} at client {client}")?;
         writeln!(f, "  the last {} of {operations} operations up to there:", lines.len())?;
         lines.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
-        write!(f, "  the others fit like this: {before}")
+        write!(f, "  a valid order of the other operations: {before}")
     }
 }
 
@@ -73,7 +73,7 @@ pub(super) fn explain<M: Model>(
     }
 }
 
-/// Moments and places of all answers, in the order of time.
+/// Returns the time and operation index of each response, sorted by time.
 pub(super) fn answers<M: Model>(operations: &[Operation<M>]) -> Vec<(u64, usize)> {
     let answered = |at: usize| Some((operations[at].ended.as_ref()?.0, at));
     let mut answers: Vec<_> = (0..operations.len()).filter_map(answered).collect();
@@ -81,7 +81,7 @@ pub(super) fn answers<M: Model>(operations: &[Operation<M>]) -> Vec<(u64, usize)
     answers
 }
 
-/// The operations as they were known after some of the answers.
+/// Returns the prefix of the history that ends with the last of `answers`.
 pub(super) fn cut<M: Model>(
     operations: &[Operation<M>],
     answers: &[(u64, usize)],
@@ -123,10 +123,10 @@ fn lines<M: Model>(operations: &[Operation<M>], culprit: (u64, u64, u64)) -> Vec
     last.into_iter().map(line).collect()
 }
 
-/// The end of an order in which operations fit.
+/// Formats the end of a valid order of `operations`, and the resulting state.
 fn order<M: Model>(model: &M, operations: &[Operation<M>], bounds: &Bounds) -> String {
     let Found::Order { order, state } = Search::new(model, operations, bounds).run() else {
-        return "too hard to tell".to_owned();
+        return "unknown, search limit reached".to_owned();
     };
     let skipped = order.len().saturating_sub(ORDERED);
     let mut text = if skipped > 0 { format!("{skipped} more; ") } else { String::new() };

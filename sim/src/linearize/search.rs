@@ -1,4 +1,4 @@
-//! The search for an order.
+//! The backtracking search for a linearization.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -7,8 +7,7 @@ use super::{Bounds, Effort, Model, Operation};
 /// How a search ended.
 #[derive(Debug)]
 pub(super) enum Found<S> {
-    /// An order of all answered operations and some unknown ones, as places in the given slice,
-    /// with the final state of the object.
+    /// A valid order of all completed and some unknown operations, as indexes, and the final state.
     Order { order: Vec<usize>, state: S },
     /// No order exists.
     Nothing,
@@ -16,10 +15,10 @@ pub(super) enum Found<S> {
     TooMuch,
 }
 
-/// Place of the event that the list begins and ends with.
+/// The index of the sentinel of the circular event list.
 const HEAD: usize = 0;
 
-/// The beginning or the answer of an answered operation, in a list of those that are not placed yet.
+/// The start or response of a completed operation, as a node in the list of unordered events.
 #[derive(Debug)]
 struct Event {
     operation: usize,
@@ -39,8 +38,7 @@ struct Event {
 #[derive(Debug)]
 struct Class {
     operations: Vec<usize>,
-    /// Number of placed operations: always the first ones, since they can stand wherever later ones
-    /// can.
+    /// How many of these operations are in the order. The earliest are always used first.
     placed: usize,
 }
 
@@ -57,11 +55,11 @@ enum Choice {
 #[derive(Clone, Copy, Debug)]
 enum Cursor {
     Anything,
-    /// Choices behind this one, which led nowhere.
+    /// Only the choices after this one, which was a dead end.
     Behind(Choice),
 }
 
-/// A choice and what was before it.
+/// A backtracking frame: a choice and the search state before it.
 #[derive(Debug)]
 struct Frame<S> {
     choice: Choice,
@@ -80,7 +78,7 @@ pub(super) struct Search<'a, M: Model> {
     /// By kind: the event to place first, and the step of the search that found it.
     first_of: Vec<(u64, usize)>,
     classes: Vec<Class>,
-    /// Answered operations without a place.
+    /// The number of completed operations that are not yet in the order.
     left: usize,
     state: M::State,
     /// The sum of the [marks](mark) of all placed operations.
@@ -156,7 +154,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.frames.iter().map(place).collect()
     }
 
-    /// Places one more operation; false if there is none that was not tried.
+    /// Appends one more operation to the order. Returns false if all candidates were tried.
     fn advance(&mut self, cursor: Cursor) -> bool {
         let (mut at, mut class) = match cursor {
             Cursor::Anything => (self.events[HEAD].behind, 0),
@@ -181,7 +179,7 @@ impl<'a, M: Model> Search<'a, M> {
             }
             at = self.events[at].behind;
         }
-        // An answer is left, and whatever began after it must come behind it.
+        // An operation that began after the earliest outstanding response cannot come next.
         let until = self.first_answer();
         while let Some(Class { operations, placed }) = self.classes.get(class) {
             if let Some(operation) = operations.get(*placed).copied()
@@ -198,7 +196,7 @@ impl<'a, M: Model> Search<'a, M> {
         false
     }
 
-    /// A read that may come next and fits.
+    /// Finds a read that may come next and matches the current state.
     fn fitting_read(&mut self) -> Option<usize> {
         let mut at = self.events[HEAD].behind;
         while at != HEAD && !self.events[at].is_answer {
@@ -254,7 +252,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.events[at].at
     }
 
-    /// Appends a choice to the order, unless that leads where the search was before.
+    /// Appends a choice to the order. Returns false if the resulting state was already visited.
     fn place(&mut self, choice: Choice, state: M::State, only: bool) -> bool {
         let operation = match choice {
             Choice::Answered(event) => self.events[event].operation,
@@ -354,7 +352,7 @@ fn list<M: Model>(model: &M, operations: &[Operation<M>]) -> (Vec<Event>, usize,
     (events, order.len() / 2, kinds.len())
 }
 
-/// 128 bits that stand for an operation.
+/// Returns a pseudorandom 128-bit hash of an operation's index.
 fn mark(operation: usize) -> u128 {
     let half = |salt: u64| mix(mix(operation as u64 ^ salt).wrapping_add(salt));
     (half(0x9e37_79b9_7f4a_7c15) as u128) << 64 | half(0xc2b2_ae3d_27d4_eb4f) as u128

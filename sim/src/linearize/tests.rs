@@ -1,8 +1,8 @@
-//! Known histories, small ones against a search without any tricks, and large ones.
+//! Tests with known histories, small histories compared with brute force, and large histories.
 
-mod brute;
-mod known;
-mod large;
+mod brute_force;
+mod known_histories;
+mod long_histories;
 
 use mosaik_proto::rng::Rng;
 

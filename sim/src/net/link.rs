@@ -17,7 +17,7 @@ use mosaik_proto::{
 
 use super::{Burst, End, HostId, LinkKey, Net, Packet, Process};
 
-/// The most bytes that travel as one.
+/// The maximum size of a burst, which is delivered as a unit.
 const BURST: usize = 16 * 1024;
 /// Chunks per million that are cut in two before a node gets them.
 const CUT_PPM: u32 = 60_000;
@@ -35,7 +35,7 @@ pub(super) struct LinkEnd {
     pub(super) process: Process,
     pub(super) id: LinkId,
     pub(super) state: State,
-    /// Number of the deafness; set while the end hears nothing.
+    /// The token of the idle timer, set while this endpoint receives no packets.
     pub(super) deaf: Option<u64>,
 }
 
@@ -146,7 +146,7 @@ impl Net {
         self.dirty.insert((key, end));
     }
 
-    /// A process closes a channel: behind what it wrote if the code says so, else at once.
+    /// Closes a channel: after the queued bytes if `code` is graceful, otherwise immediately.
     pub(crate) fn close_channel(
         &mut self,
         now: Instant,
@@ -330,7 +330,7 @@ impl Net {
         }
     }
 
-    /// Tells the other end of a channel, and of all that were opened before it.
+    /// Announces a channel, and all channels opened before it, to the remote end.
     fn show_channels(&mut self, key: LinkKey, from: End, upto: u64) {
         let Some(link) = self.links.get_mut(&key) else { return };
         let (process, id) = (link.ends[1 - from].process, link.ends[1 - from].id);

@@ -1,4 +1,4 @@
-//! Paths: latency, loss, cuts, and what bytes cost.
+//! Network paths: latency, loss, partitions and traffic accounting.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{HostId, Net};
 const PACKET_PAYLOAD: usize = 1_163;
 /// Headers of a packet: IP, UDP, QUIC, frame and tag.
 const PACKET_COST: u64 = 65;
-/// The acknowledgement of a packet that travels alone.
+/// The size of an acknowledgement for a single packet, in bytes.
 const ACK_COST: u64 = 63;
 /// The share of one packet in the acknowledgements of bulk data.
 const BULK_ACK_COST: u64 = 30;
@@ -22,11 +22,11 @@ pub(super) const LISTENER_COST: u64 = 1_522;
 pub(super) const INITIAL_COST: u64 = 1_228;
 /// A packet that closes a link or a channel.
 pub(super) const CLOSE_COST: u64 = 90;
-/// The time for which a receiver may sit on an acknowledgement; part of every probe timeout.
+/// The maximum acknowledgement delay, which is part of every probe timeout.
 const ACK_DELAY: Duration = Duration::from_millis(25);
 /// The first retry of a handshake, with an initial guess of 70 ms for the round trip.
 const FIRST_RETRY: Duration = Duration::from_millis(210);
-/// Doublings of a probe timeout.
+/// The maximum number of times that a probe timeout doubles.
 const BACKOFF: u32 = 6;
 
 impl Net {
@@ -71,7 +71,7 @@ impl Net {
         (delay, again)
     }
 
-    /// When the n-th attempt at a flight of a handshake is repeated.
+    /// Returns the retransmission delay of a handshake flight after `tries` attempts.
     pub(super) fn retry(tries: u32) -> Duration {
         FIRST_RETRY * (1 << tries.min(BACKOFF))
     }
@@ -131,7 +131,7 @@ impl Net {
         }
     }
 
-    /// Takes one cut back.
+    /// Undoes one cut of a path. The path heals once all of its cuts are undone.
     pub(crate) fn mend(&mut self, now: Instant, from: HostId, to: HostId) {
         let Some(cuts) = self.cuts.get_mut(&(from, to)) else { return };
         *cuts -= 1;
@@ -143,7 +143,7 @@ impl Net {
         }
     }
 
-    /// Takes all cuts back.
+    /// Heals all paths.
     pub(crate) fn mend_all(&mut self, now: Instant) {
         for ((from, to), cuts) in self.cuts.clone() {
             for _ in 0..cuts {

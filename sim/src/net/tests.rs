@@ -9,7 +9,7 @@ use mosaik_proto::{
 use super::*;
 use crate::queue::Queue;
 
-/// Two hosts, a queue, and the events that each was told.
+/// A test network of two hosts that records the events each one receives.
 struct Two {
     net: Net,
     queue: Queue<Packet>,
@@ -96,6 +96,15 @@ impl Two {
         all
     }
 
+    /// The number of bytes that were reported as drained.
+    fn drained(&self) -> u64 {
+        let bytes = self.told.iter().map(|(_, _, event)| match event {
+            Event::Drained { bytes, .. } => u64::from(*bytes),
+            _ => 0,
+        });
+        bytes.sum()
+    }
+
     fn downs(&self, host: HostId) -> Vec<(Instant, DownReason)> {
         let downs = self.told.iter().filter(|(_, of, _)| *of == host);
         let reason = |event: &Event| match event {
@@ -179,16 +188,7 @@ fn bytes_arrive_whole_and_in_order_under_loss() {
     }
     two.run(120_000);
     assert!(two.received() == bytes);
-    let drained: u64 = two
-        .told
-        .iter()
-        .map(
-            |(_, _, event)| {
-                if let Event::Drained { bytes, .. } = event { (*bytes).into() } else { 0 }
-            },
-        )
-        .sum();
-    assert_eq!(drained, 3_000_000);
+    assert_eq!(two.drained(), 3_000_000);
     let sent = two.net.traffic(A);
     assert!(sent.wire > 3_600_000, "what is lost is sent again: {sent:?}");
 }
@@ -200,11 +200,7 @@ fn the_window_holds_back_when_nothing_is_acknowledged() {
     two.net.cut(two.now, A, B);
     two.write(ChannelId::core(1), content(1_000_000));
     two.run(2_000);
-    let drained: u32 = two
-        .told
-        .iter()
-        .map(|(_, _, event)| if let Event::Drained { bytes, .. } = event { *bytes } else { 0 })
-        .sum();
+    let drained = two.drained();
     assert!((100_000..120_000).contains(&drained), "{drained}");
     two.net.mend(two.now, A, B);
     two.run(2_000);

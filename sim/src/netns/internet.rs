@@ -34,10 +34,10 @@ struct Site {
 }
 
 impl Internet {
-    /// Makes the router.
+    /// Creates the router.
     ///
     /// # Errors
-    /// The reason why there can be none here.
+    /// Fails if network namespaces or `nft` are unavailable.
     pub fn new() -> Result<Self, String> {
         let mut spaces = Namespaces::new();
         let router = spaces.add("router")?;
@@ -59,7 +59,7 @@ impl Internet {
     /// Adds a host and returns its number. Behind a gateway it is 192.168.1.2, and the gateway 192.168.1.1 on `lan`.
     ///
     /// # Errors
-    /// The complaint of `ip` or `nft`.
+    /// The error output of `ip` or `nft`.
     pub fn add(&mut self, gateway: Option<Gateway>) -> Result<u8, String> {
         self.add_distant(gateway, Duration::ZERO)
     }
@@ -67,7 +67,7 @@ impl Internet {
     /// Adds a host whose packets take this long to the router and as long back. Needs `vde_plug` and `wirefilter`.
     ///
     /// # Errors
-    /// The complaint of one of the programs.
+    /// The error output of the program that failed.
     pub fn add_distant(&mut self, gateway: Option<Gateway>, delay: Duration) -> Result<u8, String> {
         let index = self.sites.len() as u8;
         let host = self.spaces.add(&index.to_string())?;
@@ -109,7 +109,7 @@ impl Internet {
         Ipv4Addr::new(198, self.block, index, self.site(index).number)
     }
 
-    /// Runs a program on a host; the process is the program itself.
+    /// Returns a command that executes `program` in a host's namespace, with no wrapper process.
     #[must_use]
     pub fn command(&self, index: u8, program: impl AsRef<OsStr>) -> Command {
         Namespaces::command(&self.site(index).host, program)
@@ -124,7 +124,7 @@ impl Internet {
     /// Gives a host, or its gateway, another public address. A gateway forgets its flows with the old one.
     ///
     /// # Errors
-    /// The complaint of `ip`.
+    /// The error output of `ip`.
     pub fn renumber(&mut self, index: u8) -> Result<(), String> {
         self.sites[usize::from(index)].number += 1;
         let script = format!(
@@ -139,7 +139,7 @@ impl Internet {
     /// Takes the public address away, until [`renumber`](Self::renumber).
     ///
     /// # Errors
-    /// The complaint of `ip`.
+    /// The error output of `ip`.
     pub fn unplug(&self, index: u8) -> Result<(), String> {
         shell(&self.site(index).edge, "ip addr flush dev wan")
     }

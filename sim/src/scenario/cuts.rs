@@ -1,4 +1,4 @@
-//! One transfer, interrupted after its n-th message: every n in turn.
+//! Interrupts a stream transfer after its n-th message, so that every n can be tested.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use mosaik_proto::rng::Rng;
 
 use super::{generator, single};
 use crate::{
+    failure::Failure,
     host::{ConsumerSpec, ProducerSpec},
     net::HostId,
     swarm::both_ways,
-    verdict::Failure,
     world::{Fault, Options, World},
 };
 
@@ -21,7 +21,7 @@ const ENDS: [HostId; 2] = [HostId(0), HostId(1)];
 pub enum Kind {
     /// The link breaks; both ends notice at once.
     Reset,
-    /// Nothing gets through for longer than the idle time.
+    /// Both directions are partitioned for longer than the idle timeout.
     Silence,
     /// Bytes from the consumer get lost, and no others, for longer than the idle time.
     OneWay,
@@ -97,7 +97,7 @@ impl Cut {
         world.run_until_holds(limit, World::subscribed)?;
         world.top_up(20);
         world.run_until_holds(limit, World::delivered)?;
-        // The tail holds everything, so nothing excuses a gap.
+        // The replay buffer holds every item, so no gap is permitted.
         let counts = world.checkers().order.counts();
         if counts.reported > 0 {
             return Err(Failure::safety(format_args!("{self:?}: {counts:?}")));
@@ -106,11 +106,11 @@ impl Cut {
     }
 }
 
-/// A long transfer with a hundred interruptions at random. With a `short` tail there are gaps,
-/// which both ends report alike.
+/// Runs a long transfer with a hundred random interruptions. A `short` replay buffer causes gaps,
+/// which both ends must report identically.
 ///
 /// # Errors
-/// If items are lost without a word, doubled, mixed or late.
+/// Fails on an unreported gap, or if items are duplicated, reordered or late.
 pub fn hundred(seed: u64, short: bool) -> Result<World, Failure> {
     let mut rng = generator(seed).fork("cuts");
     let every = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! Measures how fast everybody knows everybody, and what that and the quiet time afterwards cost.
+//! Measures how fast discovery converges, and its bandwidth while joining and when idle.
 
 use std::{fmt, time::Duration};
 
@@ -6,8 +6,8 @@ use mosaik_proto::{Digest, time::Instant};
 
 use super::{cluster, generator};
 use crate::{
+    failure::Failure,
     net,
-    verdict::Failure,
     world::{Options, World},
 };
 
@@ -36,7 +36,7 @@ pub struct Discovery {
 /// Times and bytes that a run measured.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DiscoveryReport {
-    /// When all knew all.
+    /// The time at which every node had discovered all others.
     pub complete: Instant,
     /// Bytes on the wire sent until then: mean per node, most by a node, by the seed node.
     pub joining: (u64, u64, u64),
@@ -48,7 +48,7 @@ pub struct DiscoveryReport {
     pub links: usize,
     /// The hash of the trace.
     pub trace: Digest,
-    /// The number of its lines.
+    /// The number of lines in the trace.
     pub lines: u64,
 }
 
@@ -56,7 +56,7 @@ impl Discovery {
     /// Runs the measurement.
     ///
     /// # Errors
-    /// The first complaint of a checker.
+    /// The first invariant violation.
     pub fn run(&self) -> Result<DiscoveryReport, Failure> {
         let base = if self.wan { net::Options::wan() } else { net::Options::default() };
         let net = net::Options { loss_ppm: self.loss_ppm, ..base };
@@ -76,7 +76,9 @@ impl Discovery {
         let tenths = |bytes: u64| bytes * 10_000 / (self.measure.as_millis() as u64).max(1);
         let spent = sent(&world).into_iter().zip(before).map(|(after, before)| after - before);
         let spent: Vec<_> = spent.map(tenths).collect();
-        world.converged().map_err(|what| Failure::Liveness(format!("in peace: {what}")))?;
+        world
+            .converged()
+            .map_err(|what| Failure::Liveness(format!("in the steady state: {what}")))?;
         let nodes = self.nodes.max(1) as u64;
         let links = world.links().len();
         // A ping of 65 B from one end and its acknowledgement of 63 B from the other.
@@ -103,11 +105,11 @@ impl Discovery {
 impl fmt::Display for DiscoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tenths = |value: u64| format!("{}.{}", value / 10, value % 10);
-        writeln!(f, "all know all after  {:?}", self.complete)?;
+        writeln!(f, "converged after     {:?}", self.complete)?;
         let (mean, most, seed) = self.joining;
         writeln!(f, "sent until then     {mean} B per node, at most {most} B, the seed {seed} B")?;
         let (mean, most) = self.steady;
-        writeln!(f, "sent in peace       {} B/s per node, at most {}", tenths(mean), tenths(most))?;
+        writeln!(f, "sent when idle      {} B/s per node, at most {}", tenths(mean), tenths(most))?;
         writeln!(f, "idle keep-alives    at most {} B/s per node more", tenths(self.keep_alive))?;
         writeln!(f, "links               {}", self.links)?;
         write!(f, "trace               {} ({} lines)", self.trace, self.lines)

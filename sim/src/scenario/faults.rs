@@ -1,4 +1,4 @@
-//! The fault world: everything at once, then calm, then everything must be well.
+//! Simulates discovery and streams under random faults, then checks that they recover.
 
 use std::{fmt, time::Duration};
 
@@ -8,11 +8,11 @@ use super::{generator, network, streams::populate};
 use crate::{
     checkers::order::Counts,
     clock::Clock,
+    failure::Failure,
     host::NodeSpec,
     hostile::HostileSpec,
     net::{self, HostId},
     swarm::Swarm,
-    verdict::Failure,
     world::{Options, World},
 };
 
@@ -21,7 +21,7 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Items that every producer makes after the faults, and the time for them to arrive.
 const FRESH: u64 = 50;
 const DELIVERY: Duration = Duration::from_secs(60);
-/// The time after convergence during which nothing may fall apart.
+/// The period after convergence during which the cluster must stay converged.
 const STABLE: Duration = Duration::from_secs(6);
 
 /// Parameters of a run.
@@ -48,15 +48,15 @@ pub struct Faults {
 /// The results of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultReport {
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: Swarm,
     /// The time from the end of the faults until the world had converged.
     pub converged: Duration,
-    /// Items that came, and reports of those that did not.
+    /// The counts of delivered and missed items.
     pub items: Counts,
     /// The hash of the trace.
     pub trace: Digest,
-    /// The number of its lines.
+    /// The number of lines in the trace.
     pub lines: u64,
 }
 
@@ -85,7 +85,7 @@ impl Faults {
     /// Runs the world.
     ///
     /// # Errors
-    /// The first complaint of a checker, or that the world did not converge.
+    /// The first invariant violation, or that the world did not converge.
     pub fn run(&self) -> Result<FaultReport, Failure> {
         let rng = generator(self.seed);
         let swarm = self.swarm();
@@ -122,12 +122,7 @@ impl Faults {
 
     fn build(&self, rng: &Rng, swarm: Swarm) -> World {
         let mut draw = rng.fork("world");
-        let wan = draw.chance(300_000);
-        let net = net::Options {
-            window: 1 << (17 + draw.below(4)),
-            uplink: 1 << (23 + draw.below(5)),
-            ..if wan { net::Options::wan() } else { net::Options::default() }
-        };
+        let net = net::Options::random(&mut draw, 300_000).with_random_capacity(&mut draw);
         let mut world = World::new(self.seed, Options { net, trace: self.trace });
         // In a quarter of the seeds hosts are upgraded one by one, whenever they start again.
         let mut versions = rng.fork("versions");
@@ -137,8 +132,7 @@ impl Faults {
             spec.former = if mixed { versions.below(3) as u32 } else { 0 };
             spec.start = Duration::from_millis(draw.below(1_000));
             if swarm.drift {
-                let drift = draw.below(401) as i32 - 200;
-                spec.clock = Clock::new(drift, draw.below(10_000) as i64 - 5_000);
+                spec.clock = Clock::random(&mut draw);
             }
             // Everybody starts with the addresses of the first two hosts.
             spec.bootstrap = (0..2).map(HostId).filter(|host| host.0 != node).collect();
@@ -165,7 +159,8 @@ impl fmt::Display for FaultReport {
         let Counts { items, reported, between, .. } = self.items;
         write!(
             f,
-            "converged {:?} after calm, {items} items, {reported} reported missing, {between} between subscriptions, {} lines [{}]",
+            "converged {:?} after faults ended, {items} items, {reported} reported missing, \
+             {between} between subscriptions, {} lines [{}]",
             self.converged, self.lines, self.swarm
         )
     }

@@ -1,31 +1,30 @@
-//! Groups under faults: members, clients and disks; then calm, and nothing may be lost.
+//! Simulates a group under faults, then checks that it recovers without losing commands.
 
 mod config;
-mod copies;
 mod counts;
-mod ending;
+mod fault_tolerance;
+mod final_checks;
 mod operator;
-mod spare;
+mod rollback;
 mod swarm;
 
 use std::{fmt, time::Duration};
 
 use mosaik_proto::{Digest, ids::GroupId, rng::Rng, time::Instant};
 
-use self::copies::Copies;
+use self::rollback::Copies;
 pub use self::{counts::FaultCounts, swarm::GroupSwarm};
 use super::generator;
 use crate::{
     checkers::groups::{Figures, Judged},
+    failure::Failure,
     net::HostId,
-    verdict::Failure,
     world::World,
 };
 
-/// Time within which the group must serve after calm.
-const SERVES: Duration = Duration::from_secs(60);
-/// Time within which fresh commands of all members must be in force, and every client must have
-/// heard.
+/// The timeout for the group to become available after faults end.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout for new commands to commit and for all pending requests to complete.
 const FRESH: Duration = Duration::from_secs(40);
 
 /// Parameters of a run.
@@ -37,47 +36,45 @@ pub struct Groups {
     pub faults: Duration,
     /// The kinds of faults; drawn from the seed if not given.
     pub swarm: Option<GroupSwarm>,
-    /// Set if excused losses are failures too.
+    /// If true, data loss that the specification permits is also a failure.
     pub strict: bool,
-    /// Set if older copies of stores come back.
+    /// If true, stores are sometimes restored from older copies.
     pub copies: bool,
     /// Print the trace to stderr.
     pub trace: bool,
 }
 
-/// Commands that were lost with an excuse.
+/// Counts of acknowledged commands whose loss the specification permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Commands of a history that never had a second voter nor a disk, and yielded to a better one.
+    /// Commands of a superseded lineage that only ever had one in-memory voter.
     pub superseded: u64,
-    /// Commands of a history that an operator gave up, or continued without a majority of its
-    /// voters.
+    /// Commands of a lineage that an operator abandoned, or recovered without a quorum.
     pub given_up: u64,
 }
 
 /// The results of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupReport {
-    /// The kinds of faults that were on.
+    /// The kinds of faults that were enabled.
     pub swarm: GroupSwarm,
     /// Faults that were injected, counted.
     pub faults: FaultCounts,
-    /// Events of the run, counted.
+    /// The counters for group activity.
     pub figures: Figures,
-    /// Size of the clients' history that was judged.
+    /// The size of the client history that was checked for linearizability.
     pub judged: Judged,
     /// The time from the end of the faults until the group served.
     pub served: Duration,
     /// The length of the run in the world's time.
     pub time: Duration,
-    /// Acknowledged commands that are not in force any more. Any loss without an excuse is a
-    /// failure.
+    /// The permitted losses of acknowledged commands. Any other loss fails the run.
     pub losses: Losses,
     /// True if an operator had to end a conflict, or to call `recover`.
     pub operator: bool,
     /// The hash of the trace.
     pub trace: Digest,
-    /// The number of its lines.
+    /// The number of lines in the trace.
     pub lines: u64,
 }
 
@@ -98,7 +95,7 @@ impl Groups {
     /// Runs the world.
     ///
     /// # Errors
-    /// The first complaint of a checker, or that the group did not serve again.
+    /// The first invariant violation, or that the group did not serve again.
     pub fn run(&self) -> Result<GroupReport, Failure> {
         let rng = generator(self.seed);
         let swarm = self.swarm();
@@ -106,7 +103,7 @@ impl Groups {
         let calm = Instant::ZERO + self.faults;
         let copies = self.copies.then(|| Copies::new(rng.fork("copies")));
         let faults = swarm.run(&mut world, &mut rng.fork("faults"), copies, group, calm)?;
-        let end = ending::end(&mut world, group, self.strict)?;
+        let end = final_checks::end(&mut world, group, self.strict)?;
         Copies::check(&world, group)?;
         Ok(GroupReport {
             swarm,
@@ -128,20 +125,22 @@ impl fmt::Display for GroupReport {
         let Figures { committed, rejected, unknown, reads, leaders, .. } = self.figures;
         write!(
             f,
-            "served {:?} after calm; {committed} commands in force, {rejected} rejected, {unknown} unknown, {reads} reads, {leaders} leaders, {} superseded, {} given up, {} lines [{}]",
+            "served {:?} after faults ended; {committed} commands committed, {rejected} \
+             rejected, {unknown} unknown, {reads} reads, {leaders} leaders, {} superseded, {} \
+             discarded, {} lines [{}]",
             self.served, self.losses.superseded, self.losses.given_up, self.lines, self.swarm
         )
     }
 }
 
-/// Checks what must hold after faults: the group serves again, with or without an operator,
-/// executes fresh commands, and has lost nothing; clients saw one copy.
+/// Checks that a group recovers after faults, with an operator's help if needed: it commits new
+/// commands, has lost none, and its history is linearizable.
 ///
 /// # Errors
-/// The first condition that does not hold. With `strict`, a loss with an excuse, or an operator, is
-/// a failure too.
+/// Returns the first check that fails. With `strict`, permitted losses and operator interventions
+/// are failures too.
 pub fn judge(world: &mut World, group: GroupId, strict: bool) -> Result<Judged, Failure> {
-    ending::end(world, group, strict).map(|end| end.judged)
+    final_checks::end(world, group, strict).map(|end| end.judged)
 }
 
 /// The group of all scenarios.

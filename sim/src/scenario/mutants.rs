@@ -1,6 +1,7 @@
-//! The hunt for a seed that fails, by which `cargo xtask mutants` proves that the checkers see known bugs.
+//! Searches for a failing seed. `cargo xtask mutants` uses this to show that the checkers detect
+//! known bugs.
 //!
-//! A seed is one run of each of [`PROGRAMS`].
+//! Each seed runs all of [`PROGRAMS`].
 
 use std::{
     fmt,
@@ -12,11 +13,11 @@ use std::{
 
 use super::{Faults, cuts, single};
 use crate::{
+    failure::{Failure, catch},
     level2::{Functions, Workers},
-    verdict::{Failure, catch},
 };
 
-/// A world that a seed is run in: its name, and what it does.
+/// A named simulation that takes a seed.
 pub type Program = (&'static str, fn(u64) -> Result<(), Failure>);
 
 /// The programs that one seed runs, in this order.

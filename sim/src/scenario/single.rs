@@ -1,6 +1,6 @@
-//! Small worlds with one fault each, for faults that the fault world does not show soon enough.
+//! Small scenarios that each target one fault which random schedules rarely produce.
 //!
-//! Every function here takes a seed, and fails if its promise does not hold.
+//! Each function takes a seed and fails if the guarantee that it tests is violated.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use mosaik_proto::{ids::StreamId, time::Instant};
 
 use super::{cluster, generator, network};
 use crate::{
+    failure::Failure,
     host::{ConsumerSpec, NodeSpec, ProducerSpec},
     net::{self, HostId},
     swarm::both_ways,
-    verdict::Failure,
     world::{Fault, Options, World},
 };
 
@@ -25,7 +25,7 @@ pub fn stream() -> StreamId {
 /// connected.
 ///
 /// # Errors
-/// The first complaint of a checker, or that the nodes did not connect.
+/// The first invariant violation, or that the nodes did not connect.
 pub fn connected(
     seed: u64,
     nodes: usize,
@@ -74,16 +74,20 @@ pub fn drain(seed: u64) -> Result<(), Failure> {
         let items = world.checkers().order.counts().items;
         let idle = world.backlog(HostId(1)) + world.backlog(HostId(2)) == 0;
         let whole = (1..3).all(|host| world.got(HostId(host), HostId(0)) == Some(offered));
-        if whole && idle { Ok(()) } else { Err(format!("{items} of {offered} items, twice")) }
+        if whole && idle {
+            Ok(())
+        } else {
+            Err(format!("{items} items delivered; expected {offered} for each of two consumers"))
+        }
     };
     world.run_until_holds(world.now() + Duration::from_secs(60), all)?;
     Ok(())
 }
 
-/// The window of a producer opens again when the consumer that held it dies.
+/// Checks that backpressure is released when the consumer that caused it crashes.
 ///
 /// # Errors
-/// If the producer stands still.
+/// Fails if the producer stays blocked.
 pub fn holder_dies(seed: u64) -> Result<(), Failure> {
     let mut spec = ProducerSpec { items: 5_000, batch: 50, ..ProducerSpec::new(stream()) };
     (spec.config.tail_items, spec.config.disconnect_lagging) = (256, false);
@@ -93,7 +97,7 @@ pub fn holder_dies(seed: u64) -> Result<(), Failure> {
     world.inject(Fault::Pause(HostId(1), Duration::from_secs(1_000)));
     world.run_for(Duration::from_secs(3))?;
     let held = world.offered(HostId(0));
-    must(held < 5_000, || "nobody was held".to_owned())?;
+    must(held < 5_000, || "the paused consumer applied no backpressure".to_owned())?;
     world.inject(Fault::Crash(HostId(1)));
     let goes_on = |world: &World| match world.offered(HostId(0)) {
         5_000 => Ok(()),
@@ -103,10 +107,10 @@ pub fn holder_dies(seed: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// STR-08: a consumer that took everything is not cut off, however long nothing comes.
+/// STR-08: a consumer that has caught up is never disconnected as slow, however long it is idle.
 ///
 /// # Errors
-/// If somebody is cut off.
+/// Fails if a consumer is disconnected.
 pub fn idle(seed: u64) -> Result<(), Failure> {
     let mut spec = ProducerSpec { items: 500, batch: 40, ..ProducerSpec::new(stream()) };
     spec.config.lag_timeout = Duration::from_secs(1);
@@ -119,14 +123,13 @@ pub fn idle(seed: u64) -> Result<(), Failure> {
     }
     world.run_until_holds(world.now() + Duration::from_secs(20), World::delivered)?;
     let cut_off = world.checkers().ends.cut_off();
-    must(cut_off == 0, || format!("{cut_off} times cut off"))
+    must(cut_off == 0, || format!("consumers were disconnected {cut_off} times"))
 }
 
-/// A consumer that stands still is cut off and does not come back before it can take
-/// something: subscriptions per minute are few.
+/// Checks that a consumer that is refused by a full producer does not resubscribe in a busy loop.
 ///
 /// # Errors
-/// If it comes back too often.
+/// Fails if it is refused 200 times or more.
 pub fn stuck(seed: u64) -> Result<(), Failure> {
     let mut spec = ProducerSpec { items: 100_000, batch: 20, ..ProducerSpec::new(stream()) };
     (spec.config.tail_items, spec.config.lag_timeout) = (512, Duration::from_secs(1));
@@ -145,11 +148,11 @@ pub fn stuck(seed: u64) -> Result<(), Failure> {
     must(refused < 200, || format!("{refused} refusals in a minute, {begin} lines before"))
 }
 
-/// DISC-30: a node that leaves is gone within 3 s for all who hear its farewell, and nodes that
-/// missed the farewell do not bring it back.
+/// DISC-30: a leave message removes a node within 3 s, and peers that missed the message do not
+/// reintroduce it.
 ///
 /// # Errors
-/// If somebody sees the node again, or still.
+/// Fails if the node stays in a catalog or reappears.
 pub fn farewell(seed: u64) -> Result<(), Failure> {
     let (mut world, leaver) = (joined(seed, 8)?, HostId(4));
     let late = [HostId(6), HostId(7)];
@@ -159,7 +162,7 @@ pub fn farewell(seed: u64) -> Result<(), Failure> {
     world.run_for(Duration::from_millis(500))?;
     world.inject(Fault::Shutdown(leaver));
     let others = |world: &World| match rest.iter().find(|host| world.sees(**host, leaver)) {
-        Some(host) => Err(format!("{host} sees who left")),
+        Some(host) => Err(format!("{host} still lists the node that left")),
         None => Ok(()),
     };
     world.run_until_holds(world.now() + Duration::from_secs(3), others)?;
@@ -178,11 +181,10 @@ fn unseen(world: &World, gone: HostId) -> Result<(), String> {
     }
 }
 
-/// Beyond the full mesh most nodes have no link to a node that dies; all must learn of it within 15
-/// s.
+/// Checks that all nodes detect a crash within 15 s in a network too large for a full mesh.
 ///
 /// # Errors
-/// If somebody does not.
+/// Fails if the crashed node stays in a catalog.
 pub fn silent_death(seed: u64) -> Result<(), Failure> {
     let mut world = joined(seed, 48)?;
     // Links that nobody needs have ended after 20 s.
@@ -212,10 +214,10 @@ pub fn crossed(seed: u64) -> Result<(), Failure> {
     world.settled().map_err(Failure::Liveness)
 }
 
-/// A loop that stands still for less than the idle time removes nobody.
+/// Checks that a node whose event loop was paused does not remove its peers when it resumes.
 ///
 /// # Errors
-/// If somebody is removed.
+/// Fails if it removes a peer.
 pub fn late_loop(seed: u64) -> Result<(), Failure> {
     let options = Options { net: net::Options::wan(), ..Options::default() };
     let mut world = World::new(seed, options);
@@ -237,7 +239,9 @@ pub fn late_loop(seed: u64) -> Result<(), Failure> {
     for _ in 0..200 {
         world.run_for(Duration::from_millis(100))?;
         let lost = others.iter().find(|other| !world.sees(ill, **other));
-        must(lost.is_none(), || format!("{ill} was late and blames {lost:?}"))?;
+        must(lost.is_none(), || {
+            format!("{ill} removed {lost:?} after its own event loop was paused")
+        })?;
     }
     Ok(())
 }

@@ -13,10 +13,10 @@ use mosaik_proto::{
 use super::{cluster, generator};
 use crate::{
     checkers::order::{Counts, STAMP},
+    failure::Failure,
     host::{ConsumerSpec, ProducerSpec},
     net,
     swarm::Swarm,
-    verdict::Failure,
     world::{Options, World},
 };
 
@@ -44,7 +44,7 @@ pub struct Streams {
 pub struct StreamReport {
     /// When everything was delivered.
     pub delivered: Instant,
-    /// Items that came, and reports of those that did not.
+    /// The counts of delivered and missed items.
     pub items: Counts,
     /// The most items and bytes that waited in a subscription.
     pub most_waiting: (u64, u64),
@@ -72,7 +72,7 @@ impl Streams {
     /// Runs the world.
     ///
     /// # Errors
-    /// The first complaint of a checker, or that something was not delivered.
+    /// The first invariant violation, or that something was not delivered.
     pub fn run(&self) -> Result<StreamReport, Failure> {
         let mut rng = generator(self.seed);
         let options = Options { net: net::Options::default(), trace: self.trace };
@@ -147,7 +147,7 @@ fn producer(rng: &mut Rng, stream: StreamId, large: bool, time: Duration) -> Pro
     let ticks = (time.as_nanos() / every.as_nanos()) as u64;
     let mut config = mosaik_proto::streams::ProducerConfig::new(stream);
     if rng.chance(300_000) {
-        // A short tail makes gaps happen.
+        // A small replay buffer causes gaps.
         config.tail_items = 64 + rng.below(1_000);
         config.tail_bytes = 4 * LARGEST + rng.below(200_000);
     }
@@ -182,7 +182,7 @@ impl fmt::Display for StreamReport {
         writeln!(f, "all delivered at    {:?}", self.delivered)?;
         writeln!(f, "items               {items}, reported missing {reported}, between {between}")?;
         writeln!(f, "most waiting        {waiting} items, {bytes} B in one subscription")?;
-        writeln!(f, "largest debt        {} B in one channel", self.most_debt)?;
+        writeln!(f, "largest send queue  {} B in one channel", self.most_debt)?;
         write!(f, "trace               {}", self.trace)
     }
 }

@@ -1,4 +1,4 @@
-//! Faults of members: killed, damaged, cut off.
+//! Injects faults into a soak run: kills, store corruption and partitions.
 
 use std::{
     thread,
@@ -7,11 +7,13 @@ use std::{
 
 use mosaik_proto::rng::Rng;
 
-use super::{Cut, Options, damage::damage, fleet::Fleet, lock, pulse::Incident, rng};
-use crate::{netns::Hosts, verdict::Failure};
+use super::{
+    Cut, Options, availability::Incident, corruption::damage, lock, processes::Fleet, rng,
+};
+use crate::{failure::Failure, netns::Hosts};
 
-/// How often members and the service are looked at.
-const GLANCE: Duration = Duration::from_millis(50);
+/// The interval at which members and availability are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Faults that were made, and the first failure.
 #[derive(Debug, Default)]
@@ -19,7 +21,7 @@ pub(super) struct Done {
     pub(super) kills: u64,
     pub(super) cuts: u64,
     pub(super) damages: u64,
-    /// The first member or group that did not do its part.
+    /// The first crash or liveness failure that was detected.
     pub(super) failure: Option<Failure>,
 }
 
@@ -63,14 +65,14 @@ impl Chaos<'_, '_> {
         least + Duration::from_nanos(self.rng.below(span + 1))
     }
 
-    /// Lets time pass; fails if a member ends by itself, or the group stops serving.
+    /// Sleeps for `time`. Fails if a member exits or the group is unavailable for too long.
     fn watch(&self, time: Duration) -> Result<(), Failure> {
         let until = Instant::now() + time;
         loop {
             for member in 0..self.fleet.len() {
                 self.fleet.check(member).map_err(Failure::Crash)?;
             }
-            let stalled = lock(&self.fleet.pulse).stalled(self.fleet.clock.now());
+            let stalled = lock(&self.fleet.availability).stalled(self.fleet.clock.now());
             if stalled > self.options.stall {
                 let what = format!("no service for {stalled:.2?}{}", self.fleet.describe());
                 return Err(Failure::Liveness(what));
@@ -79,7 +81,7 @@ impl Chaos<'_, '_> {
             if left.is_zero() {
                 return Ok(());
             }
-            thread::sleep(left.min(GLANCE));
+            thread::sleep(left.min(POLL_INTERVAL));
         }
     }
 
@@ -105,9 +107,8 @@ impl Chaos<'_, '_> {
         Ok(())
     }
 
-    /// Kills one member and damages its store. The member comes back empty, is filled again and
-    /// gets its seat back. Until then no other is touched: the group survives one lost store of
-    /// three, not two.
+    /// Kills a member, corrupts its store, and waits until it has resynced and votes again. No
+    /// other fault is injected meanwhile, since a group of three tolerates only one lost store.
     fn lose(&mut self) -> Result<(), Failure> {
         let member = self.rng.below(self.fleet.len() as u64) as usize;
         self.fleet.kill(member).map_err(Failure::Crash)?;
@@ -115,15 +116,17 @@ impl Chaos<'_, '_> {
         let down = self.between(self.options.down);
         self.watch(down)?;
         let what = damage(&self.fleet.dir_of(member), &mut self.rng);
-        let what = what.map_err(|error| Failure::Crash(format!("a directory: {error}")))?;
+        let what = what.map_err(|error| {
+            Failure::Crash(format!("failed to corrupt a member's directory: {error}"))
+        })?;
         self.done.damages += 1;
         self.fleet.start(member).map_err(Failure::Crash)?;
         let until = Instant::now() + self.options.settle;
         while !self.fleet.votes(member) {
-            self.watch(GLANCE)?;
+            self.watch(POLL_INTERVAL)?;
             if Instant::now() > until {
                 let all = self.fleet.describe();
-                let what = format!("member {member} does not vote again since {what}{all}");
+                let what = format!("member {member} did not regain its vote after {what}{all}");
                 return Err(Failure::Liveness(what));
             }
         }
@@ -159,6 +162,6 @@ impl Chaos<'_, '_> {
 
     fn incident(&self, member: u8, incident: Incident) {
         let now = self.fleet.clock.now();
-        lock(&self.fleet.pulse).incident(usize::from(member), incident, now);
+        lock(&self.fleet.availability).incident(usize::from(member), incident, now);
     }
 }

@@ -12,23 +12,22 @@ use std::{
 use mosaik_proto::rng::Rng;
 
 use super::{
-    Options, PATIENCE, Tally,
-    fleet::Fleet,
-    lock,
+    Options, PATIENCE, Tally, lock,
     member::Reply,
+    processes::Fleet,
     protocol::{Answer, Ask, Command, Update},
     rng,
 };
 use crate::linearize::{History, Register, RegisterOp, RegisterRet};
 
-/// How long a client leaves its member alone after an operation there failed.
-const ELSEWHERE: Duration = Duration::from_secs(2);
+/// How long a client uses other members after an operation on its own member failed.
+const FAILOVER_PERIOD: Duration = Duration::from_secs(2);
 /// The least pause of a client after a failure, so that it does not spin.
-const BREATH: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     Acknowledged,
     Unknown,
     Refused,
@@ -40,7 +39,7 @@ pub(super) struct Record {
     /// Operations on each key.
     pub(super) histories: Vec<Mutex<History<Register>>>,
     /// Outcomes of commands, by client and by number.
-    pub(super) fates: Vec<Mutex<Vec<Fate>>>,
+    pub(super) fates: Vec<Mutex<Vec<Outcome>>>,
     tally: Mutex<Tally>,
 }
 
@@ -57,13 +56,13 @@ impl Record {
         *lock(&self.tally)
     }
 
-    fn command_ended(&self, client: u64, fate: Fate) {
+    fn command_ended(&self, client: u64, fate: Outcome) {
         lock(&self.fates[client as usize]).push(fate);
         let mut tally = lock(&self.tally);
         match fate {
-            Fate::Acknowledged => tally.acknowledged += 1,
-            Fate::Unknown => tally.unknown += 1,
-            Fate::Refused => tally.refused += 1,
+            Outcome::Acknowledged => tally.acknowledged += 1,
+            Outcome::Unknown => tally.unknown += 1,
+            Outcome::Refused => tally.refused += 1,
         }
     }
 
@@ -122,7 +121,7 @@ pub(super) fn run(
     while !stop.load(Ordering::Relaxed) {
         let went_well = client.operate(options.keys);
         let wait = Duration::from_nanos(client.rng.below(pause));
-        thread::sleep(if went_well { wait } else { wait.max(BREATH) });
+        thread::sleep(if went_well { wait } else { wait.max(RETRY_DELAY) });
     }
 }
 
@@ -168,7 +167,7 @@ impl Client<'_, '_> {
             }
         };
         if !went_well && member == self.home {
-            self.away_until = Instant::now() + ELSEWHERE;
+            self.away_until = Instant::now() + FAILOVER_PERIOD;
         }
         went_well
     }
@@ -199,24 +198,24 @@ impl Client<'_, '_> {
         let now = self.fleet.clock.now();
         let fate = match reply {
             Reply::Answer(Answer::Done(_, swapped)) => {
-                lock(&self.fleet.pulse).acknowledged(member, now);
+                lock(&self.fleet.availability).acknowledged(member, now);
                 let ret = match (update, swapped) {
                     (Update::Put(_), _) => Some(RegisterRet::Done),
-                    // The command is in force, though nobody could say whether the swap happened.
+                    // The command committed, but whether the swap matched may be unknown.
                     (Update::Cas(..), swapped) => swapped.map(RegisterRet::Swapped),
                 };
                 if let Some(ret) = ret {
                     lock(history).ended(id, ret, now);
                 }
-                Fate::Acknowledged
+                Outcome::Acknowledged
             }
             Reply::Answer(Answer::Refused(..)) | Reply::NotAsked => {
                 lock(history).refused(id);
-                Fate::Refused
+                Outcome::Refused
             }
-            Reply::Answer(_) | Reply::Silence => Fate::Unknown,
+            Reply::Answer(_) | Reply::Silence => Outcome::Unknown,
         };
         self.record.command_ended(client, fate);
-        fate == Fate::Acknowledged
+        fate == Outcome::Acknowledged
     }
 }

@@ -24,5 +24,5 @@ pub enum Update {
 
 /// The error for a line that is not of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a line of the protocol: {0}")]
+#[error("invalid soak protocol line: {0}")]
 pub struct NoLine(pub(super) String);

@@ -1,4 +1,4 @@
-//! One member: its process, questions to it, and its answers.
+//! A member process and the request-response connection to it.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use super::{
     protocol::{Answer, Ask},
 };
 
-/// Lines that wait for a process to read them.
+/// The capacity of the queue of lines to a process's stdin.
 const LINES: usize = 4_096;
 
 /// A running process, which is killed when this value is dropped.
@@ -43,15 +43,15 @@ struct Heard {
     online: bool,
     ended: bool,
     waiting: BTreeMap<u64, SyncSender<Answer>>,
-    /// The last line that was not of the protocol.
+    /// The last output line that could not be parsed.
     nonsense: Option<String>,
 }
 
-/// Outcome of a question.
+/// The outcome of a request to a member.
 #[derive(Debug)]
 pub(super) enum Reply {
     Answer(Answer),
-    /// The question never reached the process.
+    /// The request never reached the process.
     NotAsked,
     /// The process ended, or was too slow.
     Silence,
@@ -62,7 +62,7 @@ impl Process {
         let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = piped.spawn().map_err(|error| format!("{command:?}: {error}"))?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err("it has no pipes".to_owned());
+            return Err("failed to open the process's stdin and stdout".to_owned());
         };
         let (input, lines) = sync_channel(LINES);
         let line = Arc::new(Line {
@@ -131,7 +131,7 @@ impl Line {
                 Ok(Answer::Online) => heard.online = true,
                 Ok(answer) => {
                     if let Some(waiting) = id(&answer).and_then(|id| heard.waiting.remove(&id)) {
-                        // The one who asked may have given up.
+                        // The requester may have timed out.
                         let _ = waiting.try_send(answer);
                     }
                 }
@@ -156,7 +156,7 @@ impl Line {
         let _ = self.input.try_send(ask.to_string());
     }
 
-    /// Asks a question and waits for the answer.
+    /// Sends a request and waits up to `patience` for the response.
     pub(super) fn ask(&self, ask: impl FnOnce(u64) -> Ask, patience: Duration) -> Reply {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = sync_channel(1);
@@ -178,7 +178,7 @@ impl Line {
         reply.map_or(Reply::Silence, Reply::Answer)
     }
 
-    /// The member's address, as soon as it says it.
+    /// Waits up to `patience` for the member to report its address.
     pub(super) fn address(&self, patience: Duration) -> Option<String> {
         self.wait(patience, |heard| heard.address.clone())
     }
@@ -203,7 +203,7 @@ impl Line {
         }
     }
 
-    /// The last line that was not of the protocol.
+    /// Returns the last output line that could not be parsed.
     pub(super) fn nonsense(&self) -> Option<String> {
         lock(&self.heard).nonsense.clone()
     }

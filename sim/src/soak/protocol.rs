@@ -8,7 +8,7 @@ use super::store::Store;
 /// Prefix of an [`Answer::Status`] whose member votes.
 pub const VOTES: &str = "votes";
 
-/// Lines to a member. Numbers that come first name the question.
+/// A request to a member. The first number, where present, is the request id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     /// Another member has this address.
@@ -23,25 +23,24 @@ pub enum Ask {
     Status(u64),
 }
 
-/// Lines of a member. Numbers that come first name the question.
+/// A message from a member. The first number, where present, is the request id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The member can be reached at this address.
     Address(String),
     /// The member can execute commands.
     Online,
-    /// The command is in force; for a swap whether it happened, if that is known.
+    /// The command committed. For a swap, the flag says whether it matched, if that is known.
     Done(u64, Option<bool>),
     /// The value of the key.
     Value(u64, Option<u64>),
     /// The whole store.
     Dump(u64, Box<Store>),
-    /// The command never was in force and never will be; the read was not served.
+    /// The command was rejected and will never commit, or the read failed.
     Refused(u64, String),
     /// The outcome of the command is unknown.
     Unknown(u64, String),
-    /// The member's state for people to read. Begins with [`VOTES`] if it is a voter of a group
-    /// under its present seat.
+    /// A human-readable status. It starts with [`VOTES`] if this replica is currently a voter.
     Status(u64, String),
 }
 

@@ -49,8 +49,8 @@ impl Client {
 }
 
 impl Store {
-    /// Applies a command. One that was applied before is applied again and remembered: hiding it is
-    /// the group's task.
+    /// Applies a command. A duplicate is applied again and recorded, because deduplication is the
+    /// responsibility of the group under test.
     pub fn apply(&mut self, command: &Command) {
         let Command { client, number, key, update } = *command;
         let of = self.clients.entry(client).or_default();

@@ -1,15 +1,16 @@
-//! A timeline as one HTML file that loads nothing else. Places are percentages of the run, so zooming is a change of width.
+//! Renders a timeline as a self-contained HTML file. Positions are percentages of the run's length,
+//! so zooming only changes the width.
 
 use std::fmt::{self, Display, Formatter};
 
 use mosaik_proto::time::Instant;
 
 use super::{BAR_MS, Entry, Kind, Lane, Timeline};
-use crate::{net::HostId, verdict::Failure};
+use crate::{failure::Failure, net::HostId};
 
-/// Pixels of the axis, with the faults of the whole world.
+/// The height in pixels of the time axis, which also shows global faults.
 const AXIS: usize = 44;
-/// Pixels of the lane of one host.
+/// The height in pixels of one host's lane.
 const LANE: usize = 60;
 
 impl Timeline {
@@ -40,7 +41,7 @@ impl Timeline {
         )
     }
 
-    /// The place of a moment, in percent of the chart's width.
+    /// Returns the horizontal position of a time, in percent of the chart's width.
     fn x(&self, at: Instant) -> f64 {
         0.5 + 98.0 * seconds(at) / seconds(self.end).max(0.001)
     }
@@ -128,7 +129,7 @@ fn seconds(at: Instant) -> f64 {
     at.since(Instant::ZERO).as_micros() as f64 / 1e6
 }
 
-/// Text for the content of an element.
+/// Escapes text for use as HTML element content.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -1,4 +1,4 @@
-//! Actions, carried out as a driver and its services would.
+//! Executes the actions of nodes, in place of a real driver.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,10 +22,10 @@ use crate::{
     net::{HostId, Process},
 };
 
-/// How long an address book takes to answer.
+/// The latency of the simulated address source.
 const BOOK_DELAY: Duration = Duration::from_millis(50);
 
-/// The address book that all hosts share: hosts by network. A host that crashes stays listed.
+/// A simulated address source that lists hosts by network. Crashed hosts stay listed.
 #[derive(Debug, Default)]
 pub(super) struct Book {
     listed: BTreeMap<NetworkId, BTreeSet<HostId>>,
@@ -50,7 +50,7 @@ impl World {
             Action::CloseLink { link, code } => self.net.close_link(self.now, host, link, code),
             Action::Raise { above } => {
                 let wall = self.hosts[host.0].clock.read(self.now).wall;
-                // Nothing is signed any more after the farewell.
+                // A node signs no entries after its leave message.
                 let running = self.running(process).filter(|running| !running.leaving);
                 let Some(running) = running else { return };
                 running.entry.correct_dates(running.node.date_correction());
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// Lists a host, and tells it and those listed before of each other.
+    /// Registers a host in the address source, and introduces it to the hosts already listed.
     fn seek(&mut self, process: Process) {
         let network = self.hosts[process.host.0].spec.network;
         let listed = self.book.listed.entry(network).or_default();
@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    /// A node has ended in good order: its driver closes what is left and drops it.
+    /// Completes a graceful shutdown: closes the node's stores and connections and removes it.
     fn stopped(&mut self, process: Process) {
         let host = &mut self.hosts[process.host.0];
         let network = host.spec.network;

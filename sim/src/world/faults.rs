@@ -13,19 +13,19 @@ use crate::{
 /// A fault, or the repair of one.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// The process of a host dies without a word.
+    /// Kills a host's process without notifying its peers.
     Crash(HostId),
-    /// A process starts where none runs.
+    /// Starts a process on a host, unless one is running.
     Start(HostId),
-    /// A process is asked to end in good order.
+    /// Asks a process to shut down gracefully.
     Shutdown(HostId),
-    /// Nothing gets through on these paths (ordered pairs) any more. Cuts add up.
+    /// Drops all packets on these paths, given as (from, to). Each cut needs its own `Mend`.
     Cut(Vec<(HostId, HostId)>),
-    /// Takes one cut of each path back.
+    /// Undoes one cut of each path.
     Mend(Vec<(HostId, HostId)>),
     /// All links between two hosts break.
     Reset(HostId, HostId),
-    /// The loop of a process stands still.
+    /// Pauses the event loop of a process for this long.
     Freeze(HostId, Duration),
     /// The wall clock of a host jumps, in milliseconds.
     Jump(HostId, i64),
@@ -35,23 +35,21 @@ pub enum Fault {
     Loss(u32),
     /// Dials that fail at once, per million, from now on.
     DialFailures(u32),
-    /// A process dies at the n-th write of its groups from now on: before it reaches the disk if
-    /// `true`, else right behind it.
+    /// Crashes a process at its n-th log write from now: just before it if `true`, else just after.
     CrashAtWrite(HostId, u32, bool),
     /// The disks of a host change their behaviour or content.
     Disk(HostId, DiskFault),
-    /// The machines of a host begin nothing for this long.
+    /// Pauses the state machines of a host for this long.
     SlowMachine(HostId, Duration),
     /// A host leaves its groups.
     Leave(HostId),
-    /// A host takes part in its groups again.
+    /// A host rejoins its groups.
     Join(HostId),
-    /// The groups of a host are asked to let somebody else lead.
+    /// Requests a leadership transfer in each group of a host.
     Transfer(HostId),
-    /// The groups of a host get a timeout that is not due.
+    /// Wakes a node with a spurious timeout.
     EarlyTimeout(HostId),
-    /// All paths work, nothing is lost, every host runs with a disk that works, machines and consumers
-    /// hurry.
+    /// Ends all faults: heals the network, repairs disks, restarts hosts and removes slowdowns.
     Calm,
 }
 
@@ -68,9 +66,9 @@ pub enum DiskFault {
     Delete,
     /// The directory is copied, as by an operator.
     Copy,
-    /// The copy is restored, if nobody uses the directory.
+    /// The copy is restored, unless the store is open.
     Restore,
-    /// The disk is slow, stalls, and reports in any order, or not.
+    /// Sets the disk's latency, stalls and completion order.
     Habits(Habits),
 }
 

@@ -1,9 +1,9 @@
-//! Groups in the world: what a driver does for them, with simulated disks, machines and clients.
+//! Drives groups with simulated disks, state machines and clients.
 
 mod clients;
 mod faults;
 mod machine;
-mod views;
+mod queries;
 
 pub use self::clients::Answer;
 
@@ -19,13 +19,13 @@ use mosaik_proto::{
 use super::{Fault, Task, World};
 use crate::{
     disk::{Disk, Report, Task as DiskTask},
+    failure::Failure,
     host::{Frozen, GroupApp, GroupSpec, Job, fault},
     net::{HostId, Process},
-    verdict::Failure,
 };
 
 impl World {
-    /// Gives a host a part in a group, now and after every restart. Its store outlives its processes.
+    /// Makes a host join a group, now and after every restart. Its store survives restarts.
     pub fn add_group(&mut self, host: HostId, spec: GroupSpec) {
         let group = spec.config.id;
         let rng = self.rng.fork(&format!("disk {host} {group}"));
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// Begins the parts of a host in groups, with its process.
+    /// Joins all groups that are configured for a host.
     pub(super) fn join_groups(&mut self, id: HostId) {
         for spec in self.hosts[id.0].groups.clone() {
             self.join_group(id, spec);
@@ -69,7 +69,7 @@ impl World {
         self.queue.push(self.now, Task::Clients(process, group));
     }
 
-    /// Has a host leave its groups in good order.
+    /// Makes a host leave its groups gracefully.
     pub fn leave_groups(&mut self, id: HostId) {
         let host = &mut self.hosts[id.0];
         let process = host.process();
@@ -98,7 +98,7 @@ impl World {
         request
     }
 
-    /// The group's entry of a process, while it runs.
+    /// Returns a process's state for a group, if the process is running and is a member.
     pub(super) fn group(&mut self, process: Process, group: GroupId) -> Option<&mut GroupApp> {
         self.running(process)?.groups.get_mut(&group)
     }
@@ -106,7 +106,7 @@ impl World {
     pub(super) fn announce_groups(&mut self, id: HostId) {
         let Some(running) = &self.hosts[id.0].running else { return };
         if running.leaving {
-            // The host's farewell is signed: a later entry would bring it back.
+            // The host has signed its leave message, which a newer entry would override.
             return;
         }
         let groups: Vec<_> = running.groups.keys().copied().collect();
@@ -116,8 +116,7 @@ impl World {
         });
     }
 
-    /// Feeds an input behind everything that happens at this moment already: never from within a
-    /// step.
+    /// Queues an input after all events already scheduled for now, so that steps never nest.
     pub(super) fn feed_group(&mut self, process: Process, group: GroupId, input: Input) {
         let event = Event::Group { group, input };
         self.queue.push(self.now, Task::Feed(process, event));

@@ -10,8 +10,8 @@ use crate::{
 };
 
 impl World {
-    /// Adds a hostile host. Checkers of what everybody must see leave it out; from now on honest
-    /// nodes may report their peers.
+    /// Adds a hostile host. Convergence checks ignore it, and honest nodes may now report protocol
+    /// violations.
     pub fn add_hostile(&mut self, spec: HostileSpec) -> HostId {
         let start = (Instant::ZERO + spec.start).max(self.now);
         let id = self.add_node(NodeSpec::new(spec.network));
@@ -59,7 +59,7 @@ impl World {
         self.absorb();
     }
 
-    /// True if a host runs a node, or would if it were started.
+    /// Returns true if a host is a regular node and not a hostile one.
     pub(super) fn is_honest(&self, host: HostId) -> bool {
         self.hosts[host.0].hostile.is_none()
     }

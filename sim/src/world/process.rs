@@ -13,13 +13,13 @@ use mosaik_proto::{
 use super::{Task, World};
 use crate::{
     checkers::short,
+    failure::Failure,
     host::{ConsumerApp, ConsumerSpec, ProducerApp, ProducerSpec, Running},
     net::{HostId, Process},
-    verdict::Failure,
 };
 
 /// Timeouts in a row at one moment before a deadline counts as stuck.
-const SPINS: u32 = 100;
+const MAX_REPEATED_TIMEOUTS: u32 = 100;
 
 impl World {
     /// A process starts on a host.
@@ -40,7 +40,8 @@ impl World {
         let config = node::Config { discovery };
         let seed = self.rng.fork(&format!("node {id} {}", process.boot)).bytes();
         let now = host.clock.read(self.now);
-        let node = Node::new(config, host.spec.network, host.peer, seed, now);
+        let node = Node::new(config, host.spec.network, host.peer, seed, now)
+            .with_memory_budget(mosaik_proto::limits::MEMORY_BUDGET);
         let first = Event::LocalEntry(entry.signed().clone());
         let looks = host.reports_search();
         host.running = Some(Running::new(node, entry));
@@ -49,12 +50,13 @@ impl World {
         self.trace.note(self.now, format_args!("{id} starts, boot {}", process.boot));
         self.feed(process, first);
         if looks {
-            // No group bootstraps before the address book has answered (GRP-56).
+            // No group bootstraps before the address source has responded (GRP-56).
             self.feed(process, Event::Groups(Fact::Looking(true)));
         }
         producers.into_iter().for_each(|spec| self.open_producer(id, spec));
         consumers.into_iter().for_each(|spec| self.open_consumer(id, spec));
         self.join_groups(id);
+        self.open_replica(process);
     }
 
     /// Lets the running process of a host bootstrap groups without reaching its seeds.
@@ -143,7 +145,7 @@ impl World {
         } else {
             (self.now, 0)
         };
-        if running.spins.1 > SPINS {
+        if running.spins.1 > MAX_REPEATED_TIMEOUTS {
             let deadline = running.node.deadline();
             let what = format_args!("{process:?}: the deadline {deadline:?} does not move");
             let failure = Failure::safety(what);

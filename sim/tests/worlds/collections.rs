@@ -1,5 +1,4 @@
-//! Shared collections under faults are what a sequential program would have; and histories that no program could have
-//! are refused.
+//! Collections under faults must match a sequential model, and impossible histories are rejected.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use mosaik_sim::{
     level2::Collections,
 };
 
-/// Every kind once, with the real handles. One seed is one run.
+/// Runs every kind of collection with the real handles, and checks that runs are deterministic.
 #[test]
 fn collections_are_what_a_sequential_program_has() -> Result<(), Failure> {
     let (seeds, faults) = if cfg!(debug_assertions) { (10, 3) } else { (100, 12) };
@@ -59,7 +58,7 @@ fn is_refused(history: &History, last: u64, why: &str) {
 #[test]
 fn an_order_of_all_writes_is_found() {
     let mut history = two_values();
-    // Nobody heard of either; the first is in force and the second is not.
+    // Both outcomes are unknown. The first write committed and the second did not.
     told(&mut history, 2, Op::PopFirst, End::Open);
     told(&mut history, 2, Op::PopLast, End::Open);
     saw(&mut history, 2, &[5, 6]);
@@ -102,7 +101,7 @@ fn what_is_lost_doubled_or_reordered_is_refused() {
     is_refused(&missing, 2, "is lost");
 }
 
-/// A map with an entry for a second, written at 10 s.
+/// Checks an entry with a TTL of 1 s that is written at 10 s and expires at `ended`.
 fn lent(ended: u64) -> Result<Checked, Failure> {
     let mut history = History::default();
     let lend = Op::Single(Action::Lend(1, 5, Lease::For(1_000)), 10_000);

@@ -1,4 +1,4 @@
-//! One seed, one trace.
+//! Checks that the same seed always produces the same trace.
 
 use mosaik_sim::{
     checkers::determinism,

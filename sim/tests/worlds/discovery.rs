@@ -9,9 +9,7 @@ use mosaik_sim::{
     scenario::{cluster, generator, network},
 };
 
-fn secs(secs: u64) -> Duration {
-    Duration::from_secs(secs)
-}
+use crate::support::{between, secs, seeded_by_all};
 
 /// A world of nodes that all know each other.
 fn joined(seed: u64, nodes: usize) -> World {
@@ -22,16 +20,18 @@ fn joined(seed: u64, nodes: usize) -> World {
     world
 }
 
-/// Both directions of all paths between two sets of hosts.
-fn between(a: &[usize], b: &[usize]) -> Vec<(HostId, HostId)> {
-    let pairs = a.iter().flat_map(|a| b.iter().map(|b| (HostId(*a), HostId(*b))));
-    pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect()
-}
-
 fn seen_by_nobody(world: &World, gone: HostId) -> Result<(), String> {
     match world.hosts().find(|host| world.sees(*host, gone)) {
         Some(host) => Err(format!("{host} still sees {gone}")),
         None => Ok(()),
+    }
+}
+
+/// Checks `rounds` times, every 100 ms, that the catalogs are still converged.
+fn stays_converged(world: &mut World, rounds: usize) {
+    for _ in 0..rounds {
+        world.run_for(Duration::from_millis(100)).unwrap();
+        world.converged().unwrap();
     }
 }
 
@@ -77,10 +77,7 @@ fn the_dead_are_gone_and_come_back_once() {
         world.inject(Fault::Start(dead));
         let back = world.run_until_converged(world.now().since(Instant::ZERO) + secs(10)).unwrap();
         assert!(back > gone);
-        for _ in 0..100 {
-            world.run_for(Duration::from_millis(100)).unwrap();
-            world.converged().unwrap();
-        }
+        stays_converged(&mut world, 100);
     }
 }
 
@@ -101,7 +98,7 @@ fn a_restart_with_the_clock_behind_is_seen() {
 fn who_leaves_is_gone_within_three_seconds_for_good() {
     for seed in 0..5 {
         let (mut world, leaver) = (joined(seed, 10), HostId(4));
-        // Two nodes miss the farewell and still know the entry when they come back.
+        // Two nodes miss the leave message and still have the entry when they reconnect.
         let late = between(&[7, 8], &[0, 1, 2, 3, 4, 5, 6, 9]);
         world.inject(Fault::Cut(late.clone()));
         world.run_for(Duration::from_millis(500)).unwrap();
@@ -165,7 +162,7 @@ fn a_healed_partition_becomes_one_network() {
     }
 }
 
-/// A path that is cut in one direction only takes nobody away who can be reached otherwise.
+/// Catalogs converge again after a one-way partition heals.
 #[test]
 fn a_one_way_cut_heals() {
     let mut world = joined(6, 8);
@@ -183,10 +180,7 @@ fn jumps_of_a_wall_clock_are_harmless() {
     for by in [3_600_000, -3_600_000] {
         let mut world = joined(7, 6);
         world.inject(Fault::Jump(HostId(2), by));
-        for _ in 0..100 {
-            world.run_for(Duration::from_millis(100)).unwrap();
-            world.converged().unwrap();
-        }
+        stays_converged(&mut world, 100);
         world.inject(Fault::Jump(HostId(2), -by));
         world.edit(HostId(2), |draft| draft.tags().extend([Digest::hash(b"after")]));
         world.run_for(secs(2)).unwrap();
@@ -199,9 +193,7 @@ fn two_nodes_that_dial_each_other_keep_one_link() {
     for seed in 0..20 {
         let mut world = World::new(seed, Options::default());
         for node in 0..2 {
-            let mut spec = NodeSpec::new(network());
-            spec.bootstrap = vec![HostId(1 - node)];
-            world.add_node(spec);
+            world.add_node(seeded_by_all(node, 2));
         }
         world.run_for(Duration::from_millis(1)).unwrap();
         world.run_until_converged(secs(3)).unwrap();
@@ -224,21 +216,18 @@ fn lonely_nodes_find_each_other_through_the_address_book() {
     assert!(met.unwrap() > Instant::ZERO + secs(8), "not before they are lonely");
 }
 
-/// A node whose loop stands still for less than the idle time is not taken for dead.
+/// A node that is paused for less than the idle timeout is not removed.
 #[test]
 fn a_slow_loop_removes_nobody() {
     let mut world = joined(8, 8);
     for round in 0..10 {
         world.inject(Fault::Freeze(HostId(round % 8), Duration::from_millis(1_500)));
-        for _ in 0..20 {
-            world.run_for(Duration::from_millis(100)).unwrap();
-            world.converged().unwrap();
-        }
+        stays_converged(&mut world, 20);
     }
 }
 
-/// The close of a link must not overtake the farewell before it: a node that leaves in good order
-/// is gone after a round trip or two, not after the silence of a dead peer.
+/// The leave message must arrive before the connection closes, so that a graceful shutdown is
+/// noticed within a few round trips and not after a timeout.
 #[test]
 fn farewells_arrive_before_links_are_closed() {
     for seed in 0..40 {

@@ -44,7 +44,7 @@ fn no_faults_at_all_end_well() {
     sweep(2_000..2_004, |seed| Faults { swarm: Some(Swarm::NONE), ..short(seed) });
 }
 
-/// A hostile host may say that it is next year, and then sign entries of next year.
+/// A hostile host may report a clock far in the future and then sign entries with that date.
 #[test]
 fn an_invented_clock_is_believed_with_its_entries() {
     sweep(521..522, Faults::new);

@@ -3,20 +3,19 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    Digest,
-    groups::{ConsensusConfig, GroupConfig, Outcome},
+    groups::{ConsensusConfig, Outcome},
     ids::GroupId,
     raft::{Lineage, Role},
     time::Instant,
 };
 use mosaik_sim::{
-    Answer, DiskFault, Failure, Fault, GroupSpec, HostId, NodeSpec, Op, Options, World, scenario,
+    Answer, DiskFault, Failure, Fault, HostId, NodeSpec, Op, Options, World, scenario,
     scenario::groups::{Groups, group},
 };
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::support::{SECOND, add_member, between, seeded_by_all};
 
-/// A group whose members do what the test says.
+/// A simulated group that the test controls step by step.
 struct Play {
     world: World,
     group: GroupId,
@@ -25,47 +24,45 @@ struct Play {
 impl Play {
     /// One member per letter: `d` has a store, `m` none, `o` may not vote.
     fn new(seed: u64, members: &str) -> Self {
-        Self::with(seed, members, |_| {})
-    }
-
-    fn with(seed: u64, members: &str, change: impl Fn(&mut GroupConfig)) -> Self {
-        Self::build(seed, members, 0, change)
+        Self::upgrading(seed, members, 0)
     }
 
     /// The first `former` starts of each host are of the first release.
-    fn build(seed: u64, members: &str, former: u32, change: impl Fn(&mut GroupConfig)) -> Self {
+    fn upgrading(seed: u64, members: &str, former: u32) -> Self {
         let mut world = World::new(seed, Options::default());
         for (node, kind) in members.chars().enumerate() {
-            let mut spec = NodeSpec::new(scenario::network());
-            spec.bootstrap = (0..members.len()).filter(|at| *at != node).map(HostId).collect();
+            let mut spec = seeded_by_all(node, members.len());
             spec.former = former;
-            let host = world.add_node(spec);
-            let mut config = GroupConfig::new(group(), Digest::hash(b"a secret"));
-            (config.durable, config.can_vote) = (kind == 'd', kind != 'o');
-            (config.snapshots, config.restartable) = (true, true);
-            config.timing = ConsensusConfig {
-                heartbeat_interval: Duration::from_millis(125),
-                election_timeout: Duration::from_millis(500),
-                election_timeout_jitter: Duration::from_millis(125),
-                bootstrap_delay: Duration::from_millis(750),
-                command_timeout: 5 * SECOND,
-                ..ConsensusConfig::default()
-            };
-            change(&mut config);
-            let mut part = GroupSpec::new(config);
-            part.clients = 0;
-            world.add_group(host, part);
+            add_member(&mut world, spec, |config| {
+                (config.durable, config.can_vote) = (kind == 'd', kind != 'o');
+                config.snapshots = true;
+                config.timing = ConsensusConfig {
+                    heartbeat_interval: Duration::from_millis(125),
+                    election_timeout: Duration::from_millis(500),
+                    election_timeout_jitter: Duration::from_millis(125),
+                    bootstrap_delay: Duration::from_millis(750),
+                    command_timeout: 5 * SECOND,
+                    ..ConsensusConfig::default()
+                };
+            });
         }
         Self { world, group: group() }
     }
 
-    /// A group that has formed, with a first command in force and all its voters.
+    /// Creates a group that has all of its voters and one committed command.
     fn formed(seed: u64, members: &str) -> Self {
         let mut play = Self::new(seed, members);
         play.run(3 * SECOND);
         play.commit(HostId(0), 0, 1);
         play.run(2 * SECOND);
         play
+    }
+
+    /// Returns a [`formed`](Self::formed) group and its leader.
+    fn led(seed: u64, members: &str) -> (Self, HostId) {
+        let mut play = Self::formed(seed, members);
+        let leader = play.await_leader(&Vec::from_iter(0..members.len()));
+        (play, leader)
     }
 
     fn run(&mut self, time: Duration) {
@@ -79,7 +76,7 @@ impl Play {
         command
     }
 
-    /// Puts a value and waits until it is in force, for ten seconds at most.
+    /// Writes a value and waits up to ten seconds for it to commit.
     fn commit(&mut self, host: HostId, key: u8, value: u64) -> u64 {
         let command = self.put(host, key, value);
         self.until(10 * SECOND, |play| {
@@ -130,9 +127,14 @@ impl Play {
 
     /// Cuts all paths between two sides.
     fn part(&mut self, a: &[usize], b: &[usize]) {
-        let pairs = a.iter().flat_map(|a| b.iter().map(|b| (HostId(*a), HostId(*b))));
-        let paths = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        self.world.inject(Fault::Cut(paths));
+        self.world.inject(Fault::Cut(between(a, b)));
+    }
+
+    /// Cuts a host off from all the others, and returns those.
+    fn isolate(&mut self, host: HostId) -> Vec<usize> {
+        let others = self.others(host);
+        self.part(&[host.0], &others);
+        others
     }
 
     /// Lets both sides of a partition bootstrap, which their seeds would otherwise prevent.
@@ -147,8 +149,7 @@ impl Play {
         self.world.hosts().map(|host| host.0).filter(|host| *host != of.0).collect()
     }
 
-    /// Ends all faults: everybody serves the same within 30 s, nothing is lost, and clients saw one
-    /// copy.
+    /// Ends all faults and checks convergence within 30 s, durability and linearizability.
     fn end(mut self) {
         self.world.inject(Fault::Calm);
         self.until(30 * SECOND, |play| play.world.group_serves(play.group).is_ok());
@@ -173,16 +174,15 @@ fn seeds_serve_again_and_lose_nothing() {
     }
 }
 
-/// A leader whose time to leave was over appended a mark in the same step, behind `Closed`: to a
-/// store that another member may use already (GRP-24).
+/// GRP-24: a leader whose leave timed out must not append a snapshot marker after `Closed`, when
+/// another member may already use the store.
 #[test]
 fn grp_24_nothing_is_written_behind_the_end() {
     let report = Groups::new(31_333).run();
     assert!(report.is_ok(), "{report:?}");
 }
 
-/// A history was made from a copy, and all its members have forgotten that at the end: answers of
-/// the first history still count in it.
+/// A forked lineage inherits its parent's commands, even after all members forget the fork.
 #[test]
 fn a_fork_is_remembered_where_its_members_forget_it() {
     let report = Groups::new(39_330).run();
@@ -219,8 +219,8 @@ fn older_copies_are_noticed_and_cost_nothing() {
     assert!(restored > 0, "none was restored");
 }
 
-/// Two members that never met take commands each; when they meet one history stays, and the loss of
-/// the other is reported.
+/// Two members bootstrap separately and commit commands. Once connected, one lineage survives and
+/// the other's loss is reported.
 #[test]
 fn equal_length_rivals_do_not_merge() {
     let mut play = Play::new(11, "mm");
@@ -266,10 +266,8 @@ fn a_minority_does_not_override_the_majority() {
 /// A leader that is cut off acknowledges nothing.
 #[test]
 fn a_leader_alone_acknowledges_nothing() {
-    let mut play = Play::formed(14, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
-    let others = play.others(leader);
-    play.part(&[leader.0], &others);
+    let (mut play, leader) = Play::led(14, "ddd");
+    let others = play.isolate(leader);
     let alone = play.put(leader, 1, 7);
     let next = play.await_leader(&others);
     play.commit(next, 1, 8);
@@ -282,8 +280,7 @@ fn a_leader_alone_acknowledges_nothing() {
 /// Commands that a majority of the voters has survive any minority of crashes.
 #[test]
 fn commit_and_election_meet() {
-    let mut play = Play::formed(16, "ddddd");
-    let leader = play.await_leader(&[0, 1, 2, 3, 4]);
+    let (mut play, leader) = Play::led(16, "ddddd");
     let command = play.commit(leader, 1, 5);
     let other = play.others(leader)[0];
     play.world.inject(Fault::Crash(leader));
@@ -310,13 +307,11 @@ fn restarts_in_elections_make_no_second_leader() {
     play.end();
 }
 
-/// A command that a dead leader had alone is confirmed as itself, or not at all.
+/// A command that only a crashed leader had is never acknowledged in place of another command.
 #[test]
 fn a_command_is_confirmed_not_a_place() {
-    let mut play = Play::formed(20, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
-    let others = play.others(leader);
-    play.part(&[leader.0], &others);
+    let (mut play, leader) = Play::led(20, "ddd");
+    let others = play.isolate(leader);
     let lost = play.put(leader, 1, 70);
     play.world.inject(Fault::Crash(leader));
     let next = play.await_leader(&others);
@@ -331,8 +326,7 @@ fn a_command_is_confirmed_not_a_place() {
 /// A forwarded command whose answer is late is applied once.
 #[test]
 fn a_late_answer_applies_nothing_twice() {
-    let mut play = Play::formed(21, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
+    let (mut play, leader) = Play::led(21, "ddd");
     let follower = HostId(play.others(leader)[0]);
     for round in 0..5 {
         let command = play.put(follower, 1, 200 + round);
@@ -348,11 +342,9 @@ fn a_late_answer_applies_nothing_twice() {
 /// A leader that was deposed serves no read.
 #[test]
 fn a_deposed_leader_serves_no_stale_read() {
-    let mut play = Play::formed(22, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
+    let (mut play, leader) = Play::led(22, "ddd");
     play.commit(leader, 1, 1);
-    let others = play.others(leader);
-    play.part(&[leader.0], &others);
+    let others = play.isolate(leader);
     let next = play.await_leader(&others);
     play.commit(next, 1, 2);
     assert_eq!(play.read(leader, 1), Some(Answer::Failed));
@@ -377,8 +369,7 @@ fn stores_survive_the_restart_of_all() {
 /// An idle group completes what the old leader left behind, without another command.
 #[test]
 fn an_idle_group_completes_what_was_left() {
-    let mut play = Play::formed(33, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
+    let (mut play, leader) = Play::led(33, "ddd");
     let follower = HostId(play.others(leader)[0]);
     let command = play.put(follower, 1, 3);
     play.world.inject(Fault::Crash(leader));
@@ -398,15 +389,12 @@ fn dials_at_once_end_in_bonds() {
     play.end();
 }
 
-/// A member that comes back from a cut deposes nobody.
+/// A member that returns from a partition does not depose the leader.
 #[test]
 fn a_returning_member_deposes_nobody() {
-    let mut play = Play::formed(39, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
+    let (mut play, leader) = Play::led(39, "ddd");
     let term = play.world.group_status(leader, play.group).expect("as the test says").term;
-    let away = play.others(leader)[0];
-    let others = play.others(HostId(away));
-    play.part(&[away], &others);
+    play.isolate(HostId(play.others(leader)[0]));
     play.run(LONG);
     play.world.inject(Fault::Calm);
     play.run(LONG);
@@ -418,10 +406,8 @@ fn a_returning_member_deposes_nobody() {
 /// A leader that was deposed while away learns it, and says that it is offline meanwhile.
 #[test]
 fn a_deposed_leader_is_not_online() {
-    let mut play = Play::formed(40, "ddd");
-    let leader = play.await_leader(&[0, 1, 2]);
-    let others = play.others(leader);
-    play.part(&[leader.0], &others);
+    let (mut play, leader) = Play::led(40, "ddd");
+    play.isolate(leader);
     play.run(LONG);
     assert!(!play.world.group_status(leader, play.group).expect("as the test says").online);
     play.end();
@@ -448,7 +434,7 @@ fn pair_of_memory_members_one_restarts() {
     play.end();
 }
 
-/// One of three loses its store: it is refilled under a new seat.
+/// A member that loses its store is resynced under a new replica id.
 #[test]
 fn a_deleted_store_is_refilled() {
     let mut play = Play::formed(51, "ddd");
@@ -460,8 +446,8 @@ fn a_deleted_store_is_refilled() {
     play.end();
 }
 
-/// GRP-56: each of two members with stores knows the other's address book only, and writes at once.
-/// However far apart they start, they make one history.
+/// GRP-56: two durable members that find each other only through an address source, and write
+/// immediately, form one lineage whatever the delay between their starts.
 #[test]
 fn grp_56_two_that_start_apart_make_one_history() {
     const HOSTS: [HostId; 2] = [HostId(0), HostId(1)];
@@ -471,12 +457,7 @@ fn grp_56_two_that_start_apart_make_one_history() {
         for start in [Duration::ZERO, second] {
             let mut spec = NodeSpec::new(scenario::network());
             (spec.start, spec.discovery.local_discovery) = (start, true);
-            let host = world.add_node(spec);
-            let mut config = GroupConfig::new(group(), Digest::hash(b"a secret"));
-            (config.durable, config.restartable) = (true, true);
-            let mut part = GroupSpec::new(config);
-            part.clients = 0;
-            world.add_group(host, part);
+            add_member(&mut world, spec, |config| config.durable = true);
         }
         let mut written = Vec::new();
         for (host, start) in HOSTS.into_iter().zip([Duration::ZERO, second]) {
@@ -499,7 +480,7 @@ fn grp_56_two_that_start_apart_make_one_history() {
 /// DISC-09: a group is upgraded member by member, while it serves.
 #[test]
 fn disc_09_members_are_upgraded_one_by_one() {
-    let mut play = Play::build(9, "ddd", 1, |_| {});
+    let mut play = Play::upgrading(9, "ddd", 1);
     play.run(3 * SECOND);
     play.commit(HostId(0), 0, 1);
     for host in [0, 1, 2].map(HostId) {

@@ -17,9 +17,7 @@ use mosaik_sim::{
     level2::{Fault, Host, Network, World},
 };
 
-const fn secs(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
+use crate::support::secs;
 
 /// What the programs of a world saw.
 #[derive(Debug, Default)]
@@ -169,7 +167,8 @@ impl Cluster {
     }
 }
 
-/// STR-35: with default settings the jobs behind a long one leave their worker at no cost, and the long one stays.
+/// STR-35: by default, jobs prefetched behind a long job are reassigned without using up a
+/// delivery, and the long job stays with its worker.
 #[test]
 fn str_35_prefetched_jobs_leave_a_hung_worker() -> Result<(), Failure> {
     let mut cluster = Cluster::new();

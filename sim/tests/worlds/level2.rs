@@ -8,7 +8,9 @@ use mosaik_sim::{
     level2::{Groups, Options, Scenario, World},
 };
 
-/// NODE-02, STR-09, DISC-30: no invariant breaks under faults, and all is well after them.
+use crate::support::run_twice;
+
+/// NODE-02, STR-09, DISC-30: no invariant breaks under faults, and the nodes recover afterwards.
 #[test]
 fn some_seeds_of_the_fault_world() -> Result<(), Failure> {
     for seed in 1..=if cfg!(debug_assertions) { 4 } else { 60 } {
@@ -18,7 +20,7 @@ fn some_seeds_of_the_fault_world() -> Result<(), Failure> {
     Ok(())
 }
 
-/// NODE-03: one commit and one seed are one run, also of the loop, the pumps and the handles.
+/// NODE-03: runs are deterministic, including the event loop, I/O tasks and handles.
 #[test]
 fn twenty_seeds_run_twice_give_equal_traces() -> Result<(), Failure> {
     let trace = |seed| {
@@ -38,15 +40,13 @@ fn twenty_seeds_run_twice_give_equal_traces() -> Result<(), Failure> {
     Ok(())
 }
 
-/// GRP-30, STORE-01: acknowledged commands survive faults and crashes in their places, and none takes effect twice. One
-/// seed is one run.
+/// GRP-30, STORE-01: acknowledged commands survive faults at their index, and none is applied
+/// twice. Runs are deterministic.
 #[test]
 fn groups_keep_what_they_acknowledged() -> Result<(), Failure> {
     for seed in 1..=if cfg!(debug_assertions) { 3 } else { 60 } {
-        let run = || Groups::new(seed).run().inspect_err(|_| eprintln!("seed {seed}"));
-        let report = run()?;
+        let report = run_twice(seed, || Groups::new(seed).run())?;
         assert!(report.acknowledged > 100, "seed {seed}: {report}");
-        assert_eq!(run()?, report, "seed {seed}");
     }
     Ok(())
 }
@@ -66,7 +66,7 @@ fn a_year_of_sleep_takes_no_time() -> Result<(), Failure> {
     Ok(())
 }
 
-/// A crash takes everything of a program with it; the next start begins anew, with the same key.
+/// A crash drops all of a program's state, and the program restarts with the same key.
 #[test]
 fn programs_crash_and_start_again() -> Result<(), Failure> {
     let mut world = World::new(3);

@@ -1,24 +1,27 @@
 //! Nodes in simulated worlds, and the checkers that judge them.
 
-mod canaries;
-mod canaries_groups;
+mod checkers;
 mod collections;
 mod conformance;
-mod cuts;
 mod determinism;
 mod discovery;
 mod faults;
+mod full_link;
 mod functions;
+mod group_checkers;
 mod groups;
+mod interruptions;
 mod jobs;
+mod latency_bounds;
 mod leases;
 mod level2;
 mod lifecycle;
 mod mutants;
+mod nat_traversal;
 mod quic;
-mod reach;
-mod single;
-mod slow;
+mod slow_consumers;
 mod soak;
 mod streams;
+mod support;
+mod targeted_faults;
 mod workers;

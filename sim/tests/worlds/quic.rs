@@ -9,22 +9,22 @@ use mosaik_sim::{
     level2::{Paths, Scenario, World},
 };
 
+use crate::support::run_twice;
+
 const ROUGH: Paths = Paths { twice_ppm: 20_000, late_ppm: 20_000, rebind_ppm: 1_000, mtu: 1_300 };
 
-/// STR-09, DISC-30: streams survive all faults over real QUIC, and one seed is one run.
+/// STR-09, DISC-30: streams survive all faults over real QUIC, and runs are deterministic.
 #[test]
 fn the_fault_world_over_quic() -> Result<(), Failure> {
     for seed in 1..=if cfg!(debug_assertions) { 2 } else { 30 } {
         let scenario = Scenario { nodes: 3, faults: Duration::from_secs(8), ..Scenario::new(seed) };
-        let run = || scenario.run_over_quic(ROUGH).inspect_err(|_| eprintln!("seed {seed}"));
-        let report = run()?;
+        let report = run_twice(seed, || scenario.run_over_quic(ROUGH))?;
         assert!(report.taken > 300, "seed {seed}: {report}");
-        assert_eq!(run()?, report, "seed {seed}");
     }
     Ok(())
 }
 
-/// A link goes on while the ports of its dialler change, and after its path takes smaller packets than before.
+/// A connection survives NAT rebinding of its dialler and a reduction of the path MTU.
 #[test]
 fn links_outlive_their_ports_and_their_mtu() -> Result<(), Failure> {
     let mut world = World::new(1);

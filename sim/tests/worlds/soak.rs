@@ -25,7 +25,7 @@ use mosaik_sim::{
     },
 };
 
-/// The one thing that a group does wrong.
+/// The bug that the fake group has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
@@ -60,7 +60,7 @@ impl Group {
             Ask::Known(_) => return None,
             Ask::Execute(id, command) => {
                 self.commands += 1;
-                // Some answers never come, and some of those commands were in force.
+                // Some requests get no response, although their command may have been applied.
                 let strange = self.commands.is_multiple_of(50);
                 if bug == Bug::Stops && self.commands > 200 {
                     return None;
@@ -145,7 +145,7 @@ fn run(bug: Bug) -> Summary {
     let options = Options {
         clients: 20,
         keys: 5,
-        time: Duration::from_secs(2),
+        time: Duration::from_secs(5),
         pause: Duration::from_millis(10),
         every: (Duration::from_millis(50), Duration::from_millis(400)),
         down: (Duration::from_millis(10), Duration::from_millis(200)),
@@ -167,10 +167,10 @@ fn run(bug: Bug) -> Summary {
     summary
 }
 
-/// The complaint about a group with this bug.
-fn complaint(bug: Bug) -> String {
+/// Checks that the soak test reports this bug as a safety violation that contains `text`.
+fn is_reported(bug: Bug, text: &str) {
     match run(bug).failure {
-        Some(Failure::Safety(what)) => what,
+        Some(Failure::Safety(what)) => assert!(what.contains(text), "{what}"),
         other => panic!("{bug:?}: {other:?}"),
     }
 }
@@ -190,26 +190,22 @@ fn a_group_that_does_everything_right_is_well() {
 
 #[test]
 fn lost_commands_are_found() {
-    let what = complaint(Bug::Loses);
-    assert!(what.contains("was acknowledged and is lost"), "{what}");
+    is_reported(Bug::Loses, "was acknowledged and is lost");
 }
 
 #[test]
 fn repeated_commands_are_found() {
-    let what = complaint(Bug::Repeats);
-    assert!(what.contains("was applied twice"), "{what}");
+    is_reported(Bug::Repeats, "was applied twice");
 }
 
 #[test]
 fn refused_commands_in_force_are_found() {
-    let what = complaint(Bug::Refuses);
-    assert!(what.contains("was refused for certain and is in force"), "{what}");
+    is_reported(Bug::Refuses, "was rejected but is committed");
 }
 
 #[test]
 fn stale_reads_are_found() {
-    let what = complaint(Bug::Stale);
-    assert!(what.contains("not linearizable"), "{what}");
+    is_reported(Bug::Stale, "not linearizable");
 }
 
 #[test]
@@ -232,6 +228,5 @@ fn members_that_give_up_are_found() {
 
 #[test]
 fn members_that_differ_are_found() {
-    let what = complaint(Bug::Differs);
-    assert!(what.contains("do not hold the same"), "{what}");
+    is_reported(Bug::Differs, "do not hold the same");
 }

@@ -4,22 +4,15 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    ids::StreamId,
     streams::{ProducerConfig, Replay, StreamKind},
     time::Instant,
 };
 use mosaik_sim::{
     ConsumerSpec, Fault, HostId, Options, ProducerSpec, Swarm, World,
-    scenario::{Streams, cluster, generator},
+    scenario::{Streams, cluster, generator, single::stream},
 };
 
-fn stream() -> StreamId {
-    StreamId::hash(b"numbers")
-}
-
-fn secs(secs: u64) -> Duration {
-    Duration::from_secs(secs)
-}
+use crate::support::secs;
 
 /// A producer on the first host, consumers on all others.
 fn world(seed: u64, nodes: usize, producer: ProducerSpec, consumer: &ConsumerSpec) -> World {
@@ -63,8 +56,8 @@ fn resets_lose_nothing() {
     s4(8, Duration::from_millis(3_200));
 }
 
-/// The back-off of links must not grow above the silence after which a peer is given up: with the
-/// entry goes the place to resume, and what was offered meanwhile is lost without a word.
+/// The reconnect backoff must stay below the peer timeout. Removing the peer would discard the
+/// resume position and silently lose the items offered meanwhile.
 #[test]
 fn a_storm_of_resets_loses_nothing() {
     s4(40, Duration::from_millis(100));
@@ -91,7 +84,7 @@ fn faults_of_links_never_break_the_order() {
     }
 }
 
-/// A short tail and a long stall: the gap is reported exactly, or the checker would complain.
+/// A long stall overruns a small replay buffer, and the gap must be reported exactly.
 #[test]
 fn gaps_are_reported() {
     let mut config = ProducerConfig::new(stream());
@@ -182,7 +175,7 @@ fn a_lossy_stream_delivers_again_at_once() {
     assert!(counts.reported > reported + 15_000, "{counts:?}");
 }
 
-/// A consumer that joins late for everything that is kept, and takes nothing, holds nobody.
+/// A late consumer that requests a full replay and never reads applies no backpressure.
 #[test]
 fn a_late_joiner_holds_nobody() {
     let mut config = ProducerConfig::new(stream());

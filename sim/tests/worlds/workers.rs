@@ -1,12 +1,12 @@
-//! Workers of a shared stream: they die, and what they had is done by others.
+//! Consumer groups: the jobs of crashed workers are redelivered to other workers.
 
 use std::time::Duration;
 
 use mosaik_proto::limits;
 use mosaik_sim::{Failure, level2::Workers};
 
-/// STR-29, STR-31: of 200 workers one is killed each second. All jobs are confirmed, and none is repeated but those that the killed
-/// had, or that a worker gave back.
+/// STR-29, STR-31: one of 200 workers is killed each second. All jobs are acknowledged, and only
+/// those of killed workers and returned jobs are redelivered.
 #[test]
 fn str_31_two_hundred_workers_of_whom_one_dies_each_second() -> Result<(), Failure> {
     let kills = if cfg!(debug_assertions) { 8 } else { 60 };

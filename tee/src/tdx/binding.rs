@@ -1,12 +1,12 @@
-//! What a quote says about whose it is.
+//! Computes the report data that binds a quote to a peer, a network and a validity period.
 
 use mosaik_proto::{NetworkId, PeerId, ids::Digest, time::UnixMillis};
 
-/// Sets this use of report data apart from all others.
+/// The domain separation tag of the report data hash.
 const TAG: &[u8] = b"mosaik.tee.tdx.ticket.v2";
 
-/// The report data of a quote that `peer` shows in `network` from one moment to another: a hash of the four in the
-/// first half, zeros in the second.
+/// Returns the report data for a ticket: a 32-byte hash of the four arguments, followed by 32
+/// zeros.
 pub(super) fn report_data(
     peer: &PeerId,
     network: &NetworkId,

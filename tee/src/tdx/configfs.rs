@@ -1,4 +1,4 @@
-//! Quotes through the kernel's configfs-tsm interface.
+//! Generates quotes through the Linux kernel's configfs-tsm interface.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -12,22 +12,24 @@ use std::{
 
 use super::{ProviderError, QuoteProvider};
 
-/// Where the kernel shows the interface.
+/// The default path of the configfs-tsm interface.
 const REPORTS: &str = "/sys/kernel/config/tsm/report";
-/// The name by which the kernel calls TDX.
+/// The contents of the `provider` file in a TDX guest.
 const TDX: &str = "tdx_guest";
-/// The most bytes that the kernel hands out.
+/// The maximum size of the kernel's `outblob` file.
 const BLOB_BYTES: u64 = 16 * 1024 * 1024;
-/// Attempts while the hardware is busy, and the first wait between two. It doubles.
+/// The number of attempts while the hardware is busy. The delay starts at `WAIT` and doubles.
 const ATTEMPTS: u32 = 5;
 const WAIT: Duration = Duration::from_millis(20);
 
-/// The interface of Linux 6.7 and later, for which a program needs the right to create a directory below
-/// `/sys/kernel/config/tsm/report` (configfs must be mounted), or to use one that was made for it.
+/// A quote provider that uses configfs-tsm, available since Linux 6.7.
+///
+/// configfs must be mounted. The process needs permission to create a directory in
+/// `/sys/kernel/config/tsm/report`, or to use one that was created for it.
 #[derive(Clone, Debug)]
 pub struct ConfigFs {
     path: PathBuf,
-    /// The path is one report, not the place where they are made.
+    /// True if `path` is an existing report directory, false if reports are created below it.
     made: bool,
 }
 
@@ -38,20 +40,20 @@ impl Default for ConfigFs {
 }
 
 impl ConfigFs {
-    /// The interface where the kernel shows it. Every quote gets a directory of its own, which is removed.
+    /// Uses the default path. A report directory is created and removed for each quote.
     #[must_use]
     pub fn new() -> Self {
         Self::at(REPORTS)
     }
 
-    /// The interface where a container or a test shows it.
+    /// Uses the interface at `path`, for example where it is mounted in a container.
     #[must_use]
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), made: false }
     }
 
-    /// One directory that was made below the interface for this program, which may not make any. Nobody else may use it
-    /// at the same time.
+    /// Uses an existing report directory, for a process that may not create one. No other process
+    /// may use the directory at the same time.
     #[must_use]
     pub fn report(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), made: true }
@@ -61,26 +63,33 @@ impl ConfigFs {
         self.path.is_dir()
     }
 
-    /// A quote by way of one directory.
-    fn ask(report: &Path, data: &[u8; 64]) -> Result<Vec<u8>, ProviderError> {
+    /// Makes one attempt to generate a quote in the directory `report`.
+    fn try_quote(report: &Path, data: &[u8; 64]) -> Result<Vec<u8>, ProviderError> {
         let provider = text(report, "provider")?;
         if provider != TDX {
-            return Err(ProviderError::Unavailable(format!("this is a machine of {provider:?}")));
+            return Err(ProviderError::Unavailable(format!(
+                "the attestation provider is {provider:?}, expected {TDX:?}"
+            )));
         }
         let before = generation(report)?;
         let mut input = OpenOptions::new()
             .write(true)
             .open(report.join("inblob"))
-            .map_err(|error| told("open inblob", error))?;
-        input.write_all(data).map_err(|error| told("write inblob", error))?;
+            .map_err(|error| provider_error("open inblob", error))?;
+        input.write_all(data).map_err(|error| provider_error("write inblob", error))?;
         // The kernel takes the bytes when the file is closed.
         drop(input);
         let mut quote = Vec::new();
         File::open(report.join("outblob"))
             .and_then(|output| output.take(BLOB_BYTES).read_to_end(&mut quote))
-            .map_err(|error| told("read outblob", error))?;
+            .map_err(|error| provider_error("read outblob", error))?;
         if generation(report)? != before.wrapping_add(1) {
             return Err(ProviderError::Interference);
+        }
+        if quote.is_empty() {
+            let why =
+                "the kernel returned an empty quote; check the host's quote generation service";
+            return Err(ProviderError::Unavailable(why.into()));
         }
         Ok(quote)
     }
@@ -92,70 +101,78 @@ impl QuoteProvider for ConfigFs {
         let report = if self.made {
             &self.path
         } else {
-            made = Made::below(&self.path)?;
+            made = TempReport::below(&self.path)?;
             &made.0
         };
         let mut wait = WAIT;
         for _ in 1..ATTEMPTS {
-            match Self::ask(report, report_data) {
+            match Self::try_quote(report, report_data) {
                 Err(ProviderError::Busy | ProviderError::Interference) => thread::sleep(wait),
                 answer => return answer,
             }
             wait *= 2;
         }
-        Self::ask(report, report_data)
+        Self::try_quote(report, report_data)
     }
 }
 
-/// A directory that the kernel fills, until it is removed.
-struct Made(PathBuf);
+/// A temporary configfs-tsm report directory, which is removed on drop.
+struct TempReport(PathBuf);
 
-impl Made {
+impl TempReport {
     fn below(reports: &Path) -> Result<Self, ProviderError> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let path = reports.join(format!("mosaik-{}-{number}", process::id()));
-        fs::create_dir(&path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => ProviderError::Unavailable(format!(
-                "{} is missing: this is no TDX machine, its kernel is older than 6.7, or configfs is not mounted",
-                reports.display()
-            )),
-            _ => told("create a report", error),
-        })?;
-        Ok(Self(path))
+        loop {
+            let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+            let path = reports.join(format!("mosaik-{}-{number}", process::id()));
+            let Err(error) = fs::create_dir(&path) else { return Ok(Self(path)) };
+            match error.kind() {
+                // Containers reuse process ids, so another one may have created this name.
+                ErrorKind::AlreadyExists => {}
+                ErrorKind::NotFound => {
+                    return Err(ProviderError::Unavailable(format!(
+                        "{} does not exist; it needs a TDX guest, Linux 6.7 and a mounted configfs",
+                        reports.display()
+                    )));
+                }
+                _ => return Err(provider_error("create a report", error)),
+            }
+        }
     }
 }
 
-impl Drop for Made {
+impl Drop for TempReport {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a report stays behind");
+            tracing::warn!(path = %self.0.display(), %error, "failed to remove a configfs-tsm report directory");
         }
     }
 }
 
 fn text(report: &Path, name: &'static str) -> Result<String, ProviderError> {
-    let text = fs::read_to_string(report.join(name)).map_err(|error| told(name, error))?;
+    let text =
+        fs::read_to_string(report.join(name)).map_err(|error| provider_error(name, error))?;
     Ok(text.trim().to_owned())
 }
 
 fn generation(report: &Path) -> Result<u64, ProviderError> {
     let text = text(report, "generation")?;
-    let odd = || told("generation", io::Error::new(ErrorKind::InvalidData, "not a number"));
+    let odd =
+        || provider_error("generation", io::Error::new(ErrorKind::InvalidData, "not a number"));
     text.parse().map_err(|_| odd())
 }
 
-/// The error that the kernel meant.
-fn told(step: &'static str, error: io::Error) -> ProviderError {
+/// Converts an I/O error from configfs-tsm to a [`ProviderError`].
+fn provider_error(step: &'static str, error: io::Error) -> ProviderError {
     match error.kind() {
         ErrorKind::ResourceBusy | ErrorKind::Interrupted | ErrorKind::TimedOut => {
             ProviderError::Busy
         }
         ErrorKind::FileTooLarge => ProviderError::TooLarge,
         // No hardware has registered with the interface.
-        _ if error.raw_os_error() == Some(6) => {
-            ProviderError::Unavailable("the kernel knows of no such hardware".into())
-        }
+        _ if error.raw_os_error() == Some(6) => ProviderError::Unavailable(
+            "no attestation provider is registered with configfs-tsm".into(),
+        ),
         _ => ProviderError::Io { step, error },
     }
 }

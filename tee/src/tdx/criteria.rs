@@ -1,10 +1,10 @@
-//! Which images are meant.
+//! The measurement values that identify an accepted software image.
 
 use mosaik_proto::{UniqueId, ids::Digest};
 
 use super::{IntoMeasurement, Measurement, Measurements};
 
-/// The registers that a trust domain must show. A register that is not named may hold anything.
+/// The register values that a trust domain must have. Other registers may hold any value.
 ///
 /// ```
 /// use mosaik_tee::tdx::{Measurement, MeasurementsCriteria};
@@ -24,59 +24,59 @@ pub struct MeasurementsCriteria {
 }
 
 impl MeasurementsCriteria {
-    /// Criteria that name no register yet.
+    /// Creates criteria with no requirements.
     pub const fn new() -> Self {
         Self { mrtd: None, rtmr: [None; 4] }
     }
 
-    /// Demands this firmware.
+    /// Requires MRTD, which measures the firmware, to equal `measurement`.
     pub fn require_mrtd(mut self, measurement: impl IntoMeasurement) -> Self {
         self.mrtd = Some(measurement.into_measurement());
         self
     }
 
-    /// Demands this configuration of the firmware.
+    /// Requires RTMR0, which measures the firmware configuration, to equal `measurement`.
     pub fn require_rtmr0(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(0, measurement)
     }
 
-    /// Demands this boot loader or kernel.
+    /// Requires RTMR1, which measures the boot loader or kernel, to equal `measurement`.
     pub fn require_rtmr1(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(1, measurement)
     }
 
-    /// Demands this command line and initial file system.
+    /// Requires RTMR2, which measures the kernel command line and initrd, to equal `measurement`.
     pub fn require_rtmr2(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(2, measurement)
     }
 
-    /// Demands what the running system extended the last register with.
+    /// Requires RTMR3, which the guest extends at run time, to equal `measurement`.
     pub fn require_rtmr3(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(3, measurement)
     }
 
-    /// Demands a content of the run-time register `index`.
+    /// Requires the run-time register `index` to equal `measurement`.
     ///
     /// # Panics
-    /// If `index` is above 3.
+    /// Panics if `index` is greater than 3.
     pub fn require_rtmr(mut self, index: usize, measurement: impl IntoMeasurement) -> Self {
         self.rtmr[index] = Some(measurement.into_measurement());
         self
     }
 
-    /// True if no register is named: every image would do.
+    /// Returns true if no register is required, so that every image matches.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::new()
     }
 
-    /// True if the registers hold what is demanded.
+    /// Returns true if every required register has the expected value.
     #[must_use]
     pub fn matches(&self, measurements: &Measurements) -> bool {
         self.mismatch(measurements).is_none()
     }
 
-    /// The name of the first register that holds something else.
+    /// Returns the name of the first register that does not have the expected value.
     #[must_use]
     pub fn mismatch(&self, found: &Measurements) -> Option<&'static str> {
         const NAMES: [&str; 4] = ["RTMR0", "RTMR1", "RTMR2", "RTMR3"];
@@ -87,7 +87,7 @@ impl MeasurementsCriteria {
         (0..4).find(wrong).map(|at| NAMES[at])
     }
 
-    /// Identifies the criteria: equal ones have equal signatures.
+    /// Returns a hash of the criteria. Equal criteria have equal hashes.
     #[must_use]
     pub fn signature(&self) -> UniqueId {
         let mut bytes = b"mosaik.tee.tdx.criteria".to_vec();
@@ -99,7 +99,7 @@ impl MeasurementsCriteria {
     }
 }
 
-/// All five registers of a machine.
+/// Creates criteria that require all five registers to have these values.
 impl From<Measurements> for MeasurementsCriteria {
     fn from(found: Measurements) -> Self {
         let rtmr = [0, 1, 2, 3].map(|index| Some(found.rtmr(index)));

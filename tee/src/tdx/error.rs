@@ -1,108 +1,110 @@
-//! Why a quote is refused.
+//! The errors of quote verification.
 
 use mosaik_proto::{ids::Hex, tickets::Refusal};
 
-use super::TcbStatus;
+use super::{TcbStatus, quote::QUOTE_BYTES};
 
-/// A quote that is not believed, and why.
+/// The reason why a quote was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QuoteError {
-    /// The quote is larger than any that hardware makes.
-    #[error("a quote of {bytes} bytes is larger than any that hardware makes")]
+    /// The quote exceeds the size limit of 16 KiB.
+    #[error("the quote has {bytes} bytes, more than the limit of {QUOTE_BYTES}")]
     TooLarge {
-        /// The size that was given.
+        /// The size of the input in bytes.
         bytes: usize,
     },
     /// The bytes are not a quote.
-    #[error("this is not a quote: {0}")]
+    #[error("malformed quote: {0}")]
     Malformed(&'static str),
     /// The quote is of another kind of enclave, such as SGX.
-    #[error("this quote is not of a TDX machine")]
+    #[error("the quote is not a TDX quote")]
     NotTdx,
-    /// The quote does not carry the certificate of its processor.
-    #[error("the quote carries no certificate chain of its processor")]
+    /// The quote does not contain its processor's PCK certificate chain.
+    #[error("the quote contains no PCK certificate chain")]
     NoCertificate,
     /// The verifier has no collateral for the platform that made the quote.
     #[error("no collateral for platform {}: fetch it and give it to the verifier", Hex(fmspc))]
     NoCollateral {
-        /// Intel's name of the platform (FMSPC).
+        /// The FMSPC, Intel's identifier of the platform type.
         fmspc: [u8; 6],
     },
     /// The collateral, or a certificate, is not valid any more.
     #[error("the collateral or a certificate has expired: renew the collateral")]
     Expired,
     /// The collateral, or a certificate, is not valid yet. A clock may be wrong.
-    #[error("the collateral or a certificate is from the future: is the clock right?")]
+    #[error("the collateral or a certificate is not yet valid; check the system clock")]
     NotYetValid,
     /// The collateral is damaged or forged.
     #[error("the collateral is damaged or forged: {0}")]
     Collateral(String),
     /// The collateral is older than the policy allows.
-    #[error("the collateral has evaluation number {found}, the policy asks for {least}")]
+    #[error(
+        "the collateral has evaluation number {found}, but the policy requires at least {least}"
+    )]
     OldCollateral {
         /// The evaluation number of the collateral.
         found: u32,
-        /// The least that the policy accepts.
+        /// The minimum evaluation number that the policy accepts.
         least: u32,
     },
     /// The certificates do not lead to the root that the verifier trusts.
-    #[error("the certificates do not lead to the trusted root: {0}")]
+    #[error("the certificate chain does not lead to the trusted root: {0}")]
     Untrusted(String),
-    /// The processor's certificate, or the security level of its platform, was revoked.
+    /// The processor's certificate or the platform's TCB level was revoked.
     #[error("the platform was revoked")]
     Revoked,
-    /// A signature or hash inside the quote is wrong: the quote was changed, or made up.
-    #[error("the quote was changed or made up: {0}")]
+    /// A signature or hash in the quote is invalid, so the quote was modified or forged.
+    #[error("the quote was modified or forged: {0}")]
     Forged(String),
     /// The enclave that signed the quote is not Intel's current one.
     #[error("the quoting enclave is not accepted: {0}")]
     QuotingEnclave(String),
     /// The platform or its TDX module is older than every level that Intel lists.
-    #[error("the platform is below every security level that Intel lists: {0}")]
+    #[error("the platform is below every TCB level that Intel lists: {0}")]
     BelowAllLevels(String),
     /// The TDX module is not the one that Intel signed.
     #[error("the TDX module is not accepted: {0}")]
     Module(String),
     /// The policy does not accept the platform's security status.
-    #[error("the platform's status is {status}, which the policy does not accept")]
+    #[error("the platform's TCB status is {status}, which the policy does not accept")]
     Status {
-        /// The status.
+        /// The platform's TCB status.
         status: TcbStatus,
         /// Intel's advisories that apply.
         advisories: Vec<String>,
     },
-    /// The platform's security level is out of date for longer than the policy allows.
-    #[error("the platform is out of date for longer than the policy allows")]
+    /// The platform's TCB level has been out of date for longer than the policy allows.
+    #[error("the platform's TCB level has been out of date for longer than the policy allows")]
     OutOfDate,
     /// An advisory applies that the policy refuses.
     #[error("advisory {0} applies to the platform, and the policy refuses it")]
     Advisory(String),
-    /// The policy does not accept how the platform is built or set up.
+    /// The platform has a feature that the policy does not allow, such as hyperthreading.
     #[error("the policy does not accept a platform with {0}")]
     Platform(&'static str),
-    /// The host can read the machine: it runs in debug mode, or is profiled.
-    #[error("the machine can be read by its host: it runs in debug mode")]
+    /// The trust domain runs in debug or profiling mode, so its host can read it.
+    #[error("the trust domain runs in debug or profiling mode, so its host can read it")]
     Debug,
-    /// The machine can be moved to another host.
-    #[error("the machine can be moved to another host")]
+    /// The trust domain can be migrated to another host.
+    #[error("the trust domain can be migrated to another host")]
     Migratable,
-    /// The machine is bound to service machines, which nobody has judged.
-    #[error("the machine is bound to service machines")]
+    /// The trust domain is bound to a service TD, which is not verified.
+    #[error("the trust domain is bound to a service TD, which is not verified")]
     ServiceTd,
-    /// The machine's attributes have bits that must be zero, or lack one that must be set.
-    #[error("the machine's attributes are not accepted: {0}")]
+    /// The trust domain's attributes have a reserved bit set, or lack a required bit.
+    #[error("the trust domain's attributes are not accepted: {0}")]
     Attributes(String),
-    /// Another reason, in the words of the library that verifies.
+    /// Any other failure, with the message from the `dcap-qvl` library.
     #[error("the quote was refused: {0}")]
     Other(String),
 }
 
 impl QuoteError {
-    /// Bytes that end before the quote does.
-    pub(super) const CUT: Self = Self::Malformed("it ends too early");
+    /// The error for a truncated quote.
+    pub(super) const TRUNCATED: Self = Self::Malformed("it is truncated");
 
-    /// The reason as both ends of a link are told it.
+    /// Returns the reason that is reported to both peers when a ticket is rejected for this error.
     #[must_use]
     pub const fn refusal(&self) -> Refusal {
         match self {
@@ -130,9 +132,9 @@ impl QuoteError {
         }
     }
 
-    /// The error that the verifying library meant. Its errors are texts; one that is not known here is
-    /// [`Other`](Self::Other), and a refusal in any case.
-    pub(super) fn told(text: String) -> Self {
+    /// Classifies an error message from `dcap-qvl`, which has no typed errors. An unknown message
+    /// becomes [`Other`](Self::Other), so the quote is still rejected.
+    pub(super) fn from_qvl_message(text: String) -> Self {
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
         match () {
             () if says(&["QE report validation", "QE Identity", "QE MRSIGNER", "QE ISV"])
@@ -164,7 +166,7 @@ impl QuoteError {
         }
     }
 
-    /// What is wrong around the identity of the quoting enclave: a part of the collateral, or the enclave.
+    /// Classifies an error about the quoting enclave's identity: bad collateral, or a bad enclave.
     fn of_identity(text: String) -> Self {
         match () {
             () if text.contains("expired") => Self::Expired,

@@ -1,4 +1,4 @@
-//! One measurement register.
+//! The value of one TDX measurement register.
 
 use std::{fmt, str::FromStr};
 
@@ -9,16 +9,16 @@ use mosaik_proto::ids::Hex;
 pub struct Measurement([u8; 48]);
 
 impl Measurement {
-    /// The measurement with these bytes.
+    /// Creates a measurement from its 48 bytes.
     #[must_use]
     pub const fn new(bytes: [u8; 48]) -> Self {
         Self(bytes)
     }
 
-    /// The measurement that this text names, for constants.
+    /// Parses a measurement from hex in a `const` context.
     ///
     /// # Panics
-    /// If the text is not 96 hexadecimal digits. [`FromStr`] gives an error instead.
+    /// Panics if `text` is not 96 hex digits. [`FromStr`] returns an error instead.
     #[must_use]
     pub const fn hex(text: &str) -> Self {
         match Self::parse(text.as_bytes()) {
@@ -33,7 +33,7 @@ impl Measurement {
         &self.0
     }
 
-    /// True for a register that nothing was measured into.
+    /// Returns true if the register is all zeros, which means that it was never extended.
     #[must_use]
     pub fn is_zero(&self) -> bool {
         self.0 == [0; 48]
@@ -59,7 +59,7 @@ impl Measurement {
     }
 }
 
-/// The text is not a measurement.
+/// The error returned when a string is not 96 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a measurement is 96 hexadecimal digits")]
 pub struct ParseMeasurementError;
@@ -90,13 +90,12 @@ impl fmt::Debug for Measurement {
     }
 }
 
-/// What criteria take for a register: a [`Measurement`], its bytes, or its text.
+/// A value that converts to a [`Measurement`]: the measurement itself, its bytes, or a hex string.
 pub trait IntoMeasurement {
-    /// The measurement.
+    /// Converts the value to a measurement.
     ///
     /// # Panics
-    /// A text that is not 96 hexadecimal digits panics: criteria are part of a program or its configuration, and
-    /// [`Measurement::from_str`] reads what may be wrong.
+    /// Panics if a string is not 96 hex digits. Use [`Measurement::from_str`] for untrusted input.
     fn into_measurement(self) -> Measurement;
 }
 

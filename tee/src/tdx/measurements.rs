@@ -2,7 +2,7 @@
 
 use super::{Measurement, ProviderError, QuoteProvider, provider};
 
-/// The five registers that say what a trust domain runs.
+/// The five measurement registers that identify the software in a trust domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Measurements {
     mrtd: Measurement,
@@ -10,54 +10,54 @@ pub struct Measurements {
 }
 
 impl Measurements {
-    /// Registers with these contents: the build-time one, and those extended at run time.
+    /// Creates a set of measurements from MRTD and the four run-time registers.
     #[must_use]
     pub const fn new(mrtd: Measurement, rtmr: [Measurement; 4]) -> Self {
         Self { mrtd, rtmr }
     }
 
-    /// The registers of this machine. Blocks; see [`QuoteProvider`].
+    /// Reads this machine's registers by generating a quote. Blocks; see [`QuoteProvider`].
     ///
     /// # Errors
-    /// [`ProviderError`] if this is no TDX machine.
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
     pub fn local() -> Result<Self, ProviderError> {
         provider::local()?.measurements()
     }
 
-    /// The initial memory of the machine: its firmware.
+    /// Returns MRTD, which measures the trust domain's initial memory: its firmware.
     #[must_use]
     pub const fn mrtd(&self) -> Measurement {
         self.mrtd
     }
 
-    /// A register that is extended at run time.
+    /// Returns the run-time register `index`.
     ///
     /// # Panics
-    /// If `index` is above 3.
+    /// Panics if `index` is greater than 3.
     #[must_use]
     pub const fn rtmr(&self, index: usize) -> Measurement {
         self.rtmr[index]
     }
 
-    /// The firmware's configuration, by convention.
+    /// Returns RTMR0, which by convention measures the firmware configuration.
     #[must_use]
     pub const fn rtmr0(&self) -> Measurement {
         self.rtmr[0]
     }
 
-    /// The boot loader or kernel, by convention.
+    /// Returns RTMR1, which by convention measures the boot loader or kernel.
     #[must_use]
     pub const fn rtmr1(&self) -> Measurement {
         self.rtmr[1]
     }
 
-    /// The kernel's command line and the initial file system, by convention.
+    /// Returns RTMR2, which by convention measures the kernel command line and initrd.
     #[must_use]
     pub const fn rtmr2(&self) -> Measurement {
         self.rtmr[2]
     }
 
-    /// What the running system extends: left to applications.
+    /// Returns RTMR3, which applications can extend at run time.
     #[must_use]
     pub const fn rtmr3(&self) -> Measurement {
         self.rtmr[3]

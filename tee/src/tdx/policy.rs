@@ -1,25 +1,29 @@
-//! Which platforms are good enough.
+//! The policy that decides which TCB statuses and platform features are accepted.
 
 use std::{fmt, time::Duration};
 
-use dcap_qvl::{PckCertFlag, QuoteClaims, TcbStatus as Told};
+use dcap_qvl::{PckCertFlag, QuoteClaims, TcbStatus as QvlStatus};
 
-use super::QuoteError;
+use super::{Collateral, QuoteError, collateral::seconds};
 
-/// The least that a platform must be for its quotes to count.
+/// The grace period of [`Policy::lenient`]. Intel's standard collateral lists a new TCB level about
+/// twelve months after its date, so this leaves about six months to update.
+const LENIENT_GRACE: Duration = Duration::from_secs(548 * 24 * 3600);
+
+/// The minimum security requirements for the platform that generated a quote.
 ///
-/// A policy is about the machine below the trust domain: its microcode, firmware and TDX module. Three presets say
-/// what most programs want; methods change single points.
+/// A policy covers the trusted computing base (TCB) below the trust domain: microcode, firmware and
+/// the TDX module. Start from one of three presets, and adjust it with the other methods.
 ///
-/// | | [`strict`](Self::strict) | [`standard`](Self::standard), the default | [`lenient`](Self::lenient) |
+/// | accepts | [`strict`](Self::strict) | [`standard`](Self::standard) (default) | [`lenient`](Self::lenient) |
 /// |---|---|---|---|
-/// | platform up to date | yes | yes | yes |
-/// | software or configuration of the host needs hardening | no | no | yes |
-/// | out of date | no | no | if its level is at most a year old |
-/// | hyperthreading, several packages, cached keys (all clouds) | no | yes | yes |
+/// | an up-to-date TCB | yes | yes | yes |
+/// | a host that needs software hardening or configuration | no | no | yes |
+/// | an outdated TCB | no | no | for 18 months after its level was superseded |
+/// | hyperthreading, dynamic platform, cached keys (all clouds) | no | yes | yes |
 ///
-/// No policy accepts a machine in debug mode, one that can be moved to another host, one that is bound to service
-/// machines, or a revoked platform.
+/// No policy accepts a revoked platform, or a trust domain that is in debug mode, migratable or
+/// bound to a service TD.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Policy {
@@ -39,8 +43,8 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Up to date, and nothing that Intel's own strictest reading objects to. The machines of the large clouds do not
-    /// pass: they have hyperthreading and several packages.
+    /// Requires an up-to-date TCB, and rejects hyperthreading, dynamic platforms and cached keys.
+    /// The machines of the major clouds do not pass.
     pub const fn strict() -> Self {
         Self {
             statuses: Vec::new(),
@@ -53,12 +57,13 @@ impl Policy {
         }
     }
 
-    /// Up to date, on hardware as clouds have it.
+    /// Requires an up-to-date TCB, and accepts the platform features that clouds use.
     pub const fn standard() -> Self {
         Self::strict().allow_dynamic_platform(true).allow_cached_keys(true).allow_smt(true)
     }
 
-    /// Also platforms whose owner has work to do: for tests, and for the weeks in which a cloud installs its updates.
+    /// Also accepts platforms that need hardening, configuration or a relaunch, or whose TCB level
+    /// was superseded at most 18 months ago. Use it in tests, or while a cloud rolls out updates.
     pub fn lenient() -> Self {
         let statuses = [
             TcbStatus::SwHardeningNeeded,
@@ -69,25 +74,32 @@ impl Policy {
             TcbStatus::OutOfDate,
             TcbStatus::OutOfDateConfigurationNeeded,
         ];
-        let year = Duration::from_secs(365 * 24 * 3600);
-        statuses.into_iter().fold(Self::standard(), Self::allow_status).out_of_date_for(year)
+        statuses
+            .into_iter()
+            .fold(Self::standard(), Self::allow_status)
+            .out_of_date_for(LENIENT_GRACE)
     }
 
-    /// Accepts platforms of this status too.
+    /// Also accepts platforms with this TCB status.
     pub fn allow_status(mut self, status: TcbStatus) -> Self {
         self.statuses.push(status);
         self
     }
 
-    /// Accepts an out-of-date platform while its level is at most this old. Without
-    /// [`allow_status`](Self::allow_status) this changes nothing.
+    /// Sets the grace period: an outdated TCB level is accepted for `age` after it was superseded,
+    /// which is the date of the next newer level. This has no effect unless the status is also
+    /// allowed with [`allow_status`](Self::allow_status).
+    ///
+    /// Intel's standard collateral lists a level about twelve months after its date, so a shorter
+    /// period is useful only with early collateral.
     pub const fn out_of_date_for(mut self, age: Duration) -> Self {
         self.out_of_date_for = age;
         self
     }
 
-    /// Refuses collateral with a lower evaluation number (`tcbEvaluationDataNumber`). Intel raises it when it
-    /// publishes new levels; older collateral stays valid for weeks, and says nothing of the latest holes.
+    /// Rejects collateral whose `tcbEvaluationDataNumber` is below `least`. Intel increments the
+    /// number with each new set of TCB levels. Older collateral stays valid for weeks, but does not
+    /// cover the latest vulnerabilities.
     pub const fn min_evaluation_number(mut self, least: u32) -> Self {
         self.least_evaluation = least;
         self
@@ -99,26 +111,32 @@ impl Policy {
         self
     }
 
-    /// Says whether packages may be added to the platform.
+    /// Sets whether to accept a dynamic platform, to which CPU packages can be added.
     pub const fn allow_dynamic_platform(mut self, allow: bool) -> Self {
         self.dynamic_platform = allow;
         self
     }
 
-    /// Says whether Intel may keep the platform's root keys for its registration.
+    /// Sets whether to accept a platform whose root keys are cached by Intel's registration
+    /// service.
     pub const fn allow_cached_keys(mut self, allow: bool) -> Self {
         self.cached_keys = allow;
         self
     }
 
-    /// Says whether the platform may have hyperthreading.
+    /// Sets whether to accept a platform with hyperthreading (SMT) enabled.
     pub const fn allow_smt(mut self, allow: bool) -> Self {
         self.smt = allow;
         self
     }
 
-    /// Judges what a verified quote says about its platform.
-    pub(super) fn appraise(&self, claims: &QuoteClaims, now: u64) -> Result<(), QuoteError> {
+    /// Checks the platform claims of a verified quote against this policy.
+    pub(super) fn appraise(
+        &self,
+        claims: &QuoteClaims,
+        collateral: &Collateral,
+        now: u64,
+    ) -> Result<(), QuoteError> {
         let found = claims.tcb.eval_data_number;
         if found < self.least_evaluation {
             return Err(QuoteError::OldCollateral { found, least: self.least_evaluation });
@@ -128,7 +146,11 @@ impl Policy {
             let advisories = claims.tcb.advisory_ids.clone();
             return Err(QuoteError::Status { status, advisories });
         }
-        self.ages(claims, status, now)?;
+        let grace = self.out_of_date_for.as_secs();
+        if outdated_since(claims, collateral).is_some_and(|since| since.saturating_add(grace) < now)
+        {
+            return Err(QuoteError::OutOfDate);
+        }
         let platform = &claims.platform;
         let current = platform.current_tcb_level.iter().flat_map(|level| &level.advisory_ids);
         let mut told = platform.tcb_level.advisory_ids.iter().chain(current);
@@ -142,7 +164,7 @@ impl Policy {
         let pck = &platform.pck;
         match () {
             () if !self.dynamic_platform && is(pck.dynamic_platform) => {
-                Err(QuoteError::Platform("packages that can be added"))
+                Err(QuoteError::Platform("the dynamic platform flag"))
             }
             () if !self.cached_keys && is(pck.cached_keys) => {
                 Err(QuoteError::Platform("cached keys"))
@@ -151,71 +173,91 @@ impl Policy {
             () => Ok(()),
         }
     }
-
-    /// Judges how old the levels are that are out of date: the platform's, unless the machine only has to be
-    /// started anew, and the quoting enclave's.
-    fn ages(&self, claims: &QuoteClaims, status: TcbStatus, now: u64) -> Result<(), QuoteError> {
-        let young = |date: u64| date.saturating_add(self.out_of_date_for.as_secs()) >= now;
-        let level = claims.platform.tcb_level.tcb_status;
-        let old = matches!(level, Told::OutOfDate | Told::OutOfDateConfigurationNeeded);
-        let relaunch = matches!(
-            status,
-            TcbStatus::RelaunchAdvised | TcbStatus::RelaunchAdvisedConfigurationNeeded
-        );
-        if old && !relaunch && !young(claims.platform.tcb_date_tag) {
-            return Err(QuoteError::OutOfDate);
-        }
-        let enclave = &claims.qe.tcb_level;
-        let date = chrono::DateTime::parse_from_rfc3339(&enclave.tcb_date);
-        let date = date.ok().and_then(|date| u64::try_from(date.timestamp()).ok());
-        if enclave.tcb_status == Told::OutOfDate && !date.is_some_and(young) {
-            return Err(QuoteError::OutOfDate);
-        }
-        Ok(())
-    }
 }
 
-/// What Intel says about the state of a platform.
+/// Returns the earliest Unix second at which a TCB level of the quote was superseded: the quoting
+/// enclave's, and the platform's and TDX module's unless the trust domain only needs a relaunch.
+fn outdated_since(claims: &QuoteClaims, collateral: &Collateral) -> Option<u64> {
+    let enclave = &claims.qe.tcb_level;
+    let dates = collateral.enclave.tcb_levels.iter().map(|level| &level.tcb_date);
+    let enclave = superseded(enclave.tcb_status, &enclave.tcb_date, dates);
+    if matches!(
+        claims.tcb.status,
+        QvlStatus::TDRelaunchAdvised | QvlStatus::TDRelaunchAdvisedConfigurationNeeded
+    ) {
+        return enclave;
+    }
+    // The claims merge the platform's level with the module's, so look both up again.
+    let levels = &collateral.levels.tcb_levels;
+    let platform = levels.iter().find(|level| level.tcb == claims.platform.tcb_level.tcb);
+    let platform = platform.and_then(|own| {
+        superseded(own.tcb_status, &own.tcb_date, levels.iter().map(|level| &level.tcb_date))
+    });
+    let module = claims.report.as_td10().and_then(|report| {
+        let levels = &collateral.levels.tdx_module_identity(&report.tee_tcb_svn).ok()??.tcb_levels;
+        let own = levels.iter().find(|level| level.shortfall(&report.tee_tcb_svn).is_none())?;
+        superseded(own.tcb_status, &own.tcb_date, levels.iter().map(|level| &level.tcb_date))
+    });
+    [enclave, platform, module].into_iter().flatten().min()
+}
+
+/// Returns the first of `dates` after an outdated level's own `date`, or else that date. Returns
+/// `None` if the level is not outdated.
+fn superseded<'a>(
+    status: QvlStatus,
+    date: &str,
+    dates: impl Iterator<Item = &'a String>,
+) -> Option<u64> {
+    let own = seconds(date).unwrap_or_default();
+    let next = dates.filter_map(|date| seconds(date)).filter(|date| *date > own).min();
+    let outdated = matches!(status, QvlStatus::OutOfDate | QvlStatus::OutOfDateConfigurationNeeded);
+    outdated.then(|| next.unwrap_or(own))
+}
+
+/// The status of a platform's trusted computing base (TCB), according to Intel's collateral.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum TcbStatus {
     /// All updates are installed.
     UpToDate,
-    /// The software of the host has to work around a hole.
+    /// Software must mitigate a known vulnerability.
     SwHardeningNeeded,
-    /// The host has to be set up differently.
+    /// The host's configuration must be changed.
     ConfigurationNeeded,
-    /// Both of these.
+    /// Both software mitigations and configuration changes are needed.
     ConfigurationAndSwHardeningNeeded,
-    /// Updates are missing.
+    /// Security updates are missing.
     OutOfDate,
-    /// Updates are missing, and the host has to be set up differently.
+    /// Security updates are missing, and the host's configuration must be changed.
     OutOfDateConfigurationNeeded,
     /// The updates are installed, but the trust domain was started before them.
     RelaunchAdvised,
-    /// The trust domain was started before the updates, and the host has to be set up differently.
+    /// The trust domain was started before the updates, and the host's configuration must be
+    /// changed.
     RelaunchAdvisedConfigurationNeeded,
     /// The keys of the platform are not trusted any more.
     Revoked,
 }
 
-impl From<Told> for TcbStatus {
-    fn from(told: Told) -> Self {
+impl From<QvlStatus> for TcbStatus {
+    fn from(told: QvlStatus) -> Self {
         match told {
-            Told::UpToDate => Self::UpToDate,
-            Told::SWHardeningNeeded => Self::SwHardeningNeeded,
-            Told::ConfigurationNeeded => Self::ConfigurationNeeded,
-            Told::ConfigurationAndSWHardeningNeeded => Self::ConfigurationAndSwHardeningNeeded,
-            Told::OutOfDate => Self::OutOfDate,
-            Told::OutOfDateConfigurationNeeded => Self::OutOfDateConfigurationNeeded,
-            Told::TDRelaunchAdvised => Self::RelaunchAdvised,
-            Told::TDRelaunchAdvisedConfigurationNeeded => Self::RelaunchAdvisedConfigurationNeeded,
-            Told::Revoked => Self::Revoked,
+            QvlStatus::UpToDate => Self::UpToDate,
+            QvlStatus::SWHardeningNeeded => Self::SwHardeningNeeded,
+            QvlStatus::ConfigurationNeeded => Self::ConfigurationNeeded,
+            QvlStatus::ConfigurationAndSWHardeningNeeded => Self::ConfigurationAndSwHardeningNeeded,
+            QvlStatus::OutOfDate => Self::OutOfDate,
+            QvlStatus::OutOfDateConfigurationNeeded => Self::OutOfDateConfigurationNeeded,
+            QvlStatus::TDRelaunchAdvised => Self::RelaunchAdvised,
+            QvlStatus::TDRelaunchAdvisedConfigurationNeeded => {
+                Self::RelaunchAdvisedConfigurationNeeded
+            }
+            QvlStatus::Revoked => Self::Revoked,
         }
     }
 }
 
-/// Intel's own words.
+/// Formats the status with Intel's spelling, such as `SWHardeningNeeded`.
 impl fmt::Display for TcbStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,25 +1,27 @@
-//! Where quotes come from.
+//! The trait for generating quotes, and the selection of this machine's provider.
 
 use std::{fmt, io};
 
 use super::{ConfigFs, Measurements, Quote, QuoteError};
 
-/// Makes quotes. Each call asks the hardware, and may block for seconds: async programs go through
-/// `network.tdx()` of the facade, or a thread of their own.
+/// Generates TDX quotes.
 ///
-/// The trait is what other hardware and tests plug in. A provider only has to return what it is: a quote of a machine
-/// that is not genuine is refused by every [`Verifier`](super::Verifier).
+/// Each call goes to the hardware and may block for seconds. In async code, use `network.tdx()`
+/// from the `mosaik` crate, or a separate thread.
+///
+/// Implement this trait for other hardware or for tests. A provider does not have to be trusted,
+/// because a [`Verifier`](super::Verifier) rejects quotes that are not genuine.
 pub trait QuoteProvider: Send + Sync {
-    /// A quote with this report data, by which a verifier recognises what it was made for.
+    /// Generates a quote that contains `report_data`, and returns its raw bytes.
     ///
     /// # Errors
-    /// [`ProviderError`] if there is no such hardware, or it did not answer.
+    /// Returns [`ProviderError`] if the hardware is missing or does not respond.
     fn quote(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, ProviderError>;
 
-    /// A quote that was read, and has the report data that was asked for.
+    /// Generates a quote, parses it, and checks that it contains `report_data`.
     ///
     /// # Errors
-    /// As [`quote`](Self::quote), and [`ProviderError::Odd`] if the provider returns something else.
+    /// Fails like [`quote`](Self::quote), or with [`ProviderError::Odd`] if the quote is malformed.
     fn tdx_quote(&self, report_data: &[u8; 64]) -> Result<Quote, ProviderError> {
         let quote = Quote::parse(&self.quote(report_data)?).map_err(ProviderError::Odd)?;
         if quote.report_data() != *report_data {
@@ -28,10 +30,10 @@ pub trait QuoteProvider: Send + Sync {
         Ok(quote)
     }
 
-    /// The registers of this machine.
+    /// Returns this machine's measurement registers by generating a quote.
     ///
     /// # Errors
-    /// As [`tdx_quote`](Self::tdx_quote).
+    /// Fails like [`tdx_quote`](Self::tdx_quote).
     fn measurements(&self) -> Result<Measurements, ProviderError> {
         Ok(self.tdx_quote(&[0; 64])?.measurements())
     }
@@ -49,59 +51,84 @@ impl<T: QuoteProvider + ?Sized> QuoteProvider for Box<T> {
     }
 }
 
-/// The hardware of this machine: the kernel's interface, or else, with the feature `libtdx-attest`, Intel's library.
+/// Returns this machine's quote provider: configfs-tsm and, with the feature `libtdx-attest`,
+/// Intel's library if configfs-tsm is missing or fails.
 ///
 /// # Errors
-/// [`ProviderError::Unavailable`] if this is no TDX machine.
+/// Returns [`ProviderError::Unavailable`] if this machine is not a TDX guest.
 pub fn local() -> Result<Box<dyn QuoteProvider>, ProviderError> {
     let kernel = ConfigFs::new();
+    #[cfg(feature = "libtdx-attest")]
+    if let Ok(library) = crate::tdx_attest::Library::load() {
+        return Ok(if kernel.exists() {
+            Box::new(Fallback(kernel, library))
+        } else {
+            Box::new(library)
+        });
+    }
     if kernel.exists() {
         return Ok(Box::new(kernel));
     }
-    #[cfg(feature = "libtdx-attest")]
-    if let Ok(library) = crate::tdx_attest::Library::load() {
-        return Ok(Box::new(library));
-    }
     Err(ProviderError::Unavailable(
-        "this is no TDX machine, or its kernel is older than 6.7".into(),
+        "configfs-tsm is missing: this is not a TDX guest, its kernel is older than 6.7, configfs is \
+         not mounted, or the cloud provides quotes only through a vTPM"
+            .into(),
     ))
 }
 
-/// Why there is no quote.
+/// Uses the second provider if the first fails. Intel's library can reach a quote service over
+/// vsock, which the kernel cannot.
+#[cfg(feature = "libtdx-attest")]
+struct Fallback<A, B>(A, B);
+
+#[cfg(feature = "libtdx-attest")]
+impl<A: QuoteProvider, B: QuoteProvider> QuoteProvider for Fallback<A, B> {
+    fn quote(&self, report_data: &[u8; 64]) -> Result<Vec<u8>, ProviderError> {
+        self.0.quote(report_data).or_else(|first| {
+            self.1.quote(report_data).map_err(|second| {
+                tracing::warn!(error = %second, "the fallback to libtdx_attest also failed");
+                first
+            })
+        })
+    }
+}
+
+/// The error returned when a quote cannot be generated.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ProviderError {
-    /// There is no hardware that makes quotes, or nothing that leads to it.
+    /// There is no TDX hardware, or no working interface to it.
     Unavailable(String),
     /// The hardware is busy. Trying again later may help.
     Busy,
-    /// Something else asked for a quote in the same place at the same time.
+    /// Another process requested a quote in the same report directory at the same time.
     Interference,
-    /// The quote is larger than what the kernel hands out.
+    /// The quote exceeds the kernel's size limit.
     TooLarge,
-    /// A step failed.
+    /// An I/O operation on the kernel interface failed.
     Io {
-        /// What was done.
+        /// The operation that failed.
         step: &'static str,
-        /// What the system said.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// The hardware's answer is no TDX quote.
+    /// The provider returned bytes that are not a valid TDX quote.
+    #[doc(alias = "Malformed")]
     Odd(QuoteError),
-    /// Intel's library answered with this error.
+    /// Intel's `libtdx_attest` returned this error code.
     Library(u32),
 }
 
 impl fmt::Display for ProviderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unavailable(why) => write!(f, "no quotes can be made here: {why}"),
-            Self::Busy => f.write_str("the hardware is busy"),
-            Self::Interference => f.write_str("something else asks for quotes in the same place"),
-            Self::TooLarge => f.write_str("the quote is larger than the kernel hands out"),
-            Self::Io { step, error } => write!(f, "{step}: {error}"),
-            Self::Odd(error) => write!(f, "the hardware's answer is odd: {error}"),
-            Self::Library(code) => write!(f, "libtdx_attest answered with error {code:#06x}"),
+            Self::Unavailable(why) => write!(f, "cannot generate TDX quotes: {why}"),
+            Self::Busy => f.write_str("the quote provider is busy; try again later"),
+            Self::Interference => f.write_str("another process is using the same report directory"),
+            Self::TooLarge => f.write_str("the quote exceeds the kernel's size limit"),
+            Self::Io { step, error } => write!(f, "failed to generate a quote ({step}): {error}"),
+            Self::Odd(error) => write!(f, "the provider returned an invalid quote: {error}"),
+            Self::Library(code) => write!(f, "libtdx_attest returned error {code:#06x}"),
         }
     }
 }
@@ -113,5 +140,26 @@ impl std::error::Error for ProviderError {
             Self::Odd(error) => Some(error),
             _ => None,
         }
+    }
+}
+
+#[cfg(all(test, feature = "libtdx-attest"))]
+mod tests {
+    use super::*;
+
+    struct Fixed(Result<u8, u32>);
+
+    impl QuoteProvider for Fixed {
+        fn quote(&self, _: &[u8; 64]) -> Result<Vec<u8>, ProviderError> {
+            self.0.map(|byte| vec![byte]).map_err(ProviderError::Library)
+        }
+    }
+
+    #[test]
+    fn the_fallback_is_used_only_after_a_failure() {
+        let quote = |first, second| Fallback(Fixed(first), Fixed(second)).quote(&[0; 64]);
+        assert_eq!(quote(Ok(1), Ok(2)).unwrap(), [1]);
+        assert_eq!(quote(Err(1), Ok(2)).unwrap(), [2]);
+        assert!(matches!(quote(Err(1), Err(2)), Err(ProviderError::Library(1))));
     }
 }

@@ -1,70 +1,72 @@
-//! The bytes of a quote, and what stands in them before anybody believes it.
+//! Parses the binary format of a TDX quote, without verifying it.
 
 use std::fmt;
 
 use dcap_qvl::{config::PckCa, intel, quote::Quote as Parsed};
 
-use super::{Measurement, Measurements, QuoteError, collaterals::Platform};
+use super::{Measurement, Measurements, QuoteError, collateral_store::Platform};
 
-/// The most bytes of a quote. Hardware makes 5 to 8 kB.
+/// The size limit for a quote. Real quotes have 5 to 8 kB.
 pub(super) const QUOTE_BYTES: usize = 16 * 1024;
 
 const HEADER: usize = 48;
 const TDX: u32 = 0x81;
 
-/// A TDX quote: what it claims, not judged. A [`Verifier`](super::Verifier) judges it.
+/// A parsed but unverified TDX quote. Use a [`Verifier`](super::Verifier) to verify it.
 ///
-/// One quote has many encodings, because parts of it are not signed. Its bytes, or their hash, identify nothing.
+/// Parts of a quote are not signed, so the same quote has many encodings. Do not use its bytes or
+/// their hash as an identifier.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Quote {
     bytes: Vec<u8>,
-    /// Where the report of the machine begins.
+    /// The offset of the TD report in `bytes`.
     report: usize,
 }
 
 impl Quote {
-    /// Reads the frame of a quote, version 4 or 5. The zeros that platforms append are cut off.
+    /// Parses a quote of version 4 or 5. Trailing zero padding, which some platforms add, is
+    /// removed.
     ///
     /// # Errors
-    /// [`QuoteError::TooLarge`], [`QuoteError::Malformed`] or [`QuoteError::NotTdx`].
+    /// Returns [`QuoteError::TooLarge`], [`QuoteError::Malformed`] or [`QuoteError::NotTdx`].
     pub fn parse(bytes: &[u8]) -> Result<Self, QuoteError> {
         if bytes.len() > QUOTE_BYTES {
             return Err(QuoteError::TooLarge { bytes: bytes.len() });
         }
-        let version = u16::from_le_bytes(array(bytes, 0).ok_or(QuoteError::CUT)?);
-        let tee = u32::from_le_bytes(array(bytes, 4).ok_or(QuoteError::CUT)?);
+        let version = u16::from_le_bytes(array(bytes, 0).ok_or(QuoteError::TRUNCATED)?);
+        let tee = u32::from_le_bytes(array(bytes, 4).ok_or(QuoteError::TRUNCATED)?);
         if version == 3 || matches!(version, 4 | 5) && tee != TDX {
             return Err(QuoteError::NotTdx);
         }
         let (report, length) = match version {
             4 => (HEADER, 584),
             5 => {
-                let kind = u16::from_le_bytes(array(bytes, HEADER).ok_or(QuoteError::CUT)?);
+                let kind = u16::from_le_bytes(array(bytes, HEADER).ok_or(QuoteError::TRUNCATED)?);
                 let length = match kind {
                     1 => return Err(QuoteError::NotTdx),
                     2 => 584,
                     3 => 648,
                     4 => 885,
-                    _ => return Err(QuoteError::Malformed("its report is of an unknown kind")),
+                    _ => return Err(QuoteError::Malformed("unknown report type")),
                 };
                 (HEADER + 6, length)
             }
-            _ => return Err(QuoteError::Malformed("its version is unknown")),
+            _ => return Err(QuoteError::Malformed("unknown version; expected 4 or 5")),
         };
         let signatures = report + length;
-        let length = u32::from_le_bytes(array(bytes, signatures).ok_or(QuoteError::CUT)?);
+        let length = u32::from_le_bytes(array(bytes, signatures).ok_or(QuoteError::TRUNCATED)?);
         let end = (signatures + 4).saturating_add(length as usize);
-        let (quote, rest) = bytes.split_at_checked(end).ok_or(QuoteError::CUT)?;
+        let (quote, rest) = bytes.split_at_checked(end).ok_or(QuoteError::TRUNCATED)?;
         if rest.iter().any(|byte| *byte != 0) {
-            return Err(QuoteError::Malformed("something follows it"));
+            return Err(QuoteError::Malformed("unexpected trailing bytes"));
         }
         if !is_framed(quote, signatures + 4, length) {
-            return Err(QuoteError::Malformed("its key is certified in an unknown way"));
+            return Err(QuoteError::Malformed("unsupported certification data"));
         }
         Ok(Self { bytes: quote.to_vec(), report })
     }
 
-    /// The bytes of the quote without what platforms append.
+    /// Returns the bytes of the quote, without trailing padding.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
@@ -77,13 +79,13 @@ impl Quote {
         Measurements::new(self.register(136), rtmr)
     }
 
-    /// The 64 bytes that the machine chose.
+    /// Returns the 64 bytes of report data that the trust domain put into the quote.
     #[must_use]
     pub fn report_data(&self) -> [u8; 64] {
         self.field(520)
     }
 
-    /// The attributes of the machine: debug mode, migration and others, as TDX numbers them.
+    /// Returns the `TDATTRIBUTES` bit field, which includes the debug and migration flags.
     #[must_use]
     pub fn attributes(&self) -> u64 {
         u64::from_le_bytes(self.field(120))
@@ -95,18 +97,27 @@ impl Quote {
         self.register(16)
     }
 
-    /// Intel's name (FMSPC) of the platform that the quote says it is from.
+    /// Returns the FMSPC, Intel's identifier of the platform type, from the quote's certificate.
     ///
     /// # Errors
-    /// [`QuoteError::NoCertificate`] if the quote does not say.
+    /// Returns [`QuoteError::NoCertificate`] if the quote has no PCK certificate.
     pub fn fmspc(&self) -> Result<[u8; 6], QuoteError> {
         Ok(self.platform()?.fmspc)
+    }
+
+    /// Returns the CA that issued the quote's certificate, by its name in Intel's API: `platform` or
+    /// `processor`.
+    ///
+    /// # Errors
+    /// Returns [`QuoteError::NoCertificate`] if the quote has no PCK certificate.
+    pub fn pck_ca(&self) -> Result<&'static str, QuoteError> {
+        Ok(if self.platform()?.processor { "processor" } else { "platform" })
     }
 
     /// The platform whose collateral the quote needs.
     pub(super) fn platform(&self) -> Result<Platform, QuoteError> {
         let parsed = Parsed::parse(&self.bytes)
-            .map_err(|_| QuoteError::Malformed("its signatures cannot be read"))?;
+            .map_err(|_| QuoteError::Malformed("cannot parse the signature data"))?;
         if parsed.inner_cert_type() != 5 {
             return Err(QuoteError::NoCertificate);
         }
@@ -123,7 +134,7 @@ impl Quote {
 
     /// A field of the report. `parse` has made sure that the report is there.
     fn field<const N: usize>(&self, at: usize) -> [u8; N] {
-        array(&self.bytes, self.report + at).expect("the report was measured")
+        array(&self.bytes, self.report + at).expect("`parse` checked the report's length")
     }
 }
 
@@ -136,8 +147,9 @@ impl fmt::Debug for Quote {
     }
 }
 
-/// Whether the signatures are laid out as Intel's enclave does it: a signature and a key of 64 bytes each; what certifies
-/// the key (type 6) with the enclave's report, its signature, 32 bytes of its own, and certificates.
+/// Checks the layout of the signature data: a 64-byte signature, a 64-byte key, and certification
+/// data of type 6 with the QE report, its signature, 32 bytes of authentication data and
+/// certificates.
 fn is_framed(quote: &[u8], signatures: usize, length: u32) -> bool {
     let number = |at| array(quote, signatures + at).map(u32::from_le_bytes);
     let kind: Option<[u8; 2]> = array(quote, signatures + 128);

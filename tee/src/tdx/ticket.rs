@@ -1,4 +1,4 @@
-//! A quote as a ticket.
+//! The ticket format that carries a TDX quote and its validity period.
 
 use mosaik_proto::{
     NetworkId, PeerId,
@@ -15,8 +15,10 @@ pub const TICKET_CLASS: TicketClass = TicketClass::from_bytes([
     0x9e, 0xb0, 0x97, 0xbf, 0x6a, 0xb4, 0xa0, 0x81, 0x3e, 0x58, 0x63, 0xba, 0x53, 0xfb, 0x47, 0x17,
 ]);
 
-/// A quote that a peer shows in one network, from one moment to another. All four are bound by the quote's report
-/// data, so that nobody else can show it, nor the peer itself later or elsewhere.
+/// A quote that is bound to a peer, a network, a start time and an expiry time.
+///
+/// The quote's report data covers all four, so the ticket cannot be used by another peer, in
+/// another network or after it expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TdxTicket {
     quote: Quote,
@@ -25,7 +27,7 @@ pub struct TdxTicket {
 }
 
 impl TdxTicket {
-    /// The report data that a quote must have for such a ticket.
+    /// Returns the report data that the quote of a ticket with these parameters must contain.
     #[must_use]
     pub fn report_data(
         peer: &PeerId,
@@ -36,38 +38,39 @@ impl TdxTicket {
         binding::report_data(peer, network, from, expiration.unix_millis())
     }
 
-    /// A ticket of a quote that was made with the [report data](Self::report_data) for these times.
+    /// Creates a ticket from a quote that contains the [report data](Self::report_data) for these
+    /// times.
     #[must_use]
     pub fn new(quote: Quote, from: UnixMillis, expiration: Expiration) -> Self {
         Self { quote, from, until: expiration.unix_millis() }
     }
 
-    /// Reads the data of a ticket.
+    /// Parses the bytes of a ticket without verifying them.
     ///
     /// # Errors
-    /// [`QuoteError`] if it is no quote behind two times. Nothing else is judged.
+    /// Returns [`QuoteError`] if `data` is not two timestamps followed by a quote.
     pub fn parse(data: &[u8]) -> Result<Self, QuoteError> {
-        let (Times { from, until }, bytes) = Times::split(data)?;
+        let (Validity { from, until }, bytes) = Validity::split(data)?;
         let quote = Quote::parse(bytes)?;
         if quote.as_bytes().len() != bytes.len() {
-            return Err(QuoteError::Malformed("something follows it"));
+            return Err(QuoteError::Malformed("unexpected trailing bytes"));
         }
         Ok(Self { quote, from, until })
     }
 
-    /// The quote.
+    /// Returns the quote in this ticket.
     #[must_use]
     pub const fn quote(&self) -> &Quote {
         &self.quote
     }
 
-    /// The moment from which on the ticket counts.
+    /// Returns the time at which the ticket becomes valid.
     #[must_use]
     pub const fn valid_from(&self) -> UnixMillis {
         self.from
     }
 
-    /// The moment from which on the ticket is refused.
+    /// Returns the time at which the ticket expires.
     #[must_use]
     pub fn expiration(&self) -> Expiration {
         self.until.map_or(Expiration::Never, Expiration::at)
@@ -80,23 +83,23 @@ impl TdxTicket {
     }
 }
 
-/// The times in front of the quote.
+/// The validity period, which precedes the quote in an encoded ticket.
 #[derive(Clone, Copy)]
-pub(super) struct Times {
+pub(super) struct Validity {
     pub(super) from: UnixMillis,
     pub(super) until: Option<UnixMillis>,
 }
 
-impl Times {
+impl Validity {
     const BYTES: usize = 16;
 
-    /// The times of a ticket, and the bytes of its quote.
+    /// Splits an encoded ticket into its validity period and the bytes of its quote.
     pub(super) fn split(data: &[u8]) -> Result<(Self, &[u8]), QuoteError> {
         if data.len() > Self::BYTES + QUOTE_BYTES {
             return Err(QuoteError::TooLarge { bytes: data.len() });
         }
-        let (from, rest) = data.split_first_chunk().ok_or(QuoteError::CUT)?;
-        let (until, quote) = rest.split_first_chunk().ok_or(QuoteError::CUT)?;
+        let (from, rest) = data.split_first_chunk().ok_or(QuoteError::TRUNCATED)?;
+        let (until, quote) = rest.split_first_chunk().ok_or(QuoteError::TRUNCATED)?;
         let until = Some(u64::from_le_bytes(*until)).filter(|until| *until != u64::MAX);
         let from = UnixMillis(u64::from_le_bytes(*from));
         Ok((Self { from, until: until.map(UnixMillis) }, quote))
@@ -116,7 +119,7 @@ impl TryFrom<&Ticket> for TdxTicket {
 
     fn try_from(ticket: &Ticket) -> Result<Self, QuoteError> {
         if ticket.class != TICKET_CLASS {
-            return Err(QuoteError::Malformed("the ticket is of another class"));
+            return Err(QuoteError::Malformed("the ticket is not a TDX ticket"));
         }
         Self::parse(&ticket.data)
     }

@@ -1,4 +1,4 @@
-//! The ticket validator.
+//! The validator for TDX tickets.
 
 use std::{
     fmt,
@@ -19,20 +19,20 @@ use mosaik_proto::{
 
 use super::{
     Attestation, Collaterals, IntoMeasurement, Measurements, MeasurementsCriteria, Policy,
-    ProviderError, Quote, TICKET_CLASS, Verifier, binding, ticket::Times,
+    ProviderError, Quote, TICKET_CLASS, Verifier, binding, ticket::Validity,
 };
 
-/// The longest time from the begin of a ticket to its end that is accepted unless told otherwise.
-const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The default limit on a ticket's lifetime, from its start to its expiry.
+const DEFAULT_MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Verified quotes that are remembered. One has 5 kB.
-const PROOFS: usize = 2_048;
+/// The capacity of the cache of verified quotes. Each takes about 5 kB.
+const CACHE_CAPACITY: usize = 2_048;
 
-fn proofs() -> Arc<Mutex<Recent<Arc<Proven>>>> {
-    Arc::new(Mutex::new(Recent::new(PROOFS)))
+fn cache() -> Arc<Mutex<Recent<Arc<Verified>>>> {
+    Arc::new(Mutex::new(Recent::new(CACHE_CAPACITY)))
 }
 
-/// Accepts peers that run one of the given images in an Intel TDX machine.
+/// A ticket validator that accepts peers running an approved image in an Intel TDX trust domain.
 ///
 /// ```
 /// use mosaik_tee::tdx::{Collateral, Collaterals, MeasurementsCriteria, Policy, Tdx};
@@ -45,11 +45,13 @@ fn proofs() -> Arc<Mutex<Recent<Arc<Proven>>>> {
 /// # }
 /// ```
 ///
-/// A ticket is good if its quote is, by the [`Verifier`]; if it was made for this peer, this network and this time;
-/// and if the registers match the baseline, and one of the variants where there are any.
+/// A ticket is valid if the [`Verifier`] accepts its quote, if it is bound to the peer, the network
+/// and the current time, and if its registers match the baseline and, when there are variants, one
+/// of them.
 ///
-/// Two things have to be said, and without them every ticket is refused: which image is meant (criteria that name no
-/// register would let in everybody who rents a machine), and Intel's collateral, which ends after 30 days.
+/// Every ticket is rejected until two things are configured: at least one required measurement,
+/// because otherwise anyone who rents a TDX machine would be admitted, and Intel's collateral,
+/// which expires after 30 days.
 #[derive(Clone)]
 #[must_use]
 pub struct Tdx {
@@ -60,8 +62,8 @@ pub struct Tdx {
     max_age: Option<Duration>,
     not_before: Option<UnixMillis>,
     max_lifetime: Duration,
-    proofs: Arc<Mutex<Recent<Arc<Proven>>>>,
-    /// The time from which on the operator may be told again what is missing here.
+    cache: Arc<Mutex<Recent<Arc<Verified>>>>,
+    /// The Unix time in milliseconds before which no further configuration error is logged.
     quiet_until: Arc<AtomicU64>,
 }
 
@@ -72,7 +74,7 @@ impl Default for Tdx {
 }
 
 impl Tdx {
-    /// A validator that names no image yet.
+    /// Creates a validator with no required measurements and no collateral.
     pub fn new() -> Self {
         Self {
             verifier: Verifier::new(Policy::standard(), Collaterals::new()),
@@ -81,65 +83,65 @@ impl Tdx {
             any_image: false,
             max_age: None,
             not_before: None,
-            max_lifetime: LIFETIME,
-            proofs: proofs(),
+            max_lifetime: DEFAULT_MAX_LIFETIME,
+            cache: cache(),
             quiet_until: Arc::default(),
         }
     }
 
-    /// Accepts machines with these registers.
+    /// Creates a validator that requires the measurements in `criteria`.
     pub fn baseline(criteria: MeasurementsCriteria) -> Self {
         Self { baseline: criteria, ..Self::new() }
     }
 
-    /// Accepts machines whose registers are all those of this one: the same image with the same configuration. Blocks;
-    /// see [`QuoteProvider`](super::QuoteProvider).
+    /// Creates a validator that requires all five registers to equal this machine's, so peers must
+    /// run the same image and configuration. Blocks; see [`QuoteProvider`](super::QuoteProvider).
     ///
     /// # Errors
-    /// [`ProviderError`] if this is no TDX machine.
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
     pub fn from_local() -> Result<Self, ProviderError> {
         Ok(Self::baseline(Measurements::local()?.into()))
     }
 
-    /// Judges with this collateral. Whoever keeps a clone can renew it.
+    /// Sets the collateral. Keep a clone of the [`Collaterals`] to renew it later.
     pub fn with_collaterals(self, collaterals: impl Into<Collaterals>) -> Self {
         let verifier = self.verifier.clone().using(collaterals.into());
         self.with_verifier(verifier)
     }
 
-    /// Judges platforms by this policy; otherwise by [`Policy::standard`].
+    /// Sets the platform policy. The default is [`Policy::standard`].
     pub fn with_policy(self, policy: Policy) -> Self {
         let verifier = self.verifier.clone().by(policy);
         self.with_verifier(verifier)
     }
 
-    /// Judges quotes with this verifier.
+    /// Sets the verifier, which replaces the policy and the collateral.
     pub fn with_verifier(self, verifier: Verifier) -> Self {
-        Self { verifier, proofs: proofs(), ..self }
+        Self { verifier, cache: cache(), ..self }
     }
 
-    /// Demands this firmware.
+    /// Requires MRTD, which measures the firmware, to equal `measurement`.
     pub fn require_mrtd(mut self, measurement: impl IntoMeasurement) -> Self {
         self.baseline = self.baseline.require_mrtd(measurement);
         self
     }
 
-    /// Demands this configuration of the firmware.
+    /// Requires RTMR0, which measures the firmware configuration, to equal `measurement`.
     pub fn require_rtmr0(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(0, measurement)
     }
 
-    /// Demands this boot loader or kernel.
+    /// Requires RTMR1, which measures the boot loader or kernel, to equal `measurement`.
     pub fn require_rtmr1(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(1, measurement)
     }
 
-    /// Demands this command line and initial file system.
+    /// Requires RTMR2, which measures the kernel command line and initrd, to equal `measurement`.
     pub fn require_rtmr2(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(2, measurement)
     }
 
-    /// Demands what the running system extended the last register with.
+    /// Requires RTMR3, which the guest extends at run time, to equal `measurement`.
     pub fn require_rtmr3(self, measurement: impl IntoMeasurement) -> Self {
         self.require_rtmr(3, measurement)
     }
@@ -149,85 +151,92 @@ impl Tdx {
         self
     }
 
-    /// Accepts these registers, beside other variants. With variants a machine must match one of them and the baseline.
+    /// Adds an accepted variant of the image. A peer must match the baseline and at least one
+    /// variant.
     pub fn allow_variant(mut self, criteria: MeasurementsCriteria) -> Self {
         self.variants.push(criteria);
         self
     }
 
-    /// Accepts machines whatever they run, if no register is named: all that is left is that the hardware is genuine.
+    /// Accepts any image if no measurement is required. A ticket then proves only that the hardware
+    /// is genuine.
     pub const fn allow_any_image(mut self) -> Self {
         self.any_image = true;
         self
     }
 
-    /// Refuses tickets that began longer ago than this, even if they have not ended.
+    /// Rejects tickets whose start time is more than `age` ago, even if they have not expired.
     pub const fn max_age(mut self, age: Duration) -> Self {
         self.max_age = Some(age);
         self
     }
 
-    /// Refuses tickets that began before this moment, such as the discovery of a hole in an image.
+    /// Rejects tickets whose start time is before `moment`, such as when a vulnerability was found.
     pub const fn not_before(mut self, moment: UnixMillis) -> Self {
         self.not_before = Some(moment);
         self
     }
 
-    /// Refuses tickets that last longer than this from begin to end; seven days unless told otherwise.
+    /// Rejects tickets that are valid for longer than `lifetime`. The default is seven days.
     pub const fn max_lifetime(mut self, lifetime: Duration) -> Self {
         self.max_lifetime = lifetime;
         self
     }
 
-    /// Whether a ticket for these times is good now, and until when.
-    fn times(&self, times: Times, now: UnixMillis) -> Result<UnixMillis, Refusal> {
-        const FOR_EVER: UnixMillis = UnixMillis(u64::MAX);
-        let Times { from, until } = times;
+    /// Checks a ticket's validity period at `now`, and returns when the ticket stops being
+    /// accepted.
+    fn check_times(&self, times: Validity, now: UnixMillis) -> Result<UnixMillis, Refusal> {
+        const FOREVER: UnixMillis = UnixMillis(u64::MAX);
+        let Validity { from, until } = times;
         let after = |time: Duration| {
             let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
             UnixMillis(from.0.saturating_add(ms))
         };
-        let end = until.unwrap_or(FOR_EVER);
-        let oldest = self.max_age.map_or(FOR_EVER, after);
+        let end = until.unwrap_or(FOREVER);
+        let oldest = self.max_age.map_or(FOREVER, after);
         match () {
             () if from > now => Err(Refusal::Early),
             () if end <= now => Err(Refusal::Expired),
             () if oldest <= now => Err(Refusal::TooOld),
             () if self.not_before.is_some_and(|least| from < least) => Err(Refusal::TooOld),
-            () if end == FOR_EVER && after(self.max_lifetime) < end => Err(Refusal::Endless),
+            () if end == FOREVER && after(self.max_lifetime) < end => Err(Refusal::Endless),
             () if end > after(self.max_lifetime) => Err(Refusal::TooLong),
             () => Ok(end.min(oldest)),
         }
     }
 
-    /// Whether the machine runs what is meant.
-    fn image(&self, found: &Measurements, now: UnixMillis) -> Result<(), Refusal> {
+    /// Checks the measurements against the baseline and the variants.
+    fn check_image(&self, found: &Measurements, now: UnixMillis) -> Result<(), Refusal> {
         let variants = &self.variants;
         let named = !self.baseline.is_empty()
             || !variants.is_empty() && !variants.iter().any(MeasurementsCriteria::is_empty);
         if !named && !self.any_image {
-            self.complain(&"it names no image, and refuses everybody", now);
+            self.log_config_error(
+                &"no measurement is required; call `require_mrtd` or `allow_any_image`",
+                now,
+            );
             return Err(Refusal::Measurement);
         }
         let variant = variants.is_empty() || variants.iter().any(|one| one.matches(found));
         if variant && self.baseline.matches(found) { Ok(()) } else { Err(Refusal::Measurement) }
     }
 
-    /// What the quote of a ticket proves. `data` is the report data that it must have, which names the ticket too:
-    /// no other peer can have a quote with it that passes.
-    fn proven(
+    /// Verifies a ticket's quote, or returns the cached result. `data` is the required report data.
+    /// It also serves as the cache key, because no other peer can have a valid quote that contains
+    /// it.
+    fn verify_cached(
         &self,
         quote: &[u8],
         data: [u8; 64],
         peer: &PeerId,
         now: UnixMillis,
-    ) -> Result<Arc<Proven>, Refusal> {
-        let edition = self.verifier.collaterals().edition();
+    ) -> Result<Arc<Verified>, Refusal> {
+        let version = self.verifier.collaterals().version();
         let (name, _) = data.split_first_chunk().expect("64 bytes");
         let name = Digest::from_bytes(*name);
-        let proofs = || self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = proofs().get(&name).filter(|known| {
-            let current = known.edition == edition && now < known.attestation.until();
+        let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = cache().get(&name).filter(|known| {
+            let current = known.version == version && now < known.until;
             current && known.at <= now && *known.quote == *quote
         });
         if let Some(known) = known {
@@ -237,43 +246,50 @@ impl Tdx {
         if parsed.as_bytes().len() != quote.len() {
             return Err(Refusal::Malformed);
         }
-        // What costs little is judged first, though nothing is proven yet.
+        // Run the cheap checks on the unverified quote first, to avoid needless signature checks.
         if parsed.report_data() != data {
             return Err(Refusal::OtherPeer);
         }
-        self.image(&parsed.measurements(), now)?;
-        if !proofs().may_check(peer, now) {
+        self.check_image(&parsed.measurements(), now)?;
+        if !cache().may_check(peer, now) {
             return Err(Refusal::TooMany);
         }
         let attestation = self.verifier.verify_parsed(&parsed, now).map_err(|error| {
-            tracing::debug!(%peer, %error, "a TDX ticket is refused");
+            tracing::debug!(%peer, %error, "rejected a TDX ticket");
             if error.refusal() == Refusal::Collateral {
-                self.complain(&error, now);
+                self.log_config_error(&error, now);
             }
             error.refusal()
         })?;
-        let proven = Arc::new(Proven { quote: quote.into(), edition, at: now, attestation });
-        proofs().insert(name, Arc::clone(&proven));
-        Ok(proven)
+        let renewal = self.verifier.collaterals().next_start(now);
+        let until = renewal.into_iter().fold(attestation.until(), UnixMillis::min);
+        let verified =
+            Arc::new(Verified { quote: quote.into(), version, at: now, until, attestation });
+        cache().insert(name, Arc::clone(&verified));
+        Ok(verified)
     }
 
-    /// Tells the operator what this validator lacks, at most once a minute.
-    fn complain(&self, what: &dyn fmt::Display, now: UnixMillis) {
+    /// Logs a configuration error, at most once a minute.
+    fn log_config_error(&self, what: &dyn fmt::Display, now: UnixMillis) {
         if self.quiet_until.load(Ordering::Relaxed) <= now.0 {
             self.quiet_until.store(now.0.saturating_add(60_000), Ordering::Relaxed);
-            tracing::error!("a Tdx validator cannot judge tickets: {what}");
+            tracing::error!(
+                "a Tdx validator is rejecting tickets because of its configuration: {what}"
+            );
         }
     }
 }
 
-/// A quote that was verified.
+/// A cached result of verifying a quote.
 #[derive(Debug)]
-struct Proven {
+struct Verified {
     quote: Box<[u8]>,
-    /// The collateral that was used.
-    edition: u64,
-    /// The time of the verdict. It says nothing about a time before.
+    /// The version of the collateral store at the time of verification.
+    version: u64,
+    /// The time of verification. The result does not apply to earlier times.
     at: UnixMillis,
+    /// The time at which the collateral expires, or newer collateral becomes valid.
+    until: UnixMillis,
     attestation: Attestation,
 }
 
@@ -282,8 +298,8 @@ impl TicketValidator for Tdx {
         TICKET_CLASS
     }
 
-    /// Identifies the images and times. Policy and collateral are left out: members of a group renew theirs at
-    /// different moments.
+    /// Hashes the required measurements and time limits. The policy and the collateral are
+    /// excluded, because the members of a group update them at different times.
     fn signature(&self) -> UniqueId {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let mut parts = vec![TICKET_CLASS, self.baseline.signature()];
@@ -319,13 +335,14 @@ impl TicketValidator for Tdx {
         peer: &PeerEntry,
         now: UnixMillis,
     ) -> Result<Expiration, Refusal> {
-        let (times, quote) = Times::split(ticket).map_err(|error| error.refusal())?;
-        let until = self.times(times, now)?;
+        self.verifier.collaterals().report_expiry(now);
+        let (times, quote) = Validity::split(ticket).map_err(|error| error.refusal())?;
+        let until = self.check_times(times, now)?;
         let whose = peer.id();
         let data = binding::report_data(&whose, peer.network_id(), times.from, times.until);
-        let proven = self.proven(quote, data, &whose, now)?;
-        self.image(proven.attestation.measurements(), now)?;
-        Ok(Expiration::at(until.min(proven.attestation.until())))
+        let verified = self.verify_cached(quote, data, &whose, now)?;
+        self.check_image(verified.attestation.measurements(), now)?;
+        Ok(Expiration::at(until.min(verified.attestation.until())))
     }
 
     /// New collateral can revoke a platform at any time.

@@ -1,4 +1,4 @@
-//! Judges quotes.
+//! Verifies TDX quotes with the `dcap-qvl` library.
 
 use std::{fmt, sync::Arc};
 
@@ -7,11 +7,12 @@ use mosaik_proto::time::UnixMillis;
 
 use super::{Attestation, Collaterals, Policy, Quote, QuoteError};
 
-/// Judges quotes: from the signature of the machine over the certificate of its processor to Intel's root, and
-/// whether the platform satisfies a [`Policy`].
+/// Verifies a quote's signature chain up to Intel's root, and checks the platform against a
+/// [`Policy`].
 ///
-/// A verdict depends on the quote, the collateral, the policy and the time that is given; nothing is fetched, and
-/// no clock is read. It costs ten checks of signatures, up to a millisecond.
+/// The result depends only on the quote, the collateral, the policy and the given time. The
+/// verifier does no I/O and reads no clock. Verification checks ten signatures and takes up to a
+/// millisecond.
 ///
 /// ```
 /// use mosaik_proto::time::UnixMillis;
@@ -27,7 +28,7 @@ use super::{Attestation, Collaterals, Policy, Quote, QuoteError};
 /// ```
 #[derive(Clone)]
 pub struct Verifier {
-    /// A root other than Intel's.
+    /// A custom root certificate in DER, or `None` to trust Intel's.
     root: Option<Arc<[u8]>>,
     policy: Policy,
     collaterals: Collaterals,
@@ -40,16 +41,20 @@ impl Verifier {
         Self { root: None, policy, collaterals }
     }
 
-    /// Trusts this certificate (DER) **instead of** Intel's root: for tests with keys of their own, and for hardware
-    /// before its release. Who has its key can invent every machine.
+    /// Trusts this DER certificate **instead of** Intel's root, for tests or pre-release hardware.
+    /// Anyone who holds its private key can forge any quote.
     #[must_use]
     pub fn trusting_root(mut self, certificate: &[u8]) -> Self {
-        tracing::warn!("TDX quotes are verified to a root that is not Intel's");
+        tracing::warn!(
+            "TDX quotes are verified against a custom root certificate instead of Intel's"
+        );
+        self.collaterals.trust(certificate);
         self.root = Some(certificate.into());
         self
     }
 
     pub(super) fn using(self, collaterals: Collaterals) -> Self {
+        self.root.iter().for_each(|root| collaterals.trust(root));
         Self { collaterals, ..self }
     }
 
@@ -57,19 +62,19 @@ impl Verifier {
         Self { policy, ..self }
     }
 
-    /// The collateral in use.
+    /// Returns the collateral store that this verifier reads.
     #[must_use]
     pub const fn collaterals(&self) -> &Collaterals {
         &self.collaterals
     }
 
-    /// Judges a quote at a time.
+    /// Verifies `quote` as of `now`.
     ///
-    /// The content of the quote is proven, and nothing else: whose it is, and which image is meant, is for the caller
-    /// to compare. [`Tdx`](super::Tdx) does.
+    /// This proves only that the quote's contents are authentic. The caller must still check the
+    /// report data and the measurements, as [`Tdx`](super::Tdx) does.
     ///
     /// # Errors
-    /// The reason to refuse the quote.
+    /// Returns the reason why the quote was rejected.
     pub fn verify(&self, quote: &[u8], now: UnixMillis) -> Result<Attestation, QuoteError> {
         self.verify_parsed(&Quote::parse(quote)?, now)
     }
@@ -79,21 +84,22 @@ impl Verifier {
         quote: &Quote,
         now: UnixMillis,
     ) -> Result<Attestation, QuoteError> {
-        let now = now.0 / 1_000;
         let platform = quote.platform()?;
         let unknown = QuoteError::NoCollateral { fmspc: platform.fmspc };
-        let collateral = self.collaterals.of(&platform).ok_or(unknown)?;
-        collateral.good_at(now)?;
+        let collateral = self.collaterals.of(&platform, now).ok_or(unknown)?;
+        let now = now.0 / 1_000;
+        collateral.check_validity(now)?;
         let verifier = self
             .root
             .as_ref()
             .map_or_else(QuoteVerifier::new_prod, |root| QuoteVerifier::new(root.to_vec()));
-        // The library's own policy answers in texts; ours follows below.
+        // The library's policy checks return only strings, so our own policy is applied below
+        // instead.
         let none = QuotePolicy::claims_only(now);
         let claims = verifier
             .verify_with_policy(quote.as_bytes(), collateral.signed(), now, &none)
-            .map_err(|error| QuoteError::told(format!("{error:#}")))?;
-        self.policy.appraise(&claims, now)?;
+            .map_err(|error| QuoteError::from_qvl_message(format!("{error:#}")))?;
+        self.policy.appraise(&claims, &collateral, now)?;
         Ok(Attestation {
             measurements: quote.measurements(),
             report_data: quote.report_data(),

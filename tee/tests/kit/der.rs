@@ -1,4 +1,4 @@
-//! The little of DER that certificates and lists of revoked ones need.
+//! A minimal DER encoder for test certificates and CRLs.
 
 use chrono::DateTime;
 
@@ -52,7 +52,7 @@ pub fn oid(text: &str) -> Vec<u8> {
     tlv(6, &out)
 }
 
-/// A name with one part, the common name.
+/// Encodes an X.509 name that has only a common name.
 pub fn name(common: &str) -> Vec<u8> {
     seq(&[&tlv(0x31, &seq(&[&oid("2.5.4.3"), &tlv(0x0c, common.as_bytes())]))])
 }
@@ -62,7 +62,7 @@ pub fn time(seconds: u64) -> Vec<u8> {
     tlv(0x17, time.format("%y%m%d%H%M%SZ").to_string().as_bytes())
 }
 
-/// An extension of a certificate.
+/// Encodes an X.509 extension.
 pub fn extension(id: &str, critical: bool, content: &[u8]) -> Vec<u8> {
     let critical = if critical { boolean(true) } else { Vec::new() };
     seq(&[&oid(id), &critical, &octets(content)])

@@ -1,11 +1,12 @@
-//! Hardware that does not exist: a root, a processor, a quoting enclave and machines, all with keys of ours.
+//! Generates synthetic TDX quotes and collateral, signed with test keys.
 //!
-//! Quotes and collateral of it have the form of Intel's, so the verifier can be shown what no real machine gives: a
-//! debug mode with valid signatures, say. Tests, benches and fuzz targets include this file by its path; it is part
-//! of no library.
+//! They have the same format as Intel's, so tests can cover cases that real hardware does not
+//! produce, such as a correctly signed quote in debug mode. Tests, benchmarks and fuzz targets
+//! include this file by path.
 #![allow(dead_code, clippy::missing_panics_doc, missing_docs, unreachable_pub)]
 
 mod der;
+pub mod samples;
 
 use chrono::DateTime;
 use ring::{
@@ -22,8 +23,8 @@ use self::der::{
     bits, boolean, extension, hex, int, name, octets, oid, pem, seq, time, tlv, unhex,
 };
 
-/// The time at which all of this is valid, in seconds: a day after the collateral was issued. Certificates are valid
-/// from 2024 to 2048.
+/// A Unix time at which the default quotes and collateral are valid: one day after the collateral
+/// was issued. Certificates are valid from 2024 to 2048.
 pub const NOW: u64 = 1_800_000_000;
 pub const DAY: u64 = 24 * 3600;
 
@@ -31,7 +32,7 @@ const SEPT_VE_DISABLE: u64 = 1 << 28;
 const ECDSA: &str = "1.2.840.10045.4.3.2";
 const SGX: &str = "1.2.840.113741.1.13.1";
 
-/// A key whose secret is one byte, repeated, and everybody knows it.
+/// A P-256 test key whose private scalar is one repeated byte.
 struct Key {
     secret: [u8; 32],
     public: Vec<u8>,
@@ -71,12 +72,12 @@ impl Key {
         signature.as_ref().to_vec()
     }
 
-    /// Signs the inner part of a certificate or list.
+    /// Signs the body of a certificate or CRL, and returns the complete DER structure.
     fn seal(&self, inner: &[u8]) -> Vec<u8> {
         seq(&[inner, &seq(&[&oid(ECDSA)]), &bits(&self.sign(&ASN1, inner))])
     }
 
-    /// A certificate for another key, or for this one.
+    /// Issues a certificate for `subject`, which may be this key itself.
     fn certify(&self, serial: u64, subject: &Self, ca: bool, more: &[u8]) -> Vec<u8> {
         let algorithm = seq(&[&oid("1.2.840.10045.2.1"), &oid("1.2.840.10045.3.1.7")]);
         let key = seq(&[&algorithm, &bits(&[&[4], &subject.public[..]].concat())]);
@@ -99,7 +100,7 @@ impl Key {
         ]))
     }
 
-    /// The list of the certificates that this key has revoked.
+    /// Issues a CRL that revokes the given serial numbers.
     fn revoke(&self, serials: &[u64], issued: u64, next: u64) -> Vec<u8> {
         let revoked = serials.iter().map(|serial| seq(&[&int(*serial), &time(issued)]));
         let revoked = revoked.collect::<Vec<_>>().concat();
@@ -117,7 +118,7 @@ impl Key {
     }
 }
 
-/// The maker of the hardware.
+/// A mock hardware vendor, with the keys that sign quotes and collateral.
 pub struct Maker {
     root: Key,
     authority: Key,
@@ -132,7 +133,7 @@ const AUTHORITY: u64 = 2;
 const SIGNER: u64 = 3;
 const PROCESSOR: u64 = 4;
 
-/// What the quoting enclave is, and its identity says.
+/// The MRSIGNER of the mock quoting enclave.
 const ENCLAVE_SIGNER: [u8; 32] = [0xee; 32];
 
 impl Default for Maker {
@@ -142,7 +143,8 @@ impl Default for Maker {
 }
 
 impl Maker {
-    /// The maker whose root has this key, 1 or 6: two that do not trust each other.
+    /// Creates a vendor with the root key number `root`, which is 1 or 6. The two roots are
+    /// unrelated.
     pub fn new(root: u8) -> Self {
         let root = Key::new(root, "Test Root CA");
         let root_certificate = root.certify(ROOT, &root, true, &[]);
@@ -156,12 +158,12 @@ impl Maker {
         }
     }
 
-    /// The certificate to trust (DER).
+    /// Returns the mock vendor's root certificate in DER.
     pub fn root(&self) -> &[u8] {
         &self.root_certificate
     }
 
-    /// The certificates of the processor that makes the quotes.
+    /// Returns the PCK certificate chain of `machine` in PEM.
     fn chain(&self, machine: &Machine) -> String {
         let svn = |at: u64| seq(&[&oid(&format!("{SGX}.2.{at}")), &int(machine.cpu_svn.into())]);
         let mut tcb: Vec<u8> = (1..=16).flat_map(svn).collect();
@@ -184,12 +186,12 @@ impl Maker {
         pem(&[&leaf, &authority, &self.root_certificate])
     }
 
-    /// A quote of a machine.
+    /// Generates a signed quote for `machine`.
     pub fn quote(&self, machine: &Machine) -> Vec<u8> {
         let mut quote = Vec::new();
         quote.extend(machine.version.to_le_bytes());
         quote.extend([2, 0, 0x81, 0, 0, 0, 0, 0, 0, 0]);
-        // Intel's number as the maker of the quoting enclave.
+        // Intel's QE vendor id.
         quote.extend(0x93_9a_72_33_f7_9c_4c_a9_94_0a_0d_b3_95_7f_06_07_u128.to_be_bytes());
         quote.extend([0; 20]);
         let report = machine.report();
@@ -228,7 +230,7 @@ impl Maker {
         quote
     }
 
-    /// The collateral for a kind of platform, as JSON.
+    /// Generates signed collateral for one platform type, as JSON.
     pub fn collateral(&self, published: &Published) -> String {
         let date = |seconds: u64| {
             let date = DateTime::from_timestamp(seconds as i64, 0).expect("within the calendar");
@@ -296,7 +298,7 @@ impl Maker {
     }
 }
 
-/// A machine, and the processor below it.
+/// The properties of a mock trust domain and its processor.
 #[derive(Clone, Debug)]
 pub struct Machine {
     pub version: u16,
@@ -307,13 +309,13 @@ pub struct Machine {
     pub mrtd: [u8; 48],
     pub rtmr: [[u8; 48]; 4],
     pub report_data: [u8; 64],
-    /// Version 5 only.
+    /// The hash of the bound service TDs. Only version 5 quotes have it.
     pub service: [u8; 48],
     pub fmspc: [u8; 6],
     pub cpu_svn: u8,
     pub enclave_svn: u8,
     pub debug_enclave: bool,
-    /// Packages can be added, keys are cached, there is hyperthreading.
+    /// The value of the dynamic platform, cached keys and SMT flags.
     pub flags: bool,
 }
 
@@ -341,7 +343,7 @@ impl Default for Machine {
 impl Machine {
     fn report(&self) -> Vec<u8> {
         let mut svn = [self.module_svn; 16];
-        // Version 0 of the module: judged by the levels of the platform.
+        // With module version 0, the platform's TCB levels apply to the module.
         svn[1] = 0;
         let levels = [svn.to_vec(), vec![0x5e; 48], self.module_signer.to_vec()];
         let mut report = levels.concat();
@@ -360,7 +362,7 @@ impl Machine {
     }
 }
 
-/// What the maker says about a kind of platform.
+/// The contents of the mock collateral for one platform type.
 #[derive(Clone, Debug)]
 pub struct Published {
     pub issued: u64,
@@ -391,8 +393,8 @@ impl Default for Published {
 }
 
 impl Published {
-    /// The list that names the certificate of the processor.
+    /// The serial numbers that revoke the processor's certificate.
     pub const PROCESSOR: &'static [u64] = &[PROCESSOR];
-    /// The list that names the authority that certified it.
+    /// The serial numbers that revoke the CA that issued the processor's certificate.
     pub const AUTHORITY: &'static [u64] = &[AUTHORITY];
 }

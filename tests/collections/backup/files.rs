@@ -1,4 +1,4 @@
-//! What is refused, and what happens to existing files.
+//! Tests which backups and restores are refused, and how existing files are treated.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use mosaik::{
     collections::Map,
 };
 
-use super::hosts::{Host, Site, files};
+use super::test_hosts::{Deployment, Host, files};
 
 fn replace() -> RestoreOptions {
     RestoreOptions::default().with_replace(true)
@@ -16,7 +16,7 @@ fn replace() -> RestoreOptions {
 
 #[tokio::test]
 async fn store_25_any_truncation_or_changed_byte_is_refused() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let (good, before) = (fs::read(site.path("file"))?, files(&site.path("old")));
     let refusal = |bytes: &[u8]| {
         fs::write(site.path("bad"), bytes).expect("a file");
@@ -37,9 +37,9 @@ async fn store_25_any_truncation_or_changed_byte_is_refused() -> anyhow::Result<
 
 #[tokio::test]
 async fn foreign_used_and_occupied_directories_are_refused() {
-    let (site, other) = tokio::join!(Site::with_backup(), Site::with_backup());
+    let (site, other) = tokio::join!(Deployment::with_backup(), Deployment::with_backup());
     let (dir, before) = (site.path("old"), files(&site.path("")));
-    let restore = |from: &Site, to, options| {
+    let restore = |from: &Deployment, to, options| {
         backup::restore(from.path("file"), site.path(to), &options, |_| {})
     };
     let force = |group| backup::force_new_cluster(&dir, group, |_| {});
@@ -63,7 +63,7 @@ async fn foreign_used_and_occupied_directories_are_refused() {
 
 #[tokio::test]
 async fn store_28_replacing_keeps_the_key_and_the_old_files() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let host = site.start("old").await;
     let peer = host.node.local().id();
     host.insert(2..3).await;
@@ -79,7 +79,7 @@ async fn store_28_replacing_keeps_the_key_and_the_old_files() -> anyhow::Result<
 
 #[tokio::test]
 async fn store_28_the_next_start_finishes_an_interrupted_restore() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     site.restore("new");
     let group = backup::list(site.path("new"))?[0].id.to_string();
     let ready = site.path("new/restore.ready");
@@ -93,7 +93,7 @@ async fn store_28_the_next_start_finishes_an_interrupted_restore() -> anyhow::Re
 
 #[tokio::test]
 async fn a_node_with_an_external_key_is_restored_by_its_id() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let key = SecretKey::load_or_create(site.path("key"))?;
     let options = replace().with_peer(key.public());
     let restore = |dir| backup::restore(site.path("file"), site.path(dir), &options, |_| {});

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures::{StreamExt, future::join_all};
 use mosaik::{backup, collections::Change, groups::Index};
 
-use super::hosts::{Site, reset};
+use super::test_hosts::{Deployment, reset};
 use crate::common::{eventually, soon};
 
 #[tokio::test]
 async fn store_27_versions_rise_across_restores_and_watchers_are_reset() {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let host = site.start("old").await;
     let mut versions = vec![host.insert(0..0).await, host.insert(10..15).await];
     host.stop().await;
@@ -38,7 +38,7 @@ async fn store_27_versions_rise_across_restores_and_watchers_are_reset() {
 /// The command that expires an entry names the index at which it was inserted.
 #[tokio::test]
 async fn store_26_replayed_commands_keep_their_effect() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let host = site.start("old").await;
     host.insert(0..1).await;
     soon(host.map.insert_for(1, String::new(), Duration::from_millis(1))).await?;
@@ -56,7 +56,7 @@ async fn store_26_replayed_commands_keep_their_effect() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_running_reader_follows_a_restored_backup_or_copy() {
     for copy in [false, true] {
-        let site = Site::with_backup().await;
+        let site = Deployment::with_backup().await;
         if copy {
             site.copy("old", "new")
         } else {
@@ -76,8 +76,8 @@ async fn a_running_reader_follows_a_restored_backup_or_copy() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn store_22_a_version_from_the_lost_future_of_a_copy_gets_a_reset() {
-    let site = Site::with_backup().await;
+async fn store_22_a_watch_from_a_version_beyond_the_restored_copy_is_reset() {
+    let site = Deployment::with_backup().await;
     site.copy("old", "copy");
     let host = site.start("old").await;
     let (shared, lost) = (host.insert(0..0).await, host.insert(10..11).await);
@@ -98,7 +98,7 @@ async fn store_22_a_version_from_the_lost_future_of_a_copy_gets_a_reset() {
 
 #[tokio::test]
 async fn survivors_follow_a_forced_new_cluster() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let hosts = site.cluster(["a", "b", "c"], 0..2).await;
     join_all(hosts.into_iter().map(|host| host.stop())).await;
     let forced = backup::force_new_cluster(site.path("a"), None, |_| {})?;
@@ -110,10 +110,10 @@ async fn survivors_follow_a_forced_new_cluster() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Without snapshots, new members replay the gap from the log.
+/// In a group without snapshots, new members replay a restore's jump in indexes from the log.
 #[tokio::test]
 async fn store_27_members_of_a_plain_group_agree_on_indexes() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let key = mosaik::groups::GroupKey::from_secret("plain");
     let old = site.start("old").await;
     let group = old.node.groups().with_key(key).join();
@@ -134,7 +134,7 @@ async fn store_27_members_of_a_plain_group_agree_on_indexes() -> anyhow::Result<
 
 #[tokio::test]
 async fn store_30_the_first_start_compacts_the_restored_log() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let host = site.start("old").await;
     soon(host.map.insert(0, "x".repeat(10_000))).await?;
     host.insert(0..1).await;
@@ -150,7 +150,7 @@ async fn store_30_the_first_start_compacts_the_restored_log() -> anyhow::Result<
 
 #[tokio::test]
 async fn col_10_entry_versions_survive_a_restore() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let host = site.start("old").await;
     host.insert(0..1).await;
     soon(host.map.enable_versions()).await?;

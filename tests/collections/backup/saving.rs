@@ -1,4 +1,4 @@
-//! What a member's directory and its backups contain.
+//! Tests the contents of a member's data directory and of its backups.
 
 use std::fs;
 
@@ -9,13 +9,17 @@ use mosaik::{
     groups::{GroupKey, InMemoryLogStore, Index},
 };
 
-use super::hosts::{Site, files};
-use crate::common::soon;
+use super::test_hosts::{Deployment, files};
+use crate::common::{eventually, soon};
 
 #[tokio::test]
 async fn store_21_a_restarted_member_serves_reads_without_a_quorum() {
-    let site = Site::new();
+    let site = Deployment::new();
     let hosts = site.cluster(["a", "b", "c"], 0..3).await;
+    // A follower applies entries before its own disk has them, but stores only a durable commit point.
+    let applied = soon(hosts[1].map.admin().sync()).await.expect("a quorum");
+    let stored = || backup::list(site.path("b")).is_ok_and(|groups| groups[0].committed >= applied);
+    eventually(stored).await;
     join_all(hosts.into_iter().map(|host| host.stop())).await;
     let host = site.start("b").await;
     host.reaches(&[0, 1, 2]).await;
@@ -26,7 +30,7 @@ async fn store_21_a_restarted_member_serves_reads_without_a_quorum() {
 
 #[tokio::test]
 async fn a_backup_is_private_and_describes_its_groups() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let (dir, file, mut reports) = (site.path("old"), site.path("file"), Vec::new());
     let before = files(&dir);
     let manifest = backup::save(&dir, &file, |progress| reports.push(progress))?;
@@ -46,7 +50,7 @@ async fn a_backup_is_private_and_describes_its_groups() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_backup_is_not_cut_at_the_commit_point() -> anyhow::Result<()> {
-    let site = Site::with_backup().await;
+    let site = Deployment::with_backup().await;
     let group = backup::list(site.path("old"))?[0].id.to_string();
     fs::write(site.path("old").join(group).join("commit"), "torn")?;
     let manifest = backup::save(site.path("old"), site.path("file"), |_| {})?;
@@ -58,7 +62,7 @@ async fn a_backup_is_not_cut_at_the_commit_point() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     let mut hosts = site.cluster(["a", "b", "c"], 0..1).await;
     hosts.sort_by_key(|host| host.map.admin().status().role != mosaik::groups::Role::Leader);
     let (leader, follower) = (&hosts[0], &hosts[2]);
@@ -90,9 +94,9 @@ async fn store_24_a_follower_under_load_saves_every_acknowledged_write() -> anyh
 
 #[tokio::test]
 async fn directories_of_released_versions_are_backed_up_and_restored() -> anyhow::Result<()> {
-    let site = Site::new();
+    let site = Deployment::new();
     for archive in ["47ab34c/stores", "9124d07/collections"] {
-        let archive = format!("{}/tests/released/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let archive = format!("{}/released/{archive}.tar.gz", env!("CARGO_MANIFEST_DIR"));
         let mut tar = std::process::Command::new("tar");
         assert!(tar.args(["-xzf", &archive, "-C"]).arg(site.path("")).status()?.success());
     }

@@ -47,7 +47,8 @@ pub(crate) fn install() {
     ONCE.call_once(|| metrics::set_global_recorder(Counters).expect("the first recorder"));
 }
 
-/// The sum that the nodes of a network have counted under a name; `reason` may be empty.
+/// Returns a counter's total over all nodes of a network. An empty `reason` means that it has no
+/// such label.
 pub(crate) fn counted(node: &Network, name: &str, reason: &str) -> u64 {
     let network = Short(node.network_id());
     let labels = match reason {

@@ -1,4 +1,5 @@
-//! Many keys at one socket: quinn alone, because a transport per key would need a socket each.
+//! Simulates many peers on one socket. It uses quinn directly, because each transport needs its own
+//! socket.
 
 #[path = "../../support/stranger_tls.rs"]
 mod tls;
@@ -13,14 +14,14 @@ use rustls::crypto::ring;
 
 use crate::{
     common::soon,
-    peers::{
+    hostile::peers::{
         CONTROL, HELLO, READY,
         entries::{Fields, hello},
         peer::frame,
     },
 };
 
-/// Strangers that come one after the other, each with a key of its own.
+/// A client that connects to a node repeatedly, each time with a new key.
 #[derive(Clone)]
 pub(crate) struct Crowd {
     endpoint: Endpoint,
@@ -55,9 +56,23 @@ impl Crowd {
 
     /// Connects with a fresh key; returns the admitted connection, or the code of the refusal.
     pub(crate) async fn join(&self) -> Result<Connection, Option<CloseCode>> {
+        self.say_hello(self.connect().await?).await
+    }
+
+    /// Completes the TLS handshake with a fresh key. The connection holds a handshake permit of the
+    /// node until it sends its hello.
+    pub(crate) async fn connect(&self) -> Result<(SecretKey, Connection), Option<CloseCode>> {
         let key = SecretKey::generate();
         let connecting = self.endpoint.connect_with(config(&key), self.to, "peer");
         let connection = soon(connecting.expect("a connection")).await.map_err(|e| code(&e))?;
+        Ok((key, connection))
+    }
+
+    /// Sends the hello, and waits for the node's.
+    pub(crate) async fn say_hello(
+        &self,
+        (key, connection): (SecretKey, Connection),
+    ) -> Result<Connection, Option<CloseCode>> {
         let ended = || connection.close_reason().as_ref().and_then(code);
         let entry = Fields::nowhere(self.network, &key).signed(&key);
         let hello = hello(PROTOCOL_VERSION, self.network, 0, &entry);
@@ -98,7 +113,13 @@ fn code(error: &ConnectionError) -> Option<CloseCode> {
         {
             Some(CloseCode::BUSY)
         }
-        _ => None,
+        // QUIC does not retransmit a close. If it is lost, the next packet gets a stateless reset.
+        // The tests check the real reason in the node's counters.
+        ConnectionError::Reset => Some(CloseCode::BUSY),
+        other => {
+            println!("connection ended without a close code: {other}");
+            None
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Entries written field by field, so that each field can be wrong.
+//! Builds peer entries field by field, so that tests can make any field invalid.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use mosaik::{
     },
 };
 
-/// The wall clock.
+/// Returns the current wall-clock time.
 pub(crate) fn wall() -> UnixMillis {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     UnixMillis(now.as_millis() as u64)
@@ -58,7 +58,7 @@ impl Fields {
         }
     }
 
-    /// An honest entry whose address leads nowhere.
+    /// Returns the fields of a valid entry whose address is unreachable.
     pub(crate) fn nowhere(network: NetworkId, key: &SecretKey) -> Self {
         let mut fields = Self::honest(network, key);
         // Packets to the discard port on loopback are lost, and no error comes back.
@@ -78,14 +78,14 @@ pub(crate) fn signed(payload: &[u8], key: &SecretKey) -> Vec<u8> {
     wire::encode(&(Bytes::copy_from_slice(payload), signature)).to_vec()
 }
 
-/// A hello with this entry.
+/// Encodes a `HELLO` payload with this entry.
 pub(crate) fn hello(version: u16, network: NetworkId, serial: u64, entry: &[u8]) -> Vec<u8> {
     let mut payload = wire::encode(&(version, network, serial)).to_vec();
     payload.extend_from_slice(entry);
     payload
 }
 
-/// An entry as an item of a frame.
+/// Encodes an entry as an item of a discovery frame.
 pub(crate) fn item(entry: &[u8]) -> Vec<u8> {
     [&[0], entry].concat()
 }

@@ -1,8 +1,8 @@
-//! Peers that keep to no rule of the protocol, and a node under attack with an honest peer.
+//! Test fixtures: peers that violate the protocol, and a node under attack.
 //!
-//! A [`Hostile`] has a valid key and a real QUIC transport, and writes whatever bytes it likes.
-//! A [`Victim`] is a node with an honest peer. Items flow between the two all the time, and in the
-//! end every one of them must have arrived over one and the same subscription.
+//! A [`Hostile`] has a valid key and a real QUIC transport, and can write arbitrary bytes. A
+//! [`Victim`] is a node that streams items to an honest peer throughout a test. All of them must
+//! arrive over a single subscription.
 
 #![allow(dead_code, reason = "every test program uses a part of it")]
 
@@ -14,14 +14,14 @@ pub(crate) mod victim;
 
 pub(crate) use self::{counts::counted, peer::Hostile, victim::Victim};
 
-/// Kinds of the control channel that are not discovery's.
+/// The frame kinds of the link handshake on the control channel.
 pub(crate) const HELLO: u8 = 1;
 pub(crate) const READY: u8 = 2;
-/// The first byte of a channel.
+/// The protocol bytes with which channels start.
 pub(crate) const CONTROL: u8 = 1;
 pub(crate) const STREAM: u8 = 2;
 
-/// Bytes of memory that this process has at the moment.
+/// Returns the resident memory of this process in bytes.
 pub(crate) fn memory() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     pages.split(' ').nth(1).and_then(|pages| pages.parse().ok()).map_or(0, |n: u64| n * 4096)

@@ -20,11 +20,11 @@ use super::{
 };
 use crate::common::soon;
 
-/// A key, a network to attack, and a transport of its own.
+/// A malicious peer with its own key and transport.
 pub(crate) struct Hostile {
     pub(crate) network: NetworkId,
     pub(crate) key: SecretKey,
-    /// The fields of its entry.
+    /// The fields of the peer entry that it sends.
     pub(crate) fields: Fields,
     pub(crate) transport: Arc<QuicTransport>,
 }
@@ -49,12 +49,12 @@ impl Hostile {
         self.key.public()
     }
 
-    /// The peer's present entry, signed, in the correct form.
+    /// Returns the peer's current entry, correctly encoded and signed.
     pub(crate) fn entry(&self) -> Vec<u8> {
         self.fields.signed(&self.key)
     }
 
-    /// A correct hello with its present entry.
+    /// Returns a valid `HELLO` payload with the peer's current entry.
     pub(crate) fn hello(&self) -> Vec<u8> {
         hello(PROTOCOL_VERSION, self.network, 0, &self.entry())
     }
@@ -66,12 +66,12 @@ impl Hostile {
         Ok(Raw { link, home: self.transport.clone() })
     }
 
-    /// Opens a link without saying anything on it.
+    /// Opens a link without sending anything.
     pub(crate) async fn connect(&self, to: &Network) -> Raw {
         self.try_connect(to).await.expect("a link")
     }
 
-    /// Opens a link and has it admitted; returns it with its control channel.
+    /// Opens a link and completes the handshake. Returns the link and its control channel.
     pub(crate) async fn join(&self, to: &Network) -> (Raw, Pipe) {
         let raw = self.connect(to).await;
         let mut control = raw.open(CONTROL).await;
@@ -99,7 +99,7 @@ impl Raw {
         pipe
     }
 
-    /// Opens a channel and says nothing, so that the other end does not even see it.
+    /// Opens a channel without sending anything, so the other end does not see it yet.
     pub(crate) async fn open_silent(&self) -> Pipe {
         soon(self.link.open()).await.map(Pipe::new).expect("a channel")
     }
@@ -159,13 +159,13 @@ impl Pipe {
         self.send(&frame(kind, payload)).await;
     }
 
-    /// The first byte of a channel that the other end opened.
+    /// Reads the protocol byte of a channel that the other end opened.
     pub(crate) async fn first(&mut self) -> u8 {
         self.more().await.expect("a byte");
         self.rest.split_to(1)[0]
     }
 
-    /// The next frame of the other end.
+    /// Reads the next frame from the other end.
     pub(crate) async fn next(&mut self) -> Result<Frame, DownReason> {
         loop {
             if let Some(frame) = self.reader.read(&mut self.rest, |_| Some(u32::MAX)).expect("any")
@@ -208,12 +208,12 @@ pub(crate) fn announced(kind: u8, length: u32) -> Vec<u8> {
     header(kind, length).to_vec()
 }
 
-/// A subscription as an honest consumer begins it, with its frame.
+/// Encodes a valid `SUBSCRIBE` frame.
 pub(crate) fn subscribe(stream: &StreamId) -> Vec<u8> {
     subscribe_with(stream, (1_000, 1_000_000), None)
 }
 
-/// A subscription with this first grant and this position to resume at.
+/// Encodes a `SUBSCRIBE` frame with this initial credit and resume position.
 pub(crate) fn subscribe_with(
     stream: &StreamId,
     grant: (u64, u64),
@@ -223,7 +223,8 @@ pub(crate) fn subscribe_with(
     frame(1, &wire::encode(&(stream, Criteria::default(), window, grant, resume, 0u64)))
 }
 
-/// A producer's answer: its incarnation, the number of the next item, and that it loses nothing.
+/// Encodes the `ACCEPT` frame of a lossless producer, with its incarnation and next sequence
+/// number.
 pub(crate) fn accept(incarnation: u64, next: u64) -> Vec<u8> {
     frame(3, &wire::encode(&(incarnation, next, 0u8)))
 }

@@ -11,8 +11,10 @@ use std::{
 use mosaik::{
     Network, NetworkId,
     network::LinkLimits,
+    proto::limits,
     streams::{Producer, StreamEvent},
 };
+use mosaik_testkit::scaled;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::JoinHandle,
@@ -21,13 +23,18 @@ use tokio::{
 use super::counts;
 use crate::common::{Data2, discover_all, node, shy, soon};
 
-/// Permits for attacks that run at the same time. Each takes all of a processor that it gets, and a
-/// node that is slow because of another attack would fail for nothing.
+/// Limits how many attack tests run at once. Each saturates a processor, which could make another
+/// fail spuriously.
 static ATTACKS: Semaphore = Semaphore::const_new(2);
 
-/// Limits under which handshakes that hang end soon.
+/// Returns link limits with a short handshake timeout.
 pub(crate) fn hasty() -> LinkLimits {
-    LinkLimits { handshake_timeout: Duration::from_millis(300), ..LinkLimits::default() }
+    LinkLimits { handshake_timeout: scaled(Duration::from_secs(1)), ..LinkLimits::default() }
+}
+
+/// Returns link limits with the longest handshake timeout.
+pub(crate) fn patient() -> LinkLimits {
+    LinkLimits { handshake_timeout: limits::HANDSHAKE_TIMEOUT_MOST, ..LinkLimits::default() }
 }
 
 /// A node, and an honest peer that gets items from it all the time.
@@ -44,20 +51,21 @@ pub(crate) struct Victim {
 
 impl Victim {
     pub(crate) async fn new() -> Self {
-        Self::with(LinkLimits::default()).await
+        Self::with(patient()).await
     }
 
     pub(crate) async fn with(limits: LinkLimits) -> Self {
         counts::install();
         let attack = ATTACKS.acquire().await.expect("never closed");
         let id = NetworkId::random();
-        let builder = Network::builder(id).with_discovery(shy()).with_link_limits(limits);
-        let node_ = builder.build().await.expect("a node");
+        let node_ = node(id, shy()).await;
         let honest = node(id, shy()).await;
         discover_all([&node_, &honest]).await;
         let producer = node_.streams().produce::<Data2>();
         let mut consumer = honest.streams().consume::<Data2>();
         soon(producer.when().subscribed()).await;
+        // The honest peer connects first, so that a short handshake timeout does not apply to it.
+        node_.admission().set_limits(limits).expect("valid limits");
         let (stop, arrived) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let sender = tokio::spawn({
             let (producer, stop) = (producer.clone(), stop.clone());
@@ -84,6 +92,12 @@ impl Victim {
             }
         });
         Self { node: node_, honest, producer, stop, arrived, sender, receiver, _attack: attack }
+    }
+
+    /// Makes handshakes that begin from now on time out soon, or not at all.
+    pub(crate) fn expect_timeout(&self, expected: bool) {
+        let limits = if expected { hasty() } else { patient() };
+        self.node.admission().set_limits(limits).expect("valid limits");
     }
 
     /// Number of items that the honest peer has received.

@@ -48,6 +48,8 @@ fn upgrade(old: &Path, new: &Path) -> Result<(), Failure> {
         if cfg!(feature = "services") {
             Member::all(&mut members, &format!("services {upgraded}"))?;
         }
+        let first_upgraded = usize::from(MEMBERS - upgraded);
+        Member::all(&mut members[first_upgraded..], &format!("upgraded {upgraded}"))?;
         Member::all(&mut members, "stream")?;
         Member::all(&mut members, "redundant")?;
         if upgraded < MEMBERS {

@@ -8,7 +8,7 @@ use std::{
 
 use crate::Failure;
 
-/// A process that is killed when this is dropped.
+/// A member's child process, which is killed when this handle is dropped.
 pub struct Member {
     child: Child,
     output: Lines<BufReader<ChildStdout>>,

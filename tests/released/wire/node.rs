@@ -48,6 +48,9 @@ struct Node {
     group: Group<Sum>,
     #[cfg(feature = "services")]
     services: Option<Services>,
+    /// Counts the upgraded members. Released ones see its id in their peers' records.
+    #[cfg(feature = "eventual")]
+    upgraded: collections::eventual::Counter,
 }
 
 /// Runs until the input ends. With `founders`, the node only meets peers that it is told to dial.
@@ -77,8 +80,12 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
         group: group.join(),
         #[cfg(feature = "services")]
         services: founders.is_none().then(|| Services::open(&network, number)).transpose()?,
+        #[cfg(feature = "eventual")]
+        upgraded: collections::eventual::Counter::new(&network, "upgraded"),
         network,
     };
+    #[cfg(feature = "eventual")]
+    node.upgraded.add(1).await?;
     for line in std::io::stdin().lock().lines() {
         let line = line?;
         match timeout(TIMEOUT, node.execute(&line)).await {
@@ -99,7 +106,12 @@ impl Node {
             ("add", by) => {
                 group.when().online().await;
                 group.execute(by.parse()?).await?;
-                return Ok(group.query((), Strong).await?.to_string());
+                loop {
+                    match group.query((), Strong).await {
+                        Err(groups::QueryError::Offline(())) => group.when().online().await,
+                        sum => return Ok(sum?.to_string()),
+                    }
+                }
             }
             ("write", _) => return Ok(format!("{:?}", group.execute(0).await)),
             ("dial", peer) => network.discovery().dial(peer.parse::<EndpointAddr>()?).await,
@@ -115,13 +127,21 @@ impl Node {
             ("services", round) => {
                 self.services.as_ref().ok_or("no services")?.round(network, round.parse()?).await?;
             }
+            #[cfg(feature = "eventual")]
+            ("upgraded", count) => loop {
+                let updated = self.upgraded.when().updated();
+                if self.upgraded.get() == count.parse::<i64>()? {
+                    break;
+                }
+                updated.await;
+            },
             _ => return Err(format!("unknown request {request:?}").into()),
         }
         Ok("ok".into())
     }
 }
 
-/// Sends numbers to all others, and hears theirs, each in order.
+/// Sends numbers to all other members, and checks that theirs arrive in order.
 async fn exchange(number: u8, network: &Network) -> Result<(), Failure> {
     let consumer = Items::consumer(network);
     let producer = Items::producer(network);
@@ -146,7 +166,7 @@ async fn exchange(number: u8, network: &Network) -> Result<(), Failure> {
         Ok::<_, Failure>(())
     };
     futures::try_join!(send, hear)?;
-    // Whoever still hears is sent the rest.
+    // Wait until the remaining consumers have received everything.
     producer.when().unsubscribed().await;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Pairs of keys on the NIST curves: ES256, ES384.
+//! ECDSA keys on the NIST curves P-256 (ES256) and P-384 (ES384).
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -8,58 +8,63 @@ use p256::elliptic_curve::sec1::ToEncodedPoint as _;
 use ring::{rand::SystemRandom, signature as ring_signature};
 
 use super::{
-    KeyError, SigningKey, VerifyingKey,
-    der::{self, Curve},
-    saved::{self, Key},
+    KeyError, SigningKey, VerifyingKey, encoding,
+    key::{Key, KeyType},
+    pkcs,
 };
 
 macro_rules! curve {
     ($public:ident, $secret:ident, $curve:ident, $algorithm:ident, $math:ident, $size:literal, $point:literal,
      $verify:ident, $sign:ident) => {
-        #[doc = concat!("The public half of a key for ", stringify!($algorithm), ": a compressed point of ",
+        #[doc = concat!("A public key for ", stringify!($algorithm), ": a compressed point of ",
                         stringify!($point), " bytes.")]
         #[derive(Clone, Copy, PartialEq, Eq)]
         pub struct $public([u8; $point]);
 
         impl $public {
-            /// The key with this compressed point. Whether it is one shows where the key is first used;
-            /// [`read`](Self::read) checks at once.
+            /// Creates a key from a compressed point. The point is validated only on first use,
+            /// whereas [`read`](Self::read) validates it immediately.
             #[must_use]
             pub const fn new(point: [u8; $point]) -> Self {
                 Self(point)
             }
 
-            /// The key with this compressed point in hexadecimal digits, for constants. Text from outside is for
-            /// `parse` and [`read`](Self::read), which do not panic.
+            /// Creates a key from a compressed point in hex, in a `const` context. For untrusted
+            /// input, use `parse` or [`read`](Self::read), which do not panic.
             ///
             /// # Panics
-            #[doc = concat!("If these are not ", stringify!($point), " bytes in hexadecimal digits.")]
+            #[doc = concat!("Panics if `text` is not ", stringify!($point), " bytes in hexadecimal digits.")]
             #[must_use]
             pub const fn hex(text: &str) -> Self {
-                Self(saved::constant(text))
+                Self(encoding::constant(text))
             }
 
-            /// The key in a file: PEM, DER, or a point (compressed or not) in hexadecimal digits, base64 or bytes.
+            /// Parses a key file: JWK, PEM, DER, or a compressed or uncompressed point as hex, base64
+            /// or raw bytes.
             ///
             /// # Errors
-            /// [`KeyError`] if it holds no such key.
+            /// Returns [`KeyError`] if the input is not a valid public key on this curve.
             pub fn read(file: &[u8]) -> Result<Self, KeyError> {
-                let key = Key::read(file)?.on(Curve::$curve, false)?;
+                Self::from_key(&Key::read(file)?)
+            }
+
+            pub(super) fn from_key(key: &Key) -> Result<Self, KeyError> {
+                let key = key.half(KeyType::$curve, false)?;
                 let found = key.len();
                 if found != $point && found != 2 * $size + 1 {
                     return Err(KeyError::Length { expected: $point, found });
                 }
-                let key = $math::PublicKey::from_sec1_bytes(&key);
+                let key = $math::PublicKey::from_sec1_bytes(key);
                 key.map(|key| Self::of(&key)).map_err(|_| KeyError::Invalid(stringify!($algorithm)))
             }
 
-            /// The key as PEM.
+            /// Encodes the key as PEM.
             ///
             /// # Panics
-            /// If the bytes given to [`new`](Self::new) are no point of the curve.
+            /// Panics if the bytes passed to [`new`](Self::new) are not a point on the curve.
             #[must_use]
             pub fn to_pem(&self) -> String {
-                saved::to_pem("PUBLIC KEY", &der::public(Curve::$curve, &self.uncompressed()))
+                pkcs::public_pem(KeyType::$curve, &self.uncompressed())
             }
 
             fn of(key: &$math::PublicKey) -> Self {
@@ -83,7 +88,7 @@ macro_rules! curve {
         }
 
         /// # Panics
-        /// If the bytes given to `new` or `hex` are no point of the curve.
+        /// Panics if the bytes passed to `new` or `hex` are not a point on the curve.
         impl From<$public> for VerifyingKey {
             fn from(key: $public) -> Self {
                 let point = ring_signature::UnparsedPublicKey::new(&ring_signature::$verify, key.uncompressed());
@@ -105,26 +110,27 @@ macro_rules! curve {
             }
         }
 
-        #[doc = concat!("The private half of a key for ", stringify!($algorithm), ".")]
+        #[doc = concat!("A private key for ", stringify!($algorithm), ".")]
         ///
-        /// `Debug` shows the public half; `Display` is the key itself as PEM, as text to keep.
+        ///
+        /// `Debug` shows only the public key. `Display` writes the private key as PEM.
         #[derive(Clone)]
         pub struct $secret($math::SecretKey);
 
         impl $secret {
-            /// The key with this scalar.
+            /// Creates a key from its private scalar.
             ///
             /// # Panics
-            /// If it is zero or not below the order of the curve, which random bytes never are.
+            /// Panics if the scalar is zero or not less than the order of the curve.
             #[must_use]
             pub fn from_bytes(scalar: [u8; $size]) -> Self {
                 Self::read_scalar(&scalar).expect("the scalar is one of the curve")
             }
 
-            /// A key that nobody else has.
+            /// Generates a random key.
             ///
             /// # Panics
-            /// If the operating system has no entropy to give.
+            /// Panics if the operating system's random number generator fails.
             #[must_use]
             pub fn random() -> Self {
                 let scalar = || {
@@ -134,15 +140,20 @@ macro_rules! curve {
                 std::iter::repeat_with(scalar).flatten().next().expect("an endless iterator")
             }
 
-            /// The key in a file: PEM or DER (PKCS#8 or SEC 1), or a scalar in hexadecimal digits, base64 or bytes.
+            /// Parses a key file: JWK, PEM or DER (PKCS#8 or SEC 1), or a scalar as hex, base64 or
+            /// raw bytes.
             ///
             /// # Errors
-            /// [`KeyError`] if it holds no such key.
+            /// Returns [`KeyError`] if the input is not a valid private key on this curve.
             pub fn read(file: &[u8]) -> Result<Self, KeyError> {
-                Self::read_scalar(&Key::read(file)?.on(Curve::$curve, true)?)
+                Self::from_key(&Key::read(file)?)
             }
 
-            /// The public half, for those who verify.
+            pub(super) fn from_key(key: &Key) -> Result<Self, KeyError> {
+                Self::read_scalar(key.half(KeyType::$curve, true)?)
+            }
+
+            /// Returns the public key, which validators need.
             #[must_use]
             pub fn verifying_key(&self) -> $public {
                 $public::of(&self.0.public_key())
@@ -185,8 +196,7 @@ macro_rules! curve {
 
         impl fmt::Display for $secret {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                let der = der::private(Curve::$curve, &self.0.to_bytes());
-                f.write_str(&saved::to_pem("PRIVATE KEY", &der))
+                f.write_str(&pkcs::private_pem(KeyType::$curve, &self.0.to_bytes()))
             }
         }
 
@@ -221,11 +231,12 @@ curve!(
     ECDSA_P384_SHA384_FIXED_SIGNING
 );
 
-/// The other good signature (r, order - s) beside (r, s), if the algorithm has one.
-pub(crate) fn twin(algorithm: Algorithm, signature: &[u8]) -> Option<Vec<u8>> {
+/// Returns `(r, order - s)`, the second valid form of the ECDSA signature `(r, s)`. Returns `None`
+/// for other algorithms.
+pub(crate) fn malleated_signature(algorithm: Algorithm, signature: &[u8]) -> Option<Vec<u8>> {
     const P256_ORDER: [u8; 32] =
-        saved::constant("ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551");
-    const P384_ORDER: [u8; 48] = saved::constant(
+        encoding::constant("ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551");
+    const P384_ORDER: [u8; 48] = encoding::constant(
         "ffffffffffffffffffffffffffffffffffffffffffffffffc7634d81f4372ddf581a0db248b0a77aecec196accc52973",
     );
     let order: &[u8] = match algorithm {
@@ -234,12 +245,12 @@ pub(crate) fn twin(algorithm: Algorithm, signature: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     };
     let (r, s) = signature.split_at_checked(order.len())?;
-    let mut twin = [r, order].concat();
+    let mut malleated = [r, order].concat();
     let mut borrow = false;
-    for (digit, s) in twin[r.len()..].iter_mut().zip(s).rev() {
+    for (digit, s) in malleated[r.len()..].iter_mut().zip(s).rev() {
         let (value, first) = digit.overflowing_sub(*s);
         let (value, second) = value.overflowing_sub(borrow.into());
         (*digit, borrow) = (value, first || second);
     }
-    Some(twin)
+    Some(malleated)
 }

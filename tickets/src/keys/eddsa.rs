@@ -1,4 +1,4 @@
-//! Pairs of keys on Ed25519: EdDSA.
+//! Ed25519 keys, for the JWT algorithm EdDSA.
 
 use std::{fmt, str::FromStr};
 
@@ -7,49 +7,54 @@ use jsonwebtoken::Algorithm;
 use mosaik_proto::ids::{Digest, Hex};
 
 use super::{
-    KeyError, SigningKey, VerifyingKey,
-    der::{self, Curve},
-    saved::{self, Key},
+    KeyError, SigningKey, VerifyingKey, encoding,
+    key::{Key, KeyType},
+    pkcs,
 };
 
-/// The public half of a key for EdDSA.
+/// An Ed25519 public key, which verifies EdDSA tickets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct EdDsa([u8; 32]);
 
 impl EdDsa {
-    /// The key with these bytes. Whether they are one shows where the key is first used;
-    /// [`read`](Self::read) checks at once.
+    /// Creates a key from its bytes. They are validated only on first use, whereas
+    /// [`read`](Self::read) validates them immediately.
     #[must_use]
     pub const fn new(key: [u8; 32]) -> Self {
         Self(key)
     }
 
-    /// The key in hexadecimal digits, for constants. Text from outside is for `parse` and
+    /// Creates a key from hex in a `const` context. For untrusted input, use `parse` or
     /// [`read`](Self::read), which do not panic.
     ///
     /// # Panics
-    /// If these are not 32 bytes in hexadecimal digits.
+    /// Panics if `text` is not 64 hex digits.
     #[must_use]
     pub const fn hex(text: &str) -> Self {
-        Self(saved::constant(text))
+        Self(encoding::constant(text))
     }
 
-    /// The key in a file: PEM, DER, or 32 bytes in hexadecimal digits, base64 or as they are.
+    /// Parses a key file: JWK, PEM, DER, or 32 bytes as hex, base64 or raw bytes.
     ///
     /// # Errors
-    /// [`KeyError`] if it holds no such key.
+    /// Returns [`KeyError`] if the input is not a valid Ed25519 public key.
     pub fn read(file: &[u8]) -> Result<Self, KeyError> {
-        let key = Self(exactly(&Key::read(file)?.on(Curve::Ed25519, false)?)?);
+        Self::from_key(&Key::read(file)?)
+    }
+
+    pub(super) fn from_key(key: &Key) -> Result<Self, KeyError> {
+        let key = Self(exactly(key.half(KeyType::Ed25519, false)?)?);
         key.point().map(|_| key).ok_or(KeyError::Invalid("EdDSA"))
     }
 
-    /// The key as PEM.
+    /// Encodes the key as PEM.
     #[must_use]
     pub fn to_pem(&self) -> String {
-        saved::to_pem("PUBLIC KEY", &der::public(Curve::Ed25519, &self.0))
+        pkcs::public_pem(KeyType::Ed25519, &self.0)
     }
 
-    /// The point, unless it is none or one under which others can sign.
+    /// Decodes the curve point. Returns `None` if it is invalid, or weak so that signatures can be
+    /// forged.
     fn point(&self) -> Option<ed25519_dalek::VerifyingKey> {
         let key = ed25519_dalek::VerifyingKey::from_bytes(&self.0).ok();
         key.filter(|key| !key.is_weak())
@@ -65,7 +70,7 @@ impl FromStr for EdDsa {
 }
 
 /// # Panics
-/// If the bytes given to `new` or `hex` are no key, or one under which others can sign.
+/// Panics if the bytes passed to `new` or `hex` are an invalid or weak key.
 impl From<EdDsa> for VerifyingKey {
     fn from(key: EdDsa) -> Self {
         let point =
@@ -89,37 +94,47 @@ impl fmt::Debug for EdDsa {
     }
 }
 
-/// The private half of a key for EdDSA.
+/// An Ed25519 private key, which signs EdDSA tickets.
 ///
-/// `Debug` shows the public half; `Display` is the key itself as PEM, as text to keep.
+/// `Debug` shows only the public key. `Display` writes the private key as PEM.
 #[derive(Clone)]
 pub struct EdDsaSigningKey(ed25519_dalek::SigningKey);
 
 impl EdDsaSigningKey {
-    /// The key with this seed.
+    /// Creates a key from its 32-byte seed.
     #[must_use]
     pub fn from_bytes(seed: [u8; 32]) -> Self {
         Self(ed25519_dalek::SigningKey::from_bytes(&seed))
     }
 
-    /// A key that nobody else has.
+    /// Returns the 32-byte seed, which must be kept secret.
+    #[must_use]
+    pub fn to_bytes(&self) -> [u8; 32] {
+        self.0.to_bytes()
+    }
+
+    /// Generates a random key.
     ///
     /// # Panics
-    /// If the operating system has no entropy to give.
+    /// Panics if the operating system's random number generator fails.
     #[must_use]
     pub fn random() -> Self {
         Self::from_bytes(*Digest::random().as_bytes())
     }
 
-    /// The key in a file: PEM or DER (PKCS#8), or a seed in hexadecimal digits, base64 or bytes.
+    /// Parses a key file: JWK, PEM or DER (PKCS#8), or a seed as hex, base64 or raw bytes.
     ///
     /// # Errors
-    /// [`KeyError`] if it holds no such key.
+    /// Returns [`KeyError`] if the input is not a valid Ed25519 private key.
     pub fn read(file: &[u8]) -> Result<Self, KeyError> {
-        Ok(Self::from_bytes(exactly(&Key::read(file)?.on(Curve::Ed25519, true)?)?))
+        Self::from_key(&Key::read(file)?)
     }
 
-    /// The public half, for those who verify.
+    pub(super) fn from_key(key: &Key) -> Result<Self, KeyError> {
+        Ok(Self::from_bytes(exactly(key.half(KeyType::Ed25519, true)?)?))
+    }
+
+    /// Returns the public key, which validators need.
     #[must_use]
     pub fn verifying_key(&self) -> EdDsa {
         EdDsa(self.0.verifying_key().to_bytes())
@@ -145,8 +160,7 @@ impl From<EdDsaSigningKey> for SigningKey {
 
 impl fmt::Display for EdDsaSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let der = der::private(Curve::Ed25519, self.0.as_bytes());
-        f.write_str(&saved::to_pem("PRIVATE KEY", &der))
+        f.write_str(&pkcs::private_pem(KeyType::Ed25519, self.0.as_bytes()))
     }
 }
 

@@ -1,32 +1,35 @@
-//! What can be wrong with a key.
+//! The errors of key parsing.
 
-/// The text or the bytes are no key of the kind that was asked for.
+/// The error returned when the input is not a valid key of the expected type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// Nothing but blanks.
-    #[error("there is no key: the text is empty")]
+    /// The input is empty or only whitespace.
+    #[error("the key is empty")]
     Empty,
-    /// Neither PEM, DER, hexadecimal digits nor base64.
-    #[error("this is no key in PEM, DER, hexadecimal digits or base64")]
+    /// The input is not a JWK, PEM, DER, hex or base64.
+    #[error(
+        "invalid key: expected JWK, PEM, DER, hexadecimal digits or base64; a text secret needs an \
+         algorithm such as HS256"
+    )]
     Unreadable,
-    /// Bytes, but too few or too many.
-    #[error("a key of {expected} bytes is needed, this one has {found}")]
+    /// The key has the wrong length.
+    #[error("invalid key length: expected {expected} bytes, found {found}")]
     Length {
-        /// How many bytes such a key has.
+        /// The required length in bytes.
         expected: usize,
-        /// How many there are.
+        /// The actual length in bytes.
         found: usize,
     },
-    /// A secret that can be guessed.
-    #[error("a secret of at least {least} bytes is needed, this one has {found}")]
+    /// The shared secret is too short to be secure.
+    #[error("the secret is too short: expected at least {least} bytes, found {found}")]
     Short {
-        /// How many bytes are enough.
+        /// The minimum length in bytes.
         least: usize,
-        /// How many bytes there are.
+        /// The actual length in bytes.
         found: usize,
     },
-    /// A key for another algorithm.
+    /// The key belongs to a different algorithm.
     #[error("this key is for {found}, not for {expected}")]
     Algorithm {
         /// The algorithm that was asked for.
@@ -34,25 +37,50 @@ pub enum KeyError {
         /// The algorithm that the key is for.
         found: &'static str,
     },
-    /// Bytes that could be a key for several algorithms.
+    /// The key's format does not identify an algorithm, and none was given.
     #[error("the key does not say which algorithm it is for; name one")]
     Unnamed,
-    /// A key of a kind that no ticket is signed with, such as RSA.
-    #[error("this key is of a kind that is not supported")]
+    /// The key type or algorithm is not supported, such as P-521.
+    #[error("this key type or algorithm is not supported")]
     Kind,
-    /// The secret half where the public one belongs.
-    #[error("this is a private key; who verifies needs the public half")]
+    /// A private key was given where a public key is required.
+    #[error("this is a private key; expected a public key")]
     Private,
-    /// The public half where the secret one belongs.
-    #[error("this is a public key; who issues needs the private half")]
+    /// A public key was given where a private key is required.
+    #[error("this is a public key; expected a private key")]
     Public,
-    /// A private key behind a password.
+    /// The private key is encrypted with a password.
     #[error("this key is encrypted; decrypt it first")]
     Encrypted,
-    /// A certificate, which only contains a key.
-    #[error("this is a certificate; take the public key out of it first")]
+    /// The input is a certificate rather than a bare key.
+    #[error("this is a certificate; extract its public key first")]
     Certificate,
-    /// Bytes that stand for no point of the curve, or for one under which anybody can sign.
-    #[error("these bytes are no valid key for {0}")]
+    /// The bytes are not a valid point or scalar, or are a weak key whose signatures can be forged.
+    #[error("not a valid key for {0}")]
     Invalid(&'static str),
+    /// A PEM block is truncated or damaged.
+    #[error("invalid PEM: a block is truncated or is not base64")]
+    Pem,
+    /// A JWK or JWKS is not valid JSON.
+    #[error(
+        "invalid JWK or JWKS: the JSON is truncated or malformed at line {line}, column {column}"
+    )]
+    Json {
+        /// The line of the error, starting at 1.
+        line: usize,
+        /// The column of the error, starting at 1.
+        column: usize,
+    },
+    /// The JSON document contains no keys.
+    #[error("no keys found: expected a JWK with `kty`, or a JWKS with a non-empty `keys` array")]
+    NoKeys,
+    /// The `use` or `key_ops` of a JWK does not allow signatures.
+    #[error("this JWK is not for signatures, according to its `use` or `key_ops`")]
+    Purpose,
+    /// A JWKS has this many keys, where one key is required.
+    #[error("expected one key, found a JWKS with {0}")]
+    Several(usize),
+    /// The modulus of an RSA key has this many bits, which is too few or too many.
+    #[error("invalid RSA key size: expected 2048 to 8192 bits, found {0}")]
+    RsaSize(usize),
 }

@@ -1,4 +1,4 @@
-//! Secrets that issuers and verifiers share: HS256, HS384, HS512.
+//! Shared secrets for the HMAC algorithms HS256, HS384 and HS512.
 
 use std::{fmt, str::FromStr};
 
@@ -6,12 +6,15 @@ use jsonwebtoken::Algorithm;
 use mosaik_proto::ids::{Digest, Hex};
 use ring::{digest, hmac};
 
-use super::{KeyError, SigningKey, VerifyingKey, saved};
+use super::{
+    KeyError, SigningKey, VerifyingKey, encoding,
+    key::{Key, Material},
+};
 
-/// The longest secret that an HMAC of ours takes as it is; a longer one counts by its hash.
+/// The largest HMAC block size. A secret longer than its algorithm's block is replaced by its hash.
 const BLOCK: usize = 128;
 
-/// The bytes of a secret, for constants as well.
+/// A secret in a fixed-size buffer, so that it can be created in a `const` context.
 #[derive(Clone)]
 struct Secret {
     bytes: [u8; BLOCK],
@@ -25,7 +28,8 @@ impl Secret {
         Self { bytes, length: secret.len() }
     }
 
-    /// A secret of at least the size of the hash, as the standard demands.
+    /// Creates a secret of any length. As the JWT standard requires, it must be at least as long as
+    /// the hash.
     fn of_any_length(secret: &[u8], hash: &'static digest::Algorithm) -> Result<Self, KeyError> {
         let (least, found) = (hash.output_len(), secret.len());
         if found < least {
@@ -46,42 +50,43 @@ macro_rules! shared_secret {
     ($(#[$doc:meta])* $name:ident, $size:literal, $algorithm:ident, $hmac:ident, $hash:ident) => {
         $(#[$doc])*
         ///
-        /// Whoever verifies with it can issue as well. Where that must not be, take a pair of keys, such as
-        /// [`EdDsaSigningKey`](super::EdDsaSigningKey).
         ///
-        /// `Debug` hides the secret; `Display` is the secret itself, as text to keep.
+        /// Anyone who can verify tickets with this secret can also issue them. To prevent that, use
+        /// a key pair such as [`EdDsaSigningKey`](super::EdDsaSigningKey).
+        ///
+        /// `Debug` hides the secret. `Display` writes the secret in hex.
         #[derive(Clone)]
         pub struct $name(Secret);
 
         impl $name {
-            /// The key with this secret.
+            /// Creates a key from the bytes of a secret.
             #[must_use]
             pub const fn new(secret: [u8; $size]) -> Self {
                 Self(Secret::new(&secret))
             }
 
-            /// The key with this secret in hexadecimal digits, for constants. Text from outside is for `parse`
-            /// and [`read`](Self::read), which do not panic.
+            /// Creates a key from hex in a `const` context. For untrusted input, use `parse` or
+            /// [`read`](Self::read), which do not panic.
             ///
             /// # Panics
-            #[doc = concat!("If these are not ", stringify!($size), " bytes in hexadecimal digits.")]
+            #[doc = concat!("Panics if `text` is not ", stringify!($size), " bytes in hexadecimal digits.")]
             #[must_use]
             pub const fn hex(text: &str) -> Self {
-                Self::new(saved::constant(text))
+                Self::new(encoding::constant(text))
             }
 
-            /// The key with a secret of another length, as other issuers have them.
+            /// Creates a key from a secret of any sufficient length.
             ///
             /// # Errors
-            #[doc = concat!("[`KeyError::Short`] if it has less than ", stringify!($size), " bytes.")]
+            #[doc = concat!("Returns [`KeyError::Short`] if the secret has fewer than ", stringify!($size), " bytes.")]
             pub fn secret(secret: impl AsRef<[u8]>) -> Result<Self, KeyError> {
                 Secret::of_any_length(secret.as_ref(), &digest::$hash).map(Self)
             }
 
-            /// A secret that nobody else has.
+            /// Generates a random secret.
             ///
             /// # Panics
-            /// If the operating system has no entropy to give.
+            /// Panics if the operating system's random number generator fails.
             #[must_use]
             pub fn random() -> Self {
                 let parts = [Digest::random(), Digest::random()];
@@ -89,16 +94,43 @@ macro_rules! shared_secret {
                 Self(Secret::new(&parts.concat()[..$size]))
             }
 
-            /// The key in a file: hexadecimal digits, base64 or the bytes themselves.
+            /// Parses a secret from a JWK, hex, base64, raw bytes or text. Surrounding whitespace
+            /// is ignored.
+            ///
+            /// Text that is valid hex or base64 of sufficient length is decoded. Most JWT libraries
+            /// use the text itself; pass it to [`secret`](Self::secret) to do the same.
             ///
             /// # Errors
-            /// [`KeyError`] if it holds no such secret.
+            /// Returns [`KeyError`] if the input is too short, or is part of a key pair.
             pub fn read(file: &[u8]) -> Result<Self, KeyError> {
-                let (expected, key) = (stringify!($algorithm), saved::Key::read(file)?);
-                match key.curve {
-                    Some(curve) => Err(KeyError::Algorithm { expected, found: curve.algorithm() }),
-                    None => Self::secret(key.bytes),
+                Self::from_key(&Key::read(file)?)
+            }
+
+            pub(super) fn from_key(key: &Key) -> Result<Self, KeyError> {
+                key.algorithm(Some(Algorithm::$algorithm))?;
+                match &key.material {
+                    Material::Public(kind, _) | Material::Private(kind, _) => {
+                        Err(kind.mismatch(Algorithm::$algorithm))
+                    }
+                    Material::Secret(bytes) | Material::Raw(bytes) => Self::secret(bytes),
+                    Material::Text { text, decoded } => {
+                        Self::secret(decoded.as_deref().unwrap_or_default())
+                            .or_else(|_| Self::secret(text))
+                    }
                 }
+            }
+
+            /// Creates a key that accepts both readings of a hex or base64 secret: the decoded
+            /// bytes, which also determine the fingerprint, and the text itself.
+            pub(super) fn verifying_key(key: &Key) -> Result<VerifyingKey, KeyError> {
+                let secret = Self::from_key(key)?;
+                let mut readings = vec![secret.hmac()];
+                if let Material::Text { text, decoded: Some(_) } = &key.material {
+                    readings.push(Self::secret(text)?.hmac());
+                }
+                Ok(VerifyingKey::new(Algorithm::$algorithm, secret.0.bytes(), move |message, signature| {
+                    readings.iter().any(|hmac| hmac::verify(hmac, message, signature).is_ok())
+                }))
             }
 
             fn hmac(&self) -> hmac::Key {
@@ -147,14 +179,14 @@ macro_rules! shared_secret {
 }
 
 shared_secret! {
-    /// A secret for HS256.
+    /// A shared secret for HS256 (HMAC with SHA-256).
     Hs256, 32, HS256, HMAC_SHA256, SHA256
 }
 shared_secret! {
-    /// A secret for HS384.
+    /// A shared secret for HS384 (HMAC with SHA-384).
     Hs384, 48, HS384, HMAC_SHA384, SHA384
 }
 shared_secret! {
-    /// A secret for HS512.
+    /// A shared secret for HS512 (HMAC with SHA-512).
     Hs512, 64, HS512, HMAC_SHA512, SHA512
 }

@@ -1,4 +1,4 @@
-//! Keys that change while validators use them.
+//! A set of verifying keys that can be rotated at run time.
 
 use std::{
     fmt,
@@ -7,10 +7,11 @@ use std::{
 
 use super::VerifyingKey;
 
-/// The keys of an issuer, under a name that stays when they change. Clones are the same set.
+/// A named set of an issuer's keys, for key rotation. Clones share the same set.
 ///
-/// A validator that was made [`with_keys`](crate::Jwt::with_keys) follows the set: tickets of a key that is removed
-/// are refused from then on, and what they opened is cut within a second.
+/// A validator created by [`with_keys`](crate::Jwt::with_keys) sees changes to the set. When a key
+/// is removed, its tickets are rejected, and the connections and subscriptions that rely on them
+/// are closed within a second.
 ///
 /// ```
 /// use mosaik_tickets::{EdDsaSigningKey, Jwt, KeySet};
@@ -20,7 +21,7 @@ use super::VerifyingKey;
 /// keys.add(old.verifying_key());
 /// let validator = Jwt::with_keys(&keys);
 ///
-/// // Rotation: first both are good, then the new one alone.
+/// // Rotation: accept both keys for a while, then only the new one.
 /// keys.add(new.verifying_key());
 /// keys.remove(old.verifying_key());
 /// # assert_eq!(keys.keys().len(), 1);
@@ -32,26 +33,26 @@ pub struct KeySet {
 }
 
 impl KeySet {
-    /// A set without keys, which accepts no ticket.
+    /// Creates an empty set, which accepts no ticket.
     ///
-    /// All nodes that guard the same thing give it the same name: the name, not the keys, is part of what
-    /// validators tell each other apart by.
+    /// All nodes that protect the same resource must use the same `name`, because a validator's
+    /// signature covers the name instead of the keys.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self { name: name.into(), keys: Arc::default() }
     }
 
-    /// Accepts the tickets of one more key. `false` if it was there.
+    /// Adds a key. Returns `false` if it was already in the set.
     pub fn add(&self, key: impl Into<VerifyingKey>) -> bool {
         let key = key.into();
         self.change(|keys| {
-            let new = !keys.contains(&key);
+            let new = !keys.iter().any(|other| other.is_same(&key));
             keys.extend(new.then_some(key));
             new
         })
     }
 
-    /// Accepts the tickets of this key no more. `false` if it was not there.
+    /// Removes a key. Returns `false` if it was not in the set.
     pub fn remove(&self, key: impl Into<VerifyingKey>) -> bool {
         let key = key.into();
         self.change(|keys| {
@@ -61,7 +62,13 @@ impl KeySet {
         })
     }
 
-    /// The keys of this moment.
+    /// Atomically replaces all keys, for example with those of a newly downloaded JWKS.
+    pub fn replace(&self, keys: impl IntoIterator<Item = VerifyingKey>) {
+        let new = keys.into_iter().collect();
+        self.change(|keys| *keys = new);
+    }
+
+    /// Returns a snapshot of the current keys.
     #[must_use]
     pub fn keys(&self) -> Arc<[VerifyingKey]> {
         self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()

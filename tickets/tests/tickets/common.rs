@@ -1,4 +1,4 @@
-//! A peer, an issuer, and tokens with any text in them.
+//! Test helpers that create peers, a validator, and tokens with arbitrary contents.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mosaik_proto::{
@@ -11,7 +11,7 @@ use mosaik_proto::{
 use mosaik_tickets::{Hs256, Jwt};
 use ring::hmac;
 
-/// The moment of all tests, in seconds.
+/// The current time in all tests, in Unix seconds.
 pub(crate) const NOW: u64 = 1_800_000_000;
 pub(crate) const SECRET: [u8; 32] = *b"the secret of the issuer in test";
 
@@ -28,12 +28,12 @@ pub(crate) fn entry(n: u8) -> PeerEntry {
     LocalEntry::new(network, SecretKey::from([n; 32]), at(NOW)).signed().entry().clone()
 }
 
-/// A validator that knows the key of the issuer and has the rules of every new one.
+/// Returns a validator with the test issuer's key and the default rules.
 pub(crate) fn validator() -> Jwt {
     Jwt::with_key(Hs256::new(SECRET))
 }
 
-/// Good claims of the first peer, and these members.
+/// Returns valid claims for peer 1 as JSON, with the members in `more` added.
 pub(crate) fn claims(more: &str) -> String {
     let comma = if more.is_empty() { "" } else { "," };
     let end =
@@ -45,12 +45,12 @@ pub(crate) fn encode(part: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(part)
 }
 
-/// A token of the issuer with any header and any claims.
+/// Signs an arbitrary header and claims with the test issuer's secret.
 pub(crate) fn token(header: &str, claims: impl AsRef<[u8]>) -> String {
     token_by(&SECRET, header, claims)
 }
 
-/// A token under HMAC with any secret.
+/// Signs a token with HMAC-SHA256 and the given secret.
 pub(crate) fn token_by(secret: &[u8], header: &str, claims: impl AsRef<[u8]>) -> String {
     let signed = format!("{}.{}", encode(header), encode(claims));
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), signed.as_bytes());
@@ -59,13 +59,12 @@ pub(crate) fn token_by(secret: &[u8], header: &str, claims: impl AsRef<[u8]>) ->
 
 pub(crate) const HS256: &str = r#"{"alg":"HS256"}"#;
 
-/// The verdict on a token that the first peer shows now. Each way to ask gives the same one, also when it is asked
-/// again.
+/// Validates a token that peer 1 presents at `NOW`. Asserts that cached and uncached results agree.
 pub(crate) fn judge(validator: &Jwt, token: impl AsRef<[u8]>) -> Result<Expiration, Refusal> {
     judge_at(validator, token, at(NOW))
 }
 
-/// The verdict at another moment.
+/// Like [`judge`], but at the time `now`.
 pub(crate) fn judge_at(
     validator: &Jwt,
     token: impl AsRef<[u8]>,
@@ -73,12 +72,16 @@ pub(crate) fn judge_at(
 ) -> Result<Expiration, Refusal> {
     let (token, entry) = (token.as_ref(), entry(1));
     let verdict = validator.judge(token, &entry, now);
-    assert_eq!(validator.judge(token, &entry, now), verdict, "the second look");
-    assert_eq!(validator.verify(token, &peer(1), now).err(), verdict.err(), "without memory");
+    assert_eq!(validator.judge(token, &entry, now), verdict, "the cached result is the same");
+    assert_eq!(
+        validator.verify(token, &peer(1), now).err(),
+        verdict.err(),
+        "the uncached result is the same"
+    );
     verdict
 }
 
-/// The reason for which the issuer's validator refuses a token.
+/// Returns the reason why the default validator rejects a token. Panics if it is accepted.
 pub(crate) fn reason(token: impl AsRef<[u8]>) -> Refusal {
     judge(&validator(), token).expect_err("the token is refused")
 }

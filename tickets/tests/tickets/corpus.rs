@@ -1,16 +1,16 @@
-//! The corpus of the fuzz target `tickets`, replayed. How to fuzz: `docs/fuzzing.md`.
+//! Replays the corpus of the fuzz target `tickets`. See `docs/internals/fuzzing.md`.
 
-#[path = "../../../fuzz/src/tickets.rs"]
+#[path = "../../../tools/fuzz/src/tickets.rs"]
 mod fuzz;
 
 use std::{fs, path::PathBuf};
 
 fn corpus() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "fuzz", "corpus", "tickets"].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../tools/fuzz", "corpus", "tickets"].iter().collect()
 }
 
 #[test]
-fn every_input_of_the_corpus_is_survived() {
+fn no_corpus_input_panics() {
     let listing = fs::read_dir(corpus()).expect("the target has a corpus");
     let mut paths: Vec<_> = listing.map(|file| file.expect("a readable folder").path()).collect();
     paths.sort();
@@ -22,12 +22,12 @@ fn every_input_of_the_corpus_is_survived() {
 }
 
 #[test]
-fn every_seed_is_survived() {
+fn no_seed_input_panics() {
     fuzz::seeds().iter().for_each(|seed| fuzz::tickets(seed));
     fuzz::tickets(&[]);
 }
 
-/// Not a test: writes the seeds where the fuzzer finds them.
+/// Regenerates the seeds of the fuzzer's corpus. This is not a test.
 #[test]
 #[ignore = "changes the corpus"]
 fn write_seeds() {

@@ -1,4 +1,4 @@
-//! Tokens made to be misread.
+//! Tests that malformed and malicious tokens are rejected.
 
 use mosaik_proto::{
     limits,
@@ -10,18 +10,18 @@ use mosaik_tickets::{
 
 use crate::common::*;
 
-/// The reason for which a token of the issuer with this header is refused.
+/// Returns why a correctly signed token with this header is refused.
 fn with_header(header: &str) -> Refusal {
     reason(token(header, claims("")))
 }
 
-/// The reason for which a token of the issuer with these claims is refused.
+/// Returns why a correctly signed token with these claims is refused.
 fn with_claims(claims: &str) -> Refusal {
     reason(token(HS256, claims))
 }
 
 #[test]
-fn a_good_token_is_good() {
+fn a_valid_token_is_accepted() {
     assert!(judge(&validator(), token(HS256, claims(""))).is_ok());
     assert!(
         judge(&validator(), token(r#"{"typ":"JWT","alg":"HS256","kid":"7"}"#, claims(""))).is_ok()
@@ -29,7 +29,7 @@ fn a_good_token_is_good() {
 }
 
 #[test]
-fn no_algorithm_in_any_spelling() {
+fn alg_none_in_any_spelling() {
     for none in ["none", "None", "NONE", "nOnE", "", "null", "hs256", "HS256 "] {
         let header = format!(r#"{{"alg":"{none}"}}"#);
         assert_eq!(with_header(&header), Refusal::Unsupported, "{none}");
@@ -39,7 +39,7 @@ fn no_algorithm_in_any_spelling() {
 }
 
 #[test]
-fn a_missing_or_odd_algorithm() {
+fn a_missing_or_invalid_algorithm() {
     for header in [
         "{}",
         r#"{"typ":"JWT"}"#,
@@ -94,7 +94,7 @@ fn a_key_of_another_algorithm() {
 }
 
 #[test]
-fn extensions_that_must_be_understood() {
+fn critical_header_extensions() {
     for header in [
         r#"{"alg":"HS256","crit":["exp"],"exp":1}"#,
         r#"{"alg":"HS256","crit":[]}"#,
@@ -106,23 +106,22 @@ fn extensions_that_must_be_understood() {
 }
 
 #[test]
-fn keys_that_the_token_brings_along() {
-    for key in [
-        r#""jwk":{"kty":"oct","k":"dGhlIHNlY3JldCBvZiB0aGUgaXNzdWVyIGluIHRlc3Q"}"#,
+fn keys_embedded_in_the_header() {
+    let jwk = r#""jwk":{"kty":"oct","k":"dGhlIHNlY3JldCBvZiB0aGUgaXNzdWVyIGluIHRlc3Q"}"#;
+    assert_eq!(with_header(&format!(r#"{{"alg":"HS256",{jwk}}}"#)), Refusal::Unsupported);
+    for hint in [
         r#""jku":"https://example.org/keys""#,
         r#""x5u":"https://example.org/chain""#,
         r#""x5c":["MIIB"]"#,
     ] {
-        assert_eq!(
-            with_header(&format!(r#"{{"alg":"HS256",{key}}}"#)),
-            Refusal::Unsupported,
-            "{key}"
-        );
+        let header = format!(r#"{{"alg":"HS256",{hint}}}"#);
+        assert!(judge(&validator(), token(&header, claims(""))).is_ok(), "{hint} is ignored");
+        assert_eq!(reason(token_by(&[0; 32], &header, claims(""))), Refusal::Forged, "{hint}");
     }
 }
 
 #[test]
-fn a_token_within_a_token() {
+fn a_nested_token() {
     let inner = token(HS256, claims(""));
     assert_eq!(reason(token(r#"{"alg":"HS256","cty":"JWT"}"#, &inner)), Refusal::Unsupported);
     assert_eq!(reason(token(HS256, &inner)), Refusal::Malformed);
@@ -137,7 +136,7 @@ fn encrypted_and_compressed_tokens() {
 }
 
 #[test]
-fn names_that_come_twice() {
+fn duplicate_keys() {
     let end = NOW + 60;
     for more in [
         format!(r#""exp":{end},"exp":{end}"#),
@@ -150,20 +149,20 @@ fn names_that_come_twice() {
 }
 
 #[test]
-fn claims_that_are_no_object() {
+fn claims_that_are_not_a_json_object() {
     for claims in ["", "{", "null", "[]", "1", r#""text""#, "{} {}", "\u{feff}{}"] {
         assert_eq!(with_claims(claims), Refusal::Malformed, "{claims}");
     }
 }
 
 #[test]
-fn claims_that_are_no_text() {
+fn claims_that_are_not_valid_text() {
     assert_eq!(reason(token(HS256, b"{\"sub\":\"\xff\xfe\"}")), Refusal::Malformed);
     assert_eq!(reason(b"\xff\xfe.\x00.\x01"), Refusal::Malformed);
 }
 
 #[test]
-fn broken_shapes() {
+fn malformed_token_structure() {
     let good = token(HS256, claims(""));
     let parts: Vec<&str> = good.split('.').collect();
     let (header, claims, signature) = (parts[0], parts[1], parts[2]);
@@ -189,13 +188,13 @@ fn broken_shapes() {
 }
 
 #[test]
-fn bits_that_are_left_over_in_the_last_character() {
+fn non_canonical_base64() {
     let good = token(HS256, claims(""));
     let last = good.chars().last().unwrap();
     let alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let next = alphabet.chars().nth(alphabet.find(last).unwrap() + 1).unwrap();
     let other = format!("{}{next}", &good[..good.len() - 1]);
-    assert_eq!(reason(other), Refusal::Malformed, "a second spelling of the same signature");
+    assert_eq!(reason(other), Refusal::Malformed, "a non-canonical encoding of the signature");
 }
 
 #[test]
@@ -210,7 +209,7 @@ fn deep_nesting() {
 }
 
 #[test]
-fn a_megabyte() {
+fn an_oversized_token() {
     let long = format!(r#""x":"{}""#, "x".repeat(1 << 20));
     assert_eq!(with_claims(&claims(&long)), Refusal::TooLarge);
     assert_eq!(reason(vec![b'.'; 1 << 20]), Refusal::TooLarge);
@@ -245,7 +244,11 @@ fn many_bad_tokens_of_one_peer_cost_little() {
             })
             .count()
     };
-    assert_eq!(flood(7, 1_000), limits::TICKET_CHECKS as usize, "then they are not even checked");
+    assert_eq!(
+        flood(7, 1_000),
+        limits::TICKET_CHECKS as usize,
+        "further tokens are rate limited before verification"
+    );
     let later = at(NOW + limits::TICKET_CHECKS_AGAIN.as_secs());
     assert!(validator.judge(token(HS256, claims("")).as_bytes(), &entry(1), later).is_ok());
 }

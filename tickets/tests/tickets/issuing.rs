@@ -1,4 +1,4 @@
-//! Tickets from issuer to validator.
+//! Tests that issued tickets pass validation, for every algorithm.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use ring::hmac;
 use crate::common::*;
 
 #[test]
-fn every_algorithm_there_and_back() {
+fn every_algorithm_round_trips() {
     let keys: [SigningKey; 6] = [
         Hs256::random().into(),
         Hs384::random().into(),
@@ -51,7 +51,7 @@ fn every_algorithm_there_and_back() {
 }
 
 #[test]
-fn defaults_do_not_fit_until_an_end_is_named() {
+fn an_expiry_is_required_by_default() {
     let issuer = JwtTicketBuilder::new(Hs256::new(SECRET));
     assert_eq!(reason(issuer.build_at(&peer(1), at(NOW)).data()), Refusal::Endless);
     let issuer = issuer.expires_at(Expiration::at(at(NOW + 1)));
@@ -61,7 +61,7 @@ fn defaults_do_not_fit_until_an_end_is_named() {
 }
 
 #[test]
-fn a_builder_that_is_kept_renews() {
+fn a_builder_can_be_reused_for_renewal() {
     let issuer = JwtTicketBuilder::new(Hs256::new(SECRET)).expires_in(Duration::from_secs(60));
     let first = issuer.build_at(&peer(1), at(NOW));
     let second = issuer.build_at(&peer(1), at(NOW + 30));
@@ -70,7 +70,7 @@ fn a_builder_that_is_kept_renews() {
 }
 
 #[test]
-fn tickets_of_the_past() {
+fn tickets_with_past_timestamps() {
     let issuer = JwtTicketBuilder::new(Hs256::new(SECRET));
     let past = issuer.clone().expires_at(Expiration::already_expired()).build(&peer(1));
     assert_eq!(judge_at(&validator(), past.data(), now()), Err(Refusal::Expired));
@@ -81,7 +81,7 @@ fn tickets_of_the_past() {
 }
 
 #[test]
-fn a_class_of_ones_own() {
+fn a_custom_ticket_class() {
     let class = TicketClass::from("tickets of my house");
     let ticket = JwtTicketBuilder::new(Hs256::random()).for_class(class).build(&peer(1));
     assert_eq!(ticket.class, class);
@@ -90,7 +90,7 @@ fn a_class_of_ones_own() {
 }
 
 #[test]
-fn keys_that_somebody_else_keeps() {
+fn custom_signing_and_verifying_functions() {
     let device = hmac::Key::new(hmac::HMAC_SHA256, b"in a device");
     let sign = {
         let device = device.clone();

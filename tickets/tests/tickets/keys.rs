@@ -1,4 +1,4 @@
-//! Keys as people save them.
+//! Tests of parsing keys in all supported file formats.
 
 use mosaik_tickets::{
     EdDsa, EdDsaSigningKey, Es256, Es256SigningKey, Es384, Es384SigningKey, Hs256, Hs384, Hs512,
@@ -25,7 +25,7 @@ cm9UIsJ9jZn42Odlj3XHL1SLAdYgRtH16dXAt7wKiFGjvD2I2tFTbCuP
 -----END PRIVATE KEY-----
 ";
 
-/// The public half of it, by `openssl pkey -pubout`.
+/// The public key of [`PKCS8`], written by `openssl pkey -pubout`.
 const SPKI: &str = "-----BEGIN PUBLIC KEY-----
 MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEGR0aQGZNF6Z2IPPTkwszqe9ZErG0
 lnJvVCLCfY2Z+NjnZY91xy9UiwHWIEbR9enVwLe8CohRo7w9iNrRU2wrjw==
@@ -35,7 +35,7 @@ lnJvVCLCfY2Z+NjnZY91xy9UiwHWIEbR9enVwLe8CohRo7w9iNrRU2wrjw==
 const SCALAR: &str = "6fe46e688583ef8224b9901cdf8fe31296a9f3657 9e78d1cd7372b46d100d282";
 
 #[test]
-fn keys_of_openssl() {
+fn openssl_keys_are_parsed() {
     let key: Es256SigningKey = PKCS8.parse().unwrap();
     assert_eq!(key.verifying_key(), SPKI.parse().unwrap());
     assert_eq!(SCALAR.parse::<Es256SigningKey>().unwrap().verifying_key(), key.verifying_key());
@@ -47,7 +47,7 @@ fn keys_of_openssl() {
 }
 
 #[test]
-fn keys_with_what_editors_leave_around_them() {
+fn whitespace_and_byte_order_marks_are_ignored() {
     let digits = "0202020202020202020202020202020202020202020202020202020202020202";
     let point = Es256SigningKey::from_bytes([2; 32]).verifying_key();
     let texts =
@@ -83,7 +83,7 @@ fn constants() {
 }
 
 #[test]
-fn every_key_survives_its_text() {
+fn every_key_round_trips_through_text() {
     let es256 = Es256SigningKey::random();
     assert_eq!(
         es256.to_string().parse::<Es256SigningKey>().unwrap().verifying_key(),
@@ -104,7 +104,7 @@ fn every_key_survives_its_text() {
 }
 
 #[test]
-fn mistakes_have_words() {
+fn errors_explain_the_mistake() {
     let mistake = |error: KeyError, words: &str| {
         assert!(error.to_string().contains(words), "{error}: {words}")
     };
@@ -114,8 +114,8 @@ fn mistakes_have_words() {
     mistake("00ff".parse::<Hs256>().unwrap_err(), "at least 32 bytes");
     mistake(Hs384::secret([1; 47]).unwrap_err(), "at least 48 bytes");
     mistake("00ff".parse::<Es256>().unwrap_err(), "33 bytes");
-    mistake("ff".repeat(33).parse::<Es256>().unwrap_err(), "no valid key for ES256");
-    mistake("00".repeat(32).parse::<Es256SigningKey>().unwrap_err(), "no valid key for ES256");
+    mistake("ff".repeat(33).parse::<Es256>().unwrap_err(), "not a valid key for ES256");
+    mistake("00".repeat(32).parse::<Es256SigningKey>().unwrap_err(), "not a valid key for ES256");
     mistake(PKCS8.parse::<Es256>().unwrap_err(), "private key");
     mistake(SPKI.parse::<Es256SigningKey>().unwrap_err(), "public key");
     mistake(SPKI.parse::<Es384>().unwrap_err(), "for ES256, not for ES384");
@@ -127,7 +127,8 @@ fn mistakes_have_words() {
         "encrypted",
     );
     mistake(VerifyingKey::read(&[b'a'; 64], None).unwrap_err(), "name one");
-    mistake(VerifyingKey::read(&[b'a'; 64], Some("RS256")).unwrap_err(), "not supported");
+    mistake(VerifyingKey::read(&[b'a'; 64], Some("RS256")).unwrap_err(), "not a valid key for RSA");
+    mistake(VerifyingKey::read(&[b'a'; 64], Some("ES512")).unwrap_err(), "not supported");
 }
 
 #[test]
@@ -138,9 +139,9 @@ fn debug_hides_secrets() {
     assert_eq!(format!("{:?}", SigningKey::from(secret)), "SigningKey(HS256)");
 }
 
-/// Any bytes are a key or a mistake, and never a panic.
+/// Parsing a corrupt key never panics.
 #[test]
-fn broken_keys() {
+fn corrupt_keys_do_not_panic() {
     for text in [PKCS8, SPKI, SEC1] {
         for at in 0..text.len() {
             let mut broken = text.as_bytes().to_vec();

@@ -1,12 +1,13 @@
-//! JWT tickets as users and attackers meet them.
+//! Tests of JWT tickets through the public API.
 
+mod claim_rules;
 mod common;
 mod corpus;
 mod hostile;
 mod issuing;
 mod keys;
+mod providers;
 mod revocation;
-mod rules;
 mod signatures;
-mod times;
+mod time_claims;
 mod vectors;

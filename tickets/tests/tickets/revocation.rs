@@ -1,4 +1,4 @@
-//! Tickets and keys that are taken back while validators run.
+//! Tests of ticket revocation and key rotation at run time.
 
 use mosaik_proto::tickets::{Refusal, Ticket, TicketValidator as _};
 use mosaik_tickets::{
@@ -37,7 +37,7 @@ fn each_kind_of_revocation() {
 }
 
 #[test]
-fn a_ticket_without_a_date_is_as_old_as_any() {
+fn a_ticket_without_iat_is_revoked_by_any_cutoff() {
     let list = Revocations::new();
     list.revoke(Revocation::Before(at(1))).unwrap();
     let validator = validator().revocations(&list);
@@ -50,12 +50,16 @@ fn the_list_has_a_limit() {
     let nth = |n: usize| Revocation::TokenId(n.to_string());
     (0..Revocations::LIMIT).for_each(|n| list.revoke(nth(n)).unwrap());
     assert_eq!(list.revoke(nth(Revocations::LIMIT)), Err(RevocationsFull));
-    assert_eq!(list.revoke(nth(0)), Ok(()), "it is there");
-    assert_eq!(list.revoke(Revocation::Before(at(1))), Ok(()), "it takes no room");
+    assert_eq!(list.revoke(nth(0)), Ok(()), "the entry is already in the list");
+    assert_eq!(
+        list.revoke(Revocation::Before(at(1))),
+        Ok(()),
+        "a cutoff time does not count towards the limit"
+    );
 }
 
 #[test]
-fn a_signature_in_its_other_spelling_is_revoked_too() {
+fn revocation_covers_the_malleated_signature() {
     let keys: [SigningKey; 2] =
         [Es256SigningKey::random().into(), Es384SigningKey::random().into()];
     for key in keys {
@@ -65,7 +69,7 @@ fn a_signature_in_its_other_spelling_is_revoked_too() {
         let ticket = tickets.build_at(&peer(1), at(NOW));
         let twin = crate::signatures::twin(ticket.data());
         assert_ne!(ticket.data(), &twin);
-        assert!(judge(&validator, &twin).is_ok(), "both spellings are good");
+        assert!(judge(&validator, &twin).is_ok(), "both forms of the signature are valid");
         list.revoke(&ticket).unwrap();
         assert_eq!(judge(&validator, ticket.data()), Err(Refusal::Revoked));
         assert_eq!(judge(&validator, &twin), Err(Refusal::Revoked));
@@ -73,7 +77,7 @@ fn a_signature_in_its_other_spelling_is_revoked_too() {
 }
 
 #[test]
-fn keys_are_exchanged_while_a_hundred_peers_have_tickets() {
+fn keys_rotate_while_a_hundred_peers_have_tickets() {
     let (old, new) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
     let keys = KeySet::new("issuer");
     assert!(keys.add(old.verifying_key()));
@@ -91,9 +95,13 @@ fn keys_are_exchanged_while_a_hundred_peers_have_tickets() {
     assert_eq!((good(&before), good(&after)), (100, 0));
     assert!(keys.add(new.verifying_key()));
     assert!(!keys.add(new.verifying_key()));
-    assert_eq!((good(&before), good(&after)), (100, 100), "both are good for a while");
+    assert_eq!(
+        (good(&before), good(&after)),
+        (100, 100),
+        "both keys are accepted during the rotation"
+    );
     assert!(keys.remove(old.verifying_key()));
     assert!(!keys.remove(old.verifying_key()));
     assert_eq!((good(&before), good(&after)), (0, 100));
-    assert_eq!(validator.signature(), signature, "what the validator guards keeps its name");
+    assert_eq!(validator.signature(), signature, "the validator's signature does not change");
 }

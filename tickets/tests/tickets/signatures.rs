@@ -1,4 +1,4 @@
-//! Signatures that are nearly right.
+//! Tests of malleable, out-of-range and weak signatures.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mosaik_proto::tickets::Refusal;
@@ -8,7 +8,7 @@ use mosaik_tickets::{
 
 use crate::common::*;
 
-/// The order of P-256.
+/// The group order of the curve P-256.
 const ORDER: [u8; 32] = [
     0xff, 0xff, 0xff, 0xff, 0x00, 0x00, 0x00, 0x00, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
     0xff, //
@@ -21,7 +21,7 @@ fn parts(token: &[u8]) -> (String, Vec<u8>) {
     (signed.into(), URL_SAFE_NO_PAD.decode(signature).expect("base64"))
 }
 
-/// The same token with the other good signature (r, order - s).
+/// Returns the same token with the other valid ECDSA signature, `(r, order - s)`.
 pub(crate) fn twin(token: &[u8]) -> Vec<u8> {
     let (signed, signature) = parts(token);
     let (r, s) = signature.split_at(signature.len() / 2);
@@ -66,19 +66,19 @@ fn ecdsa_out_of_range() {
     }
 }
 
-/// The signature as most other formats have it.
+/// Encodes an ECDSA signature in DER, which JWTs do not allow.
 fn in_der(r: &[u8], s: &[u8]) -> Vec<u8> {
     let integer = |value: &[u8]| [&[0x02, 33, 0], value].concat();
     [&[0x30, 70], &integer(r)[..], &integer(s)].concat()
 }
 
 #[test]
-fn eddsa_in_another_spelling() {
+fn a_non_canonical_eddsa_signature() {
     let key = EdDsaSigningKey::random();
     let validator = Jwt::with_key(key.verifying_key());
     let ticket = JwtTicketBuilder::new(key).claim("exp", NOW + 60).build_at(&peer(1), at(NOW));
     let (signed, mut signature) = parts(ticket.data());
-    // s + the order of the group is the same s, for those who do not look.
+    // A verifier that skips the range check would treat s + order as s.
     let order: [u8; 32] = [
         0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde,
         0x14, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x10,
@@ -94,7 +94,7 @@ fn eddsa_in_another_spelling() {
 }
 
 #[test]
-fn eddsa_keys_under_which_anybody_signs() {
+fn weak_eddsa_keys() {
     let one = [[1].as_slice(), &[0; 31]].concat();
     for weak in [vec![0; 32], one] {
         assert_eq!(EdDsa::read(&weak), Err(KeyError::Invalid("EdDSA")));

@@ -1,4 +1,4 @@
-//! Futures that are dropped while they wait, at any point.
+//! Cancel safety: pending futures may be dropped at any await point.
 
 use std::{
     future::{Future, poll_fn},
@@ -10,16 +10,16 @@ use std::{
 use futures_util::{SinkExt, future::Either, future::select};
 use mosaik_proto::ids::StreamId;
 
-use super::{Bench, Harness, knows, meet, numbers, subscribed};
+use super::{Bench, Harness, connect, knows, numbers, pair, subscribed};
 use crate::streams::{StreamDef, consumer::Consumer, producer::Producer};
 
-/// More await points than any future of a handle passes.
+/// An upper bound on the number of await points in any future that a handle returns.
 const POLLS: usize = 6;
-/// Items sent and taken for each number of polls.
+/// The number of items that are sent and received for each cancellation point.
 const ITEMS: u64 = 40;
 
-/// Polls a future `1 + polls` times, whenever it asks for that, and drops it then.
-async fn given_up<H: Harness, T>(
+/// Polls a future up to `1 + polls` times as it is woken, then drops it if still pending.
+async fn poll_then_drop<H: Harness, T>(
     bench: &Bench<H>,
     mut polls: usize,
     future: impl Future<Output = T>,
@@ -40,29 +40,27 @@ async fn given_up<H: Harness, T>(
     }
 }
 
-/// STR-04, STR-05, DISC-12, NODE-02: a future of a handle may be dropped wherever it waits. An item
-/// is accepted or still in the future, an item that arrived is taken or still there, a request is
-/// forgotten, and an end that has begun goes on.
+/// STR-04, STR-05, DISC-12, NODE-02: futures returned by handles are cancel safe. Cancelling never
+/// loses or duplicates an item, abandons a pending request, and does not stop a shutdown.
 pub async fn str_04_given_up_anywhere<H: Harness>(bench: Bench<H>) {
-    let (a, b) = (bench.node("a"), bench.node("b"));
-    meet(&bench, &a, &b).await;
+    let (a, b) = pair(&bench).await;
     let producer = a.streams().producer_of(numbers()).with_buffer_size(1);
-    let mut producer = producer.build().expect("the only one");
+    let mut producer = producer.build().expect("the stream has no producer yet");
     let mut consumer = b.streams().consumer_of(numbers()).with_window(2, 1 << 16).build();
     subscribed(&bench, &producer, &consumer).await;
     let (mut sent, mut taken) = (0, 0);
     for polls in 0..POLLS {
-        assert_eq!(given_up(&bench, polls, consumer.recv()).await, None, "nothing was sent");
+        assert_eq!(poll_then_drop(&bench, polls, consumer.recv()).await, None, "nothing was sent");
         let goal = sent + ITEMS;
         let sending = send(&bench, polls, &mut producer, (&mut sent, goal));
         let taking = take(&bench, polls, &mut consumer, (&mut taken, goal));
         bench.soon(futures_util::future::join(sending, taking)).await;
         conditions(&bench, polls, &a, &producer).await;
         let sync = a.discovery().sync_with(b.local().addr());
-        let _ = given_up(&bench, polls, sync).await;
+        let _ = poll_then_drop(&bench, polls, sync).await;
         drop(a.discovery().sync_with(b.local().addr()));
-        given_up(&bench, polls, a.discovery().dial(b.local().addr())).await;
-        meet(&bench, &a, &b).await;
+        poll_then_drop(&bench, polls, a.discovery().dial(b.local().addr())).await;
+        connect(&bench, &a, &b).await;
         assert!(knows(&a, &b) && knows(&b, &a));
     }
     assert_eq!((producer.missed(), consumer.missed()), (0, 0));
@@ -78,13 +76,13 @@ async fn send<H: Harness>(
 ) {
     while *sent < goal {
         let result = match *sent % 2 {
-            0 => given_up(bench, polls, producer.send(*sent)).await,
+            0 => poll_then_drop(bench, polls, producer.send(*sent)).await,
             // Sends the item through the sink.
-            _ => given_up(bench, polls, SinkExt::send(producer, *sent)).await,
+            _ => poll_then_drop(bench, polls, SinkExt::send(producer, *sent)).await,
         };
         match result {
             Some(Ok(())) => *sent += 1,
-            Some(Err(error)) => panic!("nothing has ended: {error}"),
+            Some(Err(error)) => panic!("unexpected send error: {error}"),
             None => bench.sleep(Duration::from_millis(1)).await,
         }
     }
@@ -98,9 +96,9 @@ async fn take<H: Harness>(
     (taken, goal): (&mut u64, u64),
 ) {
     while *taken < goal {
-        match given_up(bench, polls, consumer.recv()).await {
+        match poll_then_drop(bench, polls, consumer.recv()).await {
             Some(item) => {
-                assert_eq!(item, Some(*taken), "given up after {polls} polls");
+                assert_eq!(item, Some(*taken), "cancelled after {polls} polls");
                 *taken += 1;
             }
             None => bench.sleep(Duration::from_millis(1)).await,
@@ -108,7 +106,7 @@ async fn take<H: Harness>(
     }
 }
 
-/// Waits that change nothing: after one is dropped, the next one gets the result.
+/// Checks that cancelling a wait for a condition does not affect later waits.
 async fn conditions<H: Harness>(
     bench: &Bench<H>,
     polls: usize,
@@ -116,32 +114,36 @@ async fn conditions<H: Harness>(
     producer: &Producer<u64>,
 ) {
     let mut events = node.discovery().events();
-    given_up(bench, polls, events.recv()).await;
-    given_up(bench, polls, node.discovery().catalog_changed()).await;
-    given_up(bench, polls, producer.when().offline()).await;
-    given_up(bench, polls, producer.when().subscribed().minimum_of(2)).await;
+    poll_then_drop(bench, polls, events.recv()).await;
+    poll_then_drop(bench, polls, node.discovery().catalog_changed()).await;
+    poll_then_drop(bench, polls, producer.when().offline()).await;
+    poll_then_drop(bench, polls, producer.when().subscribed().minimum_of(2)).await;
     for channel in producer.consumers() {
-        given_up(bench, polls, channel.disconnected()).await;
+        poll_then_drop(bench, polls, channel.disconnected()).await;
     }
-    assert_eq!(given_up(bench, polls, node.closed()).await, None, "the node lives");
+    assert_eq!(
+        poll_then_drop(bench, polls, node.closed()).await,
+        None,
+        "the node must still be running"
+    );
     bench.soon(node.online()).await;
     bench.soon(producer.when().online()).await;
     bench.soon(producer.when().subscribed()).await;
 }
 
-/// Drops sends that wait for a consumer, and the node's own shutdown.
+/// Cancels sends that are waiting for a consumer, then cancels the node's shutdown future.
 async fn ends<H: Harness>(bench: &Bench<H>, a: crate::Network, b: crate::Network) {
     let other = StreamDef::<u64>::with_stream_id(StreamId::hash(b"nobody yet"));
-    let producer = a.streams().producer_of(other).build().expect("the only one");
+    let producer = a.streams().producer_of(other).build().expect("the stream has no producer yet");
     for polls in 0..POLLS {
-        let sent = given_up(bench, polls, producer.send(polls as u64)).await;
-        assert!(sent.is_none(), "nobody consumes it");
+        let sent = poll_then_drop(bench, polls, producer.send(polls as u64)).await;
+        assert!(sent.is_none(), "a send must wait while there is no consumer");
     }
     let mut consumer = b.streams().consumer_of(other).build();
-    bench.soon(producer.send(7)).await.expect("online at last");
-    assert_eq!(bench.soon(consumer.recv()).await, Some(7), "and nothing that was given up");
+    bench.soon(producer.send(7)).await.expect("the producer is online");
+    assert_eq!(bench.soon(consumer.recv()).await, Some(7), "cancelled sends must not be delivered");
     let id = a.local().id();
-    given_up(bench, 0, a.shutdown()).await;
+    poll_then_drop(bench, 0, a.shutdown()).await;
     drop(a.shutdown());
     bench.soon(a.closed()).await;
     bench.until(|| bench.tasks(id) == 0).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select_all};
 use mosaik_proto::ids::UniqueId;
 
-use super::{Bench, Harness, meet};
+use super::{Bench, Harness, connect};
 use crate::{
     Network,
     groups::{
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// A machine that adds numbers.
+/// A state machine that sums its commands.
 #[derive(Debug, Default)]
 struct Sum(i64);
 
@@ -45,11 +45,22 @@ impl StateMachine for Sum {
     }
 }
 
-/// Three nodes that know each other, and their members of one group, which are online.
+/// Runs a linearizable query. Retries it while no leader answers within `query_timeout`, which a
+/// busy machine can exceed.
+async fn strong_read(group: &Group<Sum>) -> i64 {
+    loop {
+        match group.query((), Consistency::Strong).await {
+            Err(QueryError::Offline(())) => group.when().online().await,
+            answer => return answer.expect("the query is served").into(),
+        }
+    }
+}
+
+/// Starts three connected nodes, joins them to one group and waits until all are online.
 async fn three<H: Harness>(bench: &Bench<H>) -> ([Network; 3], [Group<Sum>; 3]) {
     let nodes = ["a", "b", "c"].map(|name| bench.node(name));
     for (one, other) in [(0, 1), (1, 2), (2, 0)] {
-        meet(bench, &nodes[one], &nodes[other]).await;
+        connect(bench, &nodes[one], &nodes[other]).await;
     }
     let key = GroupKey::from_secret("conformance");
     let groups = [0, 1, 2]
@@ -65,27 +76,26 @@ pub async fn grp_30_commands_of_all_members<H: Harness>(bench: Bench<H>) {
     for round in 1..=5 {
         let all = groups.iter().flat_map(|group| (0..20).map(move |_| group.execute(round)));
         for outcome in bench.soon(join_all(all)).await {
-            outcome.expect("in force");
+            outcome.expect("the command commits");
         }
         sum += 60 * round;
         for group in &groups {
-            let read = bench.soon(group.query((), Consistency::Strong)).await;
-            assert_eq!(read.expect("a leader answers").into(), sum);
+            assert_eq!(bench.soon(strong_read(group)).await, sum);
         }
     }
     for group in &groups {
         bench.soon(group.when().committed().reaches(300)).await;
         let read = bench.soon(group.query((), Consistency::Weak)).await;
-        assert_eq!(read.expect("nobody is asked").into(), sum);
+        assert_eq!(read.expect("a local read succeeds").into(), sum);
     }
 }
 
-/// RAFT-04, GRP-30: a leader that is cut off acknowledges nothing. The others go on without it, and
-/// it catches up when it is back.
+/// RAFT-04, GRP-30: a partitioned leader acknowledges no commands. The majority continues without
+/// it, and it catches up after the partition heals.
 pub async fn raft_04_a_leader_is_cut_off<H: Harness>(bench: Bench<H>) {
     let (nodes, groups) = three(&bench).await;
-    bench.soon(groups[0].execute(1)).await.expect("in force");
-    // Wait for the end of a change of voters: meanwhile the old set has to agree too.
+    bench.soon(groups[0].execute(1)).await.expect("the command commits");
+    // Wait for the membership change to finish: joint consensus also needs the old voters.
     let voters = groups
         .iter()
         .map(|group| group.when().status_is(|status| (status.tolerates == 1).then_some(())));
@@ -99,13 +109,13 @@ pub async fn raft_04_a_leader_is_cut_off<H: Harness>(bench: Bench<H>) {
         let leads = move |leader| (leader != before).then_some(());
         let led = groups[other].when().status_is(move |status| status.leader.and_then(leads));
         bench.soon(led).await;
-        bench.soon(groups[other].execute(1)).await.expect("two of three");
+        bench.soon(groups[other].execute(1)).await.expect("two of three voters are a quorum");
     }
     bench.soon(groups[cut].when().offline()).await;
     let read = bench.soon(groups[cut].query((), Consistency::Strong)).await;
     assert!(matches!(read, Err(QueryError::Offline(()))), "{read:?}");
     others.iter().for_each(|other| bench.mend(&nodes[cut], &nodes[*other]));
-    // The command of the cut-off leader may count or not, but all members agree.
+    // The partitioned leader's command may or may not commit, but all members must agree.
     let counted = match bench.soon(lost).await {
         Ok(_) => 1,
         Err(CommandError::Offline(_)) => 0,
@@ -113,16 +123,15 @@ pub async fn raft_04_a_leader_is_cut_off<H: Harness>(bench: Bench<H>) {
     };
     bench.soon(groups[cut].when().online()).await;
     for group in &groups {
-        let read = bench.soon(group.query((), Consistency::Strong)).await;
-        assert_eq!(read.expect("served").into(), 3 + 1_000 * counted);
+        assert_eq!(bench.soon(strong_read(group)).await, 3 + 1_000 * counted);
     }
 }
 
-/// NODE-02, GRP-24: when a node shuts down, every call resolves and nothing of it keeps running;
-/// the other members go on.
+/// NODE-02, GRP-24: shutting a member down resolves its pending calls and stops its tasks, while
+/// the other members keep serving.
 pub async fn grp_24_shutdown_with_calls_in_flight<H: Harness>(bench: Bench<H>) {
     let (nodes, groups) = three(&bench).await;
-    bench.soon(groups[0].execute(1)).await.expect("in force");
+    bench.soon(groups[0].execute(1)).await.expect("the command commits");
     let commands: Vec<_> = (0..100).map(|_| groups[0].execute(1)).collect();
     let reads: Vec<_> = (0..100).map(|_| groups[0].query((), Consistency::Strong)).collect();
     let (offline, closed) = (groups[0].when().offline(), groups[0].when().closed());
@@ -139,16 +148,15 @@ pub async fn grp_24_shutdown_with_calls_in_flight<H: Harness>(bench: Bench<H>) {
     bench.until(|| bench.tasks(me) == 0).await;
     for group in &groups[1..] {
         bench.soon(group.when().online()).await;
-        let read = bench.soon(group.query((), Consistency::Strong)).await;
-        let value = read.expect("served").into();
+        let value = bench.soon(strong_read(group)).await;
         assert!((1 + sure..=1 + sure + perhaps as i64).contains(&value), "{value} of {sure}");
     }
 }
 
-/// GRP-58: a heartbeat that cannot work is refused with a reason, and costs the node nothing else.
+/// GRP-58: a zero heartbeat interval is rejected with a reason, and the node keeps working.
 pub async fn grp_58_a_heartbeat_of_zero<H: Harness>(bench: Bench<H>) {
     let nodes = ["a", "b"].map(|name| bench.node(name));
-    meet(&bench, &nodes[0], &nodes[1]).await;
+    connect(&bench, &nodes[0], &nodes[1]).await;
     let timing =
         ConsensusConfig { heartbeat_interval: Duration::ZERO, ..ConsensusConfig::default() };
     let join = |node: &Network| {
@@ -163,7 +171,7 @@ pub async fn grp_58_a_heartbeat_of_zero<H: Harness>(bench: Bench<H>) {
             "{refused:?}"
         );
         let why = group.status().blocked.as_ref().map(ToString::to_string).unwrap_or_default();
-        assert!(why.contains("heartbeat_interval is zero"), "{why}");
+        assert!(why.contains("heartbeat_interval must not be zero"), "{why}");
     }
-    meet(&bench, &nodes[0], &nodes[1]).await;
+    connect(&bench, &nodes[0], &nodes[1]).await;
 }

@@ -1,4 +1,4 @@
-//! Ordered bytes to values.
+//! The deserializer of the order-preserving encoding.
 
 use serde::{
     Deserializer,
@@ -6,10 +6,11 @@ use serde::{
 };
 
 use super::{END, Unordered, ZERO};
+use crate::datum::forward_macros::{deserializer_defaults, variant_defaults};
 
 type Result<T> = std::result::Result<T, Unordered>;
 
-/// Reads values from the bytes that are left.
+/// Deserializes values from the remaining bytes.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl Reader<'_> {
@@ -19,7 +20,7 @@ impl Reader<'_> {
         Ok(*taken)
     }
 
-    /// A byte that is 0 or 1.
+    /// Reads a byte that must be 0 or 1.
     fn flag(&mut self) -> Result<bool> {
         match self.take()? {
             [0] => Ok(false),
@@ -63,7 +64,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         deserialize_i128 visit_i128(i128) i128::MIN,
     }
 
-    /// Bytes do not say what they are.
+    /// Fails, because the encoding is not self-describing.
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
         Err(Unordered)
     }
@@ -140,14 +141,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         visitor.visit_seq(Parts { reader: self, left: len })
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        len: usize,
-        visitor: V,
-    ) -> Result<V::Value> {
-        self.deserialize_tuple(len, visitor)
-    }
+    deserializer_defaults!();
 
     fn deserialize_map<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
         Err(Unordered)
@@ -174,10 +168,6 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
         Err(Unordered)
     }
-
-    fn is_human_readable(&self) -> bool {
-        false
-    }
 }
 
 /// The elements of a sequence.
@@ -191,7 +181,7 @@ impl<'de> SeqAccess<'de> for Elements<'_, '_> {
     }
 }
 
-/// The parts of a value that has as many as its type says.
+/// The fields of a tuple or struct, whose number the type determines.
 struct Parts<'a, 'b> {
     reader: &'a mut Reader<'b>,
     left: usize,
@@ -232,15 +222,5 @@ impl<'de> VariantAccess<'de> for &mut Reader<'_> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value> {
-        self.deserialize_tuple(len, visitor)
-    }
-
-    fn struct_variant<V: Visitor<'de>>(
-        self,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value> {
-        self.deserialize_tuple(fields.len(), visitor)
-    }
+    variant_defaults!();
 }

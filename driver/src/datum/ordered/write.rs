@@ -1,4 +1,4 @@
-//! Values to ordered bytes.
+//! The serializer of the order-preserving encoding.
 
 use serde::{Serialize, Serializer, ser};
 
@@ -6,10 +6,11 @@ use super::{END, Unordered, ZERO};
 
 type Result<T = ()> = std::result::Result<T, Unordered>;
 
-/// Appends values.
+/// Serializes values by appending to a vector.
 pub(super) struct Writer<'a>(pub(super) &'a mut Vec<u8>);
 
-/// Appends the parts of a value. Those of a sequence have a mark each.
+/// Serializes the elements of a compound value. If `marked`, each gets the `01` prefix of a
+/// sequence.
 pub(super) struct Parts<'a> {
     into: &'a mut Vec<u8>,
     marked: bool,

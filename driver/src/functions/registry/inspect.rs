@@ -1,14 +1,15 @@
-//! The functions of a node, as a report lists them.
+//! Lists a node's functions for inspection reports.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use mosaik_proto::inspect::{FUNCTION, Role, Topic};
 
 use super::Registry;
-use crate::sync::cell::lock;
+use crate::sync::watch::lock;
 
 impl Registry {
-    /// A topic for each handler, and one for all callers of a function; none for inspection itself.
+    /// Returns a report entry for each served and each called function, except the inspection
+    /// function.
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let served: Vec<_> =
             lock(&self.served).iter().map(|(id, run)| (*id, Arc::clone(run.stats()))).collect();
@@ -20,7 +21,7 @@ impl Registry {
                 Some(topic)
             });
         let mut called: BTreeMap<_, _> =
-            lock(&self.callers).values().filter_map(|cell| cell.reported).collect();
+            lock(&self.callers).values().filter_map(|state| state.reported).collect();
         called.remove(&FUNCTION);
         served
             .chain(called.into_iter().map(|(id, path)| Topic::new(Role::Caller, id, path)))

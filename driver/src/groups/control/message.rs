@@ -24,15 +24,15 @@ pub(super) struct Request {
 pub enum Operation {
     /// Waits until this member's storage has every write that was acknowledged before the request.
     Sync,
-    /// [`Admin::remove_member`].
+    /// Removes an unreachable voter; see [`Admin::remove_member`].
     RemoveMember(PeerId),
-    /// [`Admin::recover`].
+    /// Forces a new cluster after quorum was lost; see [`Admin::recover`].
     Recover(Vec<PeerId>),
-    /// [`Admin::yield_to`].
+    /// Resolves a split brain by joining the other cluster; see [`Admin::yield_to`].
     Yield(Lineage),
-    /// [`Admin::transfer`].
+    /// Transfers leadership; see [`Admin::transfer`].
     Transfer(Option<PeerId>),
-    /// [`Admin::retire`].
+    /// Removes this node from the group permanently; see [`Admin::retire`].
     Retire,
 }
 
@@ -81,12 +81,12 @@ pub struct MemberState {
     pub reachable: Option<bool>,
 }
 
-/// The health of a group, as far as it decides which operation helps.
+/// The health of a group, from which the CLI chooses the operation to suggest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
     /// Online, and able to lose any one voter.
     Redundant,
-    /// Online.
+    /// The member is online, but the loss of one voter could cost the quorum.
     Online,
     /// Too many voters are unreachable or have lost their storage.
     NoQuorum,
@@ -96,6 +96,8 @@ pub enum Condition {
     ReadOnly,
     /// The group is on disk, but not open.
     Closed,
+    /// The storage belongs to an eventual collection, which has no quorum to operate on.
+    Eventual,
     /// Offline for another reason, such as an election.
     #[serde(other)]
     Offline,
@@ -107,7 +109,7 @@ impl GroupState {
         let voter =
             |it: &Member| MemberState { id: it.seat.peer, voter: true, reachable: Some(it.linked) };
         let mut members: Vec<_> = status.voters.iter().map(voter).collect();
-        for &id in status.bonds.iter().chain([&admin.cell.me]) {
+        for &id in status.bonds.iter().chain([&admin.member.me]) {
             if !status.voters.iter().any(|it| it.seat.peer == id && it.linked) {
                 members.push(MemberState { id, voter: false, reachable: Some(true) });
             }
@@ -138,8 +140,8 @@ impl GroupState {
             lineage: status.lineage,
             leader: status.leader,
             // The status is not published for every write.
-            committed: admin.cell.shown.applied.read(|at| at.index()).max(status.committed).0,
-            last: admin.cell.shown.log.read(|at| at.index()).max(status.log.index()).0,
+            committed: admin.member.published.applied.read(|at| at.index()).max(status.committed).0,
+            last: admin.member.published.log.read(|at| at.index()).max(status.log.index()).0,
             members,
             condition,
             rival,
@@ -153,7 +155,7 @@ impl GroupState {
         matches!(self.condition, Condition::Redundant | Condition::Online)
     }
 
-    /// The voters.
+    /// Returns the members that are voters.
     pub fn voters(&self) -> impl Iterator<Item = &MemberState> {
         self.members.iter().filter(|member| member.voter)
     }

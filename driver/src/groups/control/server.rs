@@ -12,14 +12,14 @@ use super::{
 use crate::{
     groups::{admin::Admin, registry::Registry},
     runtime::{Runtime, Timer},
-    shared::Life,
+    shared::Lifecycle,
 };
 
 /// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
 /// systems other than Unix, where file locks block reads.
 pub(in crate::groups) fn spawn<R: Runtime>(runtime: &Arc<R>, registry: &Arc<Registry>) {
-    let Some(home) = registry.shared.home.as_ref().filter(|_| cfg!(unix)) else { return };
-    let (dir, registry) = (home.dir().into(), Arc::clone(registry));
+    let Some(data_dir) = registry.shared.data_dir.as_ref().filter(|_| cfg!(unix)) else { return };
+    let (dir, registry) = (data_dir.dir().into(), Arc::clone(registry));
     runtime.spawn(Server { runtime: Arc::clone(runtime), registry, dir }.run());
 }
 
@@ -37,7 +37,8 @@ impl<R: Runtime> Server<R> {
         while self.pause(interval).await {
             interval = (interval * 2).min(limits::CONTROL_POLL_MAX);
             let (polled, files) = (Arc::clone(&files), Arc::clone(&files));
-            let Some((id, body)) = background.ask(move || polled.receive(&last)).await else {
+            let Some((id, body)) = background.run_and_wait(move || polled.receive(&last)).await
+            else {
                 continue;
             };
             (last, interval) = (id, limits::CONTROL_POLL_MIN);
@@ -45,7 +46,8 @@ impl<R: Runtime> Server<R> {
                 Ok(request) => Ok(self.respond(request).await),
                 Err(why) => Err(why),
             };
-            if let Err(error) = background.ask(move || files.responses.write(&id, &response)).await
+            if let Err(error) =
+                background.run_and_wait(move || files.responses.write(&id, &response)).await
             {
                 tracing::warn!(%error, "cannot respond on the control channel");
             }
@@ -57,7 +59,7 @@ impl<R: Runtime> Server<R> {
         let (mut warned, mut interval) = (false, Duration::ZERO);
         while self.pause(interval).await {
             let dir = Arc::clone(&self.dir);
-            match self.registry.shared.background.ask(move || Files::create(&dir)).await {
+            match self.registry.shared.background.run_and_wait(move || Files::create(&dir)).await {
                 Ok(Some(files)) => return Some(Arc::new(files)),
                 Err(error) if !warned => {
                     warned = true;
@@ -83,22 +85,23 @@ impl<R: Runtime> Server<R> {
             }
         });
         let results = join_all(results).await;
-        let groups = self.registry.cells().into_iter().map(|cell| GroupState::of(&Admin { cell }));
+        let groups =
+            self.registry.members().into_iter().map(|member| GroupState::of(&Admin { member }));
         Response { results, groups: groups.collect() }
     }
 
     async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
-        let cell = self.registry.find(&group).ok_or("the group is not open on this node")?;
-        let admin = Admin { cell };
+        let member = self.registry.find(&group).ok_or("the group is not open on this node")?;
+        let admin = Admin { member };
         if operation != Operation::Sync {
-            tracing::info!(group = %admin, ?operation, "request on the control channel");
+            tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
         }
         let done = match operation {
             Operation::Sync => {
-                let synced = !admin.cell.settings.durable || admin.cell.flush().await;
-                return synced
-                    .then_some(())
-                    .ok_or_else(|| "no quorum, or the disk has failed".into());
+                let synced = !admin.member.settings.durable || admin.member.flush().await;
+                return synced.then_some(()).ok_or_else(|| {
+                    "cannot sync the log: no quorum, or the disk has failed".into()
+                });
             }
             Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
             Operation::RemoveMember(peer) => admin.remove_member(peer),
@@ -111,7 +114,11 @@ impl<R: Runtime> Server<R> {
 
     /// Sleeps, or returns false as soon as the node shuts down.
     async fn pause(&self, time: Duration) -> bool {
-        let ended = self.registry.shared.life.until(|life| (*life != Life::Running).then_some(()));
+        let ended = self
+            .registry
+            .shared
+            .lifecycle
+            .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()));
         matches!(select(pin!(ended), pin!(self.sleep(time))).await, Either::Right(_))
     }
 
@@ -140,7 +147,7 @@ impl Files {
     fn receive(&self, last: &MessageId) -> Option<(MessageId, Result<Request, &'static str>)> {
         let (id, body) = self.requests.read(|id| id != last)?;
         if !self.requests.is_locked().ok()? {
-            return Some((id, Err("the client holds no lock; nothing was changed")));
+            return Some((id, Err("the sender of the request has exited; nothing was changed")));
         }
         let request = ciborium::from_reader::<Request, _>(&body[..]).ok();
         let request = request.filter(|request| request.operations.len() <= limits::GROUPS);
@@ -153,14 +160,13 @@ impl Files {
 mod tests {
     use std::{fs, os::unix::fs::PermissionsExt};
 
-    use mosaik_proto::Digest;
+    use mosaik_testkit::TempDir;
 
     use super::*;
 
     #[test]
     fn only_a_complete_new_request_of_a_waiting_client_is_accepted() {
-        let dir = std::env::temp_dir().join(format!("mosaik-control-{}", Digest::random()));
-        fs::create_dir(&dir).unwrap();
+        let dir = TempDir::new();
         let (files, path) = (Files::create(&dir).unwrap().unwrap(), dir.join(REQUEST));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let accepted = |last| files.receive(&[last; 32]).map(|(_, request)| request.is_ok());
@@ -187,6 +193,5 @@ mod tests {
 
         std::os::unix::fs::symlink(&path, dir.join("link")).unwrap();
         assert!(Mailbox::open(&dir.join("link"), true).is_err());
-        fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! The groups of a node, as a report lists them.
+//! Describes this node's groups for monitoring reports.
 
 use std::any::type_name;
 
@@ -8,10 +8,12 @@ use mosaik_proto::{
 };
 
 use super::Registry;
-use crate::{groups::machine::StateMachine, inspect::names::NAME_BYTES, sync::cell::lock};
+use crate::{
+    groups::state_machine::StateMachine, sync::watch::lock, telemetry::id_names::NAME_BYTES,
+};
 
 impl Registry {
-    /// The empty topic of a group with this machine.
+    /// Creates the report entry, without statistics, of a group with the state machine `M`.
     pub(in crate::groups) fn topic<M: StateMachine>(id: GroupId) -> Topic {
         match M::collection_type() {
             Some(path) => Topic::new(Role::Replica, id, &path),
@@ -19,20 +21,21 @@ impl Registry {
         }
     }
 
-    /// A topic for each group.
+    /// Returns a report entry for each group that is not in a zone.
     pub(crate) fn topics(&self) -> Vec<Topic> {
-        let cells: Vec<_> = lock(&self.groups).values().cloned().collect();
-        let topics = cells.iter().filter_map(|cell| {
-            let (settings, view) = (&cell.settings, cell.shown.view.read(Clone::clone));
+        let members: Vec<_> = lock(&self.groups).values().cloned().collect();
+        let topics = members.iter().filter_map(|member| {
+            let (settings, view) = (&member.settings, member.published.view.read(Clone::clone));
             let mut topic = settings.reported?(settings.id);
-            let mut member = Membership::new(&view.status, settings.key.trace(), settings.durable);
+            let mut membership =
+                Membership::new(&view.status, settings.key.trace(), settings.durable);
             let fenced = view.fenced.map(|why| (Cause::Blocked, why.to_string()));
-            member.blocked = member.blocked.or(fenced);
+            membership.blocked = membership.blocked.or(fenced);
             let name = settings.name.as_deref().filter(|name| name.len() <= NAME_BYTES);
             topic.name = name.map(str::to_owned);
-            topic.count = cell.shown.applied.read(|at| at.index().0);
+            topic.count = member.published.applied.read(|at| at.index().0);
             topic.backlog = view.status.committed.0.saturating_sub(topic.count);
-            topic.membership = Some(member);
+            topic.membership = Some(membership);
             Some(topic)
         });
         topics.collect()

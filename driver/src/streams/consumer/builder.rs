@@ -1,4 +1,4 @@
-//! The configuration of a consumer.
+//! The builder that configures a consumer.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
@@ -13,17 +13,17 @@ use mosaik_proto::{
 use super::Consumer;
 use crate::{
     datum::{Datum, type_of},
-    guard::{Guarded, guarded, guarded_zone},
-    streams::{registry::Registry, tray::WorkerConfig, when::ChannelConditions},
+    shared::catch_panics::{Guarded, guarded, guarded_zone},
+    streams::{job_queue::WorkerConfig, registry::Registry, wait_conditions::ChannelConditions},
 };
 
-/// Configures a consumer; [`build`](Self::build) opens it.
-#[must_use = "a consumer is opened by build()"]
+/// Configures a consumer; [`build`](Self::build) creates it.
+#[must_use = "the consumer is not created until `build()` is called"]
 pub struct ConsumerBuilder<'a, D: Datum> {
     registry: &'a Arc<Registry>,
     config: ConsumerConfig,
     own: bool,
-    /// True once the application chose a window.
+    /// True if the application set the window size.
     windowed: bool,
     zone: Option<Zone>,
     datum: PhantomData<fn() -> D>,
@@ -35,31 +35,34 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         Self { registry, config, own: false, windowed: false, zone: None, datum: PhantomData }
     }
 
-    /// Follows only producers that also pass this test, which is called again whenever their entry
-    /// changes. It runs inside the event loop, so it must be quick and must not block; a panic
-    /// refuses.
+    /// Subscribes only to producers that satisfy this predicate and all earlier ones.
+    ///
+    /// The predicate runs in the event loop whenever a producer's entry changes, so it must be fast
+    /// and must not block. If it panics, the producer is refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         let test = guarded(&self.registry.shared, test);
         self.config.require = self.config.require.and(test);
         self
     }
 
-    /// Follows only producers with a ticket that this validator accepts; all must pass.
+    /// Subscribes only to producers with a ticket that this validator accepts. If called
+    /// repeatedly, every validator must accept.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         let guarded = Guarded::new(validator, &self.registry.shared);
         self.config.validators.push(Arc::new(guarded));
         self
     }
 
-    /// Has the stream in a zone: only producers with its tickets are followed, and only members learn that the stream
-    /// exists. In a zone it is another stream than the one of the same id outside. A later call takes the
-    /// place of an earlier one.
+    /// Places the stream in a zone: the consumer subscribes only to producers with the zone's
+    /// tickets, and only zone members learn that the stream exists. It is distinct from a stream
+    /// with the same id outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 
-    /// Online while this condition over its producers is met. Default: always.
+    /// Sets the condition on the connected producers under which the consumer counts as online.
+    /// Default: always online.
     pub fn online_when(
         mut self,
         condition: impl FnOnce(ChannelConditions) -> ChannelConditions,
@@ -68,42 +71,48 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self
     }
 
-    /// The part of the stream to see. Reserved: everything.
+    /// Reserved for selecting a subset of the stream. Currently every item is selected.
     pub const fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.config.criteria = criteria;
         self
     }
 
-    /// Where to begin with a producer of which nothing was received yet, also when it has started
-    /// anew. Default: [`Replay::Live`]. [`ChannelInfo::first`](crate::streams::ChannelInfo::first)
-    /// tells where it really began.
+    /// Sets where to start reading from a new or restarted producer. Default: [`Replay::Live`].
+    /// [`ChannelInfo::first`](crate::streams::ChannelInfo::first) returns the actual starting
+    /// point.
     ///
-    /// Replayed items share the window with all others of that producer. The producer does not wait
-    /// for this consumer until it has nearly caught up: items that leave the tail meanwhile are
-    /// reported as a gap.
+    /// Replayed items use the same window as live ones. The producer does not wait for this
+    /// consumer until it has nearly caught up; items that are evicted from the replay buffer
+    /// meanwhile are reported as a gap.
     pub const fn with_replay(mut self, replay: Replay) -> Self {
         self.config.replay = replay;
         self
     }
 
-    /// Adds the items that this node itself produces. Default: only those of other nodes.
+    /// Sets whether the consumer also receives items produced on this node. Default: only items
+    /// from other nodes.
     ///
-    /// The node's own producer is like any other: its predicate and tickets count, it waits for
-    /// this consumer, and is online with it. Its items do not leave the process.
+    /// The local producer behaves like any other: its predicates and tickets are checked, this
+    /// consumer applies backpressure to it, and counts towards its online condition. Its items do
+    /// not leave the process.
     pub const fn with_own(mut self, yes: bool) -> Self {
         self.own = yes;
         self
     }
 
-    /// How soon a producer that refused is tried again.
+    /// Sets the backoff for retrying a producer that refused the subscription.
     pub const fn with_backoff(mut self, backoff: Backoff) -> Self {
         self.config.backoff = backoff;
         self
     }
 
-    /// Items and payload bytes that each producer may send ahead of what was taken, from 1 up to
-    /// [`limits::GRANT_ITEMS`] and [`limits::GRANT_BYTES`]. Defaults: [`limits::WINDOW_ITEMS`],
-    /// [`limits::WINDOW_BYTES`].
+    /// Sets the flow-control window: the number of items and payload bytes that each producer may
+    /// send ahead of what the application has read, from 1 up to [`limits::GRANT_ITEMS`] and
+    /// [`limits::GRANT_BYTES`]. A window that is set here keeps its size and does not count against
+    /// the node's memory budget.
+    ///
+    /// By default the window is [`limits::WINDOW_ITEMS`] and [`limits::WINDOW_BYTES`]. It grows on
+    /// paths with a large bandwidth-delay product, and shrinks when the memory budget is short.
     pub fn with_window(mut self, items: u64, bytes: u64) -> Self {
         self.config.window_items = items.clamp(1, limits::GRANT_ITEMS);
         self.config.window_bytes = bytes.clamp(1, limits::GRANT_BYTES);
@@ -111,40 +120,45 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self
     }
 
-    /// Bounds the window to what a worker may take ahead.
+    /// Limits the window to the number of jobs that a worker may prefetch.
     pub(in crate::streams) fn with_worker_window(mut self) -> Self {
         let most = if self.windowed { limits::WORKER_JOBS_MAX } else { limits::WORKER_JOBS };
         self.config.window_items = self.config.window_items.min(most);
         self
     }
 
-    /// The id of the stream.
+    /// Sets the stream id. Default: an id derived from the item type.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
-        self.config.stream = crate::inspect::names::declare(id);
+        self.config.stream = crate::telemetry::id_names::declare(id);
         self
     }
 
-    /// Opens the consumer.
+    /// Creates the consumer, which subscribes to producers in the background as it discovers them.
     ///
     /// # Panics
-    /// If this node has [`limits::STREAMS`] consumers.
+    /// If this node already has [`limits::STREAMS`] consumers.
     #[must_use]
     pub fn build(self) -> Consumer<D> {
         self.open(None)
     }
 
-    /// Opens the consumer; with `worker` it is one of several workers.
+    /// Creates the consumer. If `worker` is set, it joins that consumer group.
     pub(in crate::streams) fn open(mut self, worker: Option<WorkerConfig>) -> Consumer<D> {
         let mut of = type_of::<D>(&self.config.stream);
         if let Some(zone) = &self.zone {
             self.config.stream = zone.id_of(&self.config.stream);
             self.config.validators.extend_from_slice(zone.validators());
-            // Streams outside that are named by the same type are none of ours.
+            // Do not match streams outside the zone by their type name.
             of = None;
         }
-        let cell =
-            self.registry.consumer::<D>(self.config, of, self.own, worker, self.zone.as_ref());
-        Consumer::of(cell, Arc::clone(self.registry))
+        let state = self.registry.consumer::<D>(
+            (self.config, self.windowed),
+            of,
+            self.own,
+            worker,
+            self.zone.as_ref(),
+        );
+        Consumer::of(state, Arc::clone(self.registry))
     }
 }
 

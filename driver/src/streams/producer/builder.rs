@@ -1,4 +1,4 @@
-//! The configuration of a producer.
+//! The builder that configures a producer.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
@@ -13,16 +13,17 @@ use mosaik_proto::{
 use super::Producer;
 use crate::{
     datum::Datum,
-    guard::{Guarded, guarded, guarded_zone},
+    shared::catch_panics::{Guarded, guarded, guarded_zone},
     streams::{
-        dead_letter::DeadLetter, registry::Registry, undelivered::Sinks, when::ChannelConditions,
+        dead_letter::DeadLetter, registry::Registry, undelivered::Sinks,
+        wait_conditions::ChannelConditions,
     },
 };
 
-/// The reason why no new producer was made.
+/// The error returned when a producer cannot be created.
 pub enum BuilderError<D: Datum> {
-    /// This node produces the stream already: here is a handle of that producer, whose
-    /// configuration stays as it was.
+    /// This node already produces the stream. Contains a handle of the existing producer, whose
+    /// configuration is unchanged.
     AlreadyExists(Producer<D>),
 }
 
@@ -30,7 +31,11 @@ impl<D: Datum> fmt::Display for BuilderError<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AlreadyExists(producer) => {
-                write!(f, "the stream {} has a producer on this node already", producer.stream_id())
+                write!(
+                    f,
+                    "this node already has a producer for the stream {}",
+                    producer.stream_id()
+                )
             }
         }
     }
@@ -48,13 +53,15 @@ impl<D: Datum> fmt::Debug for BuilderError<D> {
 
 impl<D: Datum> std::error::Error for BuilderError<D> {}
 
-/// Configures a producer; [`build`](Self::build) opens it.
-#[must_use = "a producer is opened by build()"]
+/// Configures a producer; [`build`](Self::build) creates it.
+#[must_use = "the producer is not created until `build()` is called"]
 pub struct ProducerBuilder<'a, D: Datum> {
     registry: &'a Arc<Registry>,
     config: ProducerConfig,
     online_when: Option<Condition>,
     buffer: usize,
+    /// True once the application chose the size of the replay buffer.
+    fixed_replay: bool,
     sinks: Sinks,
     zone: Option<Zone>,
     datum: PhantomData<fn() -> D>,
@@ -67,14 +74,16 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
             config: ProducerConfig::new(stream),
             online_when: None,
             buffer: limits::BUFFER_ITEMS,
+            fixed_replay: false,
             sinks: Sinks::new(registry.shared.metrics.panics.clone()),
             zone: None,
             datum: PhantomData,
         }
     }
 
-    /// Accepts only consumers that also pass this test. Called inside the event loop: it must be
-    /// quick and must not block; if it panics the consumer is refused.
+    /// Accepts only consumers that satisfy this predicate and all earlier ones. The predicate runs
+    /// in the event loop, so it must be fast and must not block. If it panics, the consumer is
+    /// refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         let test = guarded(&self.registry.shared, test);
         self.config.require = self.config.require.and(test);
@@ -88,16 +97,16 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// Has the stream in a zone: only consumers with its tickets are accepted, and only members learn that the stream
-    /// exists. In a zone it is another stream than the one of the same id outside. A later call takes the
-    /// place of an earlier one.
+    /// Places the stream in a zone: only consumers with the zone's tickets are accepted, and only
+    /// zone members learn that the stream exists. It is distinct from a stream with the same id
+    /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(guarded_zone(zone, &self.registry.shared));
         self
     }
 
-    /// Online while this condition over its consumers is met. Default: at least one consumer; for a
-    /// lossy producer always, because it waits for nobody.
+    /// Sets the condition on the connected consumers under which the producer is online and accepts
+    /// items. Default: at least one consumer, or always for a lossy producer.
     pub fn online_when(
         mut self,
         condition: impl FnOnce(ChannelConditions) -> ChannelConditions,
@@ -106,12 +115,13 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// The treatment of consumers that cannot keep up. Default: [`StreamKind::Lossless`].
+    /// Sets how slow consumers are treated. Default: [`StreamKind::Lossless`].
     ///
     /// A lossy producer never waits for a consumer: [`send`](Producer::send) waits at most until
-    /// the node's own loop has taken earlier items. A consumer that falls out of the
-    /// [tail](Self::with_tail) goes on at the oldest item kept. It is never cut off as too slow,
-    /// and both ends learn what it missed ([`StreamEvent::Gap`](crate::streams::StreamEvent)).
+    /// the event loop has taken earlier items. A consumer that falls behind the [replay
+    /// buffer](Self::with_tail) skips to the oldest buffered item. It is never disconnected as too
+    /// slow, and both ends learn what it missed
+    /// ([`StreamEvent::Gap`](crate::streams::StreamEvent)).
     pub const fn with_kind(mut self, kind: StreamKind) -> Self {
         self.config.kind = kind;
         self
@@ -122,49 +132,61 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self.with_kind(StreamKind::Lossy)
     }
 
-    /// The tail that is kept for consumers that are behind, come back, or ask for a
-    /// [replay](crate::streams::consumer::Builder::with_replay): this many items or payload bytes,
-    /// whichever is reached first, from 1 up, and less than one batch more (64 KiB or one item). A
-    /// lossless producer gets ahead of its slowest consumer by half of it. Defaults:
-    /// [`limits::TAIL_ITEMS`], [`limits::TAIL_BYTES`].
+    /// Sets the size of the replay buffer (the tail), which serves consumers that lag, reconnect or
+    /// request a [replay](crate::streams::consumer::Builder::with_replay).
+    ///
+    /// The buffer holds this many items or payload bytes (at least 1), whichever is reached first,
+    /// plus less than one batch (64 KiB or one item). A lossless producer runs ahead of its slowest
+    /// consumer by at most half the buffer, and a consumer's window grows to at most half of it. A
+    /// size that is set here is fixed, and does not count against the node's memory budget.
+    ///
+    /// By default the size is [`limits::TAIL_ITEMS`] and [`limits::TAIL_BYTES`]. It grows with the
+    /// windows of distant consumers, and shrinks when the memory budget is short.
     pub const fn with_tail(mut self, items: u64, bytes: u64) -> Self {
         self.config.tail_items = if items == 0 { 1 } else { items };
         self.config.tail_bytes = if bytes == 0 { 1 } else { bytes };
+        self.fixed_replay = true;
         self
     }
 
-    /// Gets every datum that was accepted and reached no consumer: none was connected when its turn
-    /// came, or all of them ended before it was sent and it left the tail, or the producer or its
-    /// node ended before. With a lossy producer, every datum that left the tail before it was sent.
-    /// The order is not defined.
+    /// Sets a callback that receives, in no particular order, every accepted item that reached no
+    /// consumer.
     ///
-    /// The function runs in the event loop (and once more in whatever ends the node): it must be
-    /// quick and must not block. A panic costs that datum and is counted.
+    /// That happens if no consumer was connected when the item was due, if all consumers
+    /// disconnected and the item was evicted from the replay buffer, or if the producer or its node
+    /// closed first. For a lossy producer it is every item that was evicted before it was sent.
+    ///
+    /// The callback runs in the event loop (and a last time wherever the node is stopped), so it
+    /// must be fast and must not block. If it panics, that item is lost and the panic is counted.
     pub fn with_undelivered_sink(mut self, sink: impl Fn(D) + Send + Sync + 'static) -> Self {
         self.config.undelivered = true;
         self.sinks.set_undelivered(sink);
         self
     }
 
-    /// Gives up a job of a [shared](crate::streams::consumer::Builder::shared) stream after this many failed deliveries,
-    /// from 1 up. Default: no limit, or [`limits::JOB_DELIVERIES`] with a
-    /// [dead-letter sink](Self::with_dead_letter_sink).
+    /// Dead-letters a job of a [shared](crate::streams::consumer::Builder::shared) stream after
+    /// this many failed deliveries (at least 1). Default: no limit, or [`limits::JOB_DELIVERIES`]
+    /// with a [dead-letter sink](Self::with_dead_letter_sink).
     ///
-    /// A delivery fails if the worker drops the job or misses its deadline. A lost worker counts only against a job that
-    /// it ran in isolation, so a job that kills its workers is delivered at least three times, and uses up no attempt of
-    /// the jobs beside it. With a limit, a job that no connected worker can decode is given up too.
+    /// A delivery fails if the worker drops the job or misses its deadline. A worker's
+    /// disconnection counts only against a job that it ran in isolation. A job that crashes its
+    /// workers is therefore delivered at least three times, and does not use up the attempts of
+    /// other jobs. With a limit, a job that no connected worker can decode is dead-lettered too.
     ///
-    /// A job that is given up goes to the dead-letter sink, or else to the [undelivered
+    /// The job goes to the dead-letter sink, or else to the [undelivered
     /// sink](Self::with_undelivered_sink). It is also logged and reported as a
-    /// [`StreamEvent::DeadLetter`](crate::streams::StreamEvent), and [`flush`](Producer::flush) stops waiting for it.
+    /// [`StreamEvent::DeadLetter`](crate::streams::StreamEvent), and [`flush`](Producer::flush)
+    /// stops waiting for it.
     pub const fn with_max_deliveries(mut self, deliveries: u32) -> Self {
         self.sinks.max_deliveries = Some(deliveries);
         self
     }
 
-    /// Gets every job that is given up at the [delivery limit](Self::with_max_deliveries).
+    /// Sets a callback that receives every job that reaches the [delivery
+    /// limit](Self::with_max_deliveries).
     ///
-    /// The function runs in the event loop: it must be quick and must not block. A panic costs that job and is counted.
+    /// The callback runs in the event loop, so it must be fast and must not block. If it panics,
+    /// that job is lost and the panic is counted.
     pub fn with_dead_letter_sink(
         mut self,
         sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
@@ -173,57 +195,60 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// Cut off consumers that keep their window full (default: yes, after 5 s). If not, the slowest
-    /// consumer sets the pace of all.
+    /// Sets whether consumers whose window stays full are disconnected. Default: yes, after 5 s.
+    /// Otherwise the slowest consumer limits the rate for all.
     pub const fn disconnect_lagging(mut self, yes: bool) -> Self {
         self.config.disconnect_lagging = yes;
         self
     }
 
-    /// How long a consumer may keep its window full before it is cut off.
+    /// Sets how long a consumer's window may stay full before the consumer is disconnected.
     pub const fn with_lag_timeout(mut self, timeout: std::time::Duration) -> Self {
         self.config.lag_timeout = timeout;
         self
     }
 
-    /// Items that wait to be sent, from 1 up. Default: [`limits::BUFFER_ITEMS`].
+    /// Sets the capacity of the send queue in items (at least 1). Default:
+    /// [`limits::BUFFER_ITEMS`].
     pub const fn with_buffer_size(mut self, items: usize) -> Self {
         self.buffer = if items == 0 { 1 } else { items };
         self
     }
 
-    /// Active consumers at once. Default: no limit.
+    /// Limits the number of consumers that are connected at once. Default: no limit.
     pub const fn with_max_consumers(mut self, consumers: usize) -> Self {
         self.config.max_consumers = consumers;
         self
     }
 
-    /// The id of the stream.
+    /// Sets the stream id. Default: an id derived from the item type.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
-        self.config.stream = crate::inspect::names::declare(id);
+        self.config.stream = crate::telemetry::id_names::declare(id);
         self
     }
 
-    /// Opens the producer; it is advertised when this returns. A node's entry has room for about
-    /// four thousand streams: a producer beyond them is closed at once, with an error in the log.
+    /// Creates the producer and advertises its stream. A node can advertise about four thousand
+    /// streams; a producer beyond that is closed immediately, and an error is logged.
     ///
     /// # Errors
-    /// [`BuilderError::AlreadyExists`] with a handle of the producer that this node has already.
-    /// Settings made here do not count then, the sinks included.
+    /// Returns [`BuilderError::AlreadyExists`] with a handle of the existing producer if this node
+    /// already has one. This builder's settings, including its sinks, are then ignored.
     ///
     /// # Panics
-    /// If this node produces the same stream id with another datum type, or has
+    /// If this node already produces the same stream id with a different item type, or has
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
-        let Self { registry, mut config, online_when, buffer, sinks, zone, .. } = self;
+        let Self { registry, mut config, online_when, buffer, fixed_replay, sinks, zone, .. } =
+            self;
         if let Some(zone) = &zone {
             config.stream = zone.id_of(&config.stream);
             config.validators.extend_from_slice(zone.validators());
         }
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
-        let (cell, fresh) = registry.producer::<D>(config, buffer, sinks, zone.as_ref());
-        let producer = Producer::of(cell, Arc::clone(registry));
+        let (state, fresh) =
+            registry.producer::<D>((config, fixed_replay), buffer, sinks, zone.as_ref());
+        let producer = Producer::of(state, Arc::clone(registry));
         if fresh { Ok(producer) } else { Err(BuilderError::AlreadyExists(producer)) }
     }
 }

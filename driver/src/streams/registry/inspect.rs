@@ -1,30 +1,31 @@
-//! The streams of a node, as a report lists them.
+//! Lists a node's streams for inspection reports.
 
 use std::sync::Weak;
 
 use mosaik_proto::inspect::{Cause, Obstacle, Role, Topic};
 
 use super::Registry;
-use crate::sync::cell::lock;
+use crate::sync::watch::lock;
 
 impl Registry {
-    /// A topic for each producer and consumer.
+    /// Returns a report entry for each producer and consumer.
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let types = lock(&self.types).clone();
         let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
-        let consumed = consumers.iter().filter_map(|cell| {
+        let consumed = consumers.iter().filter_map(|state| {
             let mut topic =
-                Topic::new(Role::Consumer, cell.channels.stream, types.get(&cell.id.0)?);
-            (topic.count, topic.bytes, topic.backlog) = cell.counts();
-            (topic.instance, topic.failed) = (cell.id.0, cell.channels.missed());
-            for peer in lock(&cell.channels.foreign).iter() {
-                let text = format!("items from there do not decode as `{}`", topic.type_name);
+                Topic::new(Role::Consumer, state.subscriptions.stream, types.get(&state.id.0)?);
+            (topic.count, topic.bytes, topic.backlog) = state.counts();
+            (topic.instance, topic.failed) = (state.id.0, state.subscriptions.missed());
+            for peer in lock(&state.subscriptions.undecodable_peers).iter() {
+                let text =
+                    format!("items from this peer cannot be decoded as `{}`", topic.type_name);
                 topic.obstacles.push(Obstacle::new(*peer, Cause::Undecodable, text));
             }
             Some(topic)
         });
-        let produced = self.open_producers().into_iter().filter_map(|cell| {
-            Some(Topic::new(Role::Producer, cell.channels.stream, types.get(&cell.id.0)?))
+        let produced = self.open_producers().into_iter().filter_map(|state| {
+            Some(Topic::new(Role::Producer, state.subscriptions.stream, types.get(&state.id.0)?))
         });
         produced.chain(consumed).collect()
     }

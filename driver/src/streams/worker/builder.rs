@@ -1,4 +1,4 @@
-//! The last step to a worker: the name that it has in common with others.
+//! The builder that turns a consumer into a worker of a consumer group.
 
 use std::{fmt, time::Duration};
 
@@ -7,23 +7,25 @@ use mosaik_proto::{Digest, limits};
 use super::Worker;
 use crate::{
     datum::Datum,
-    streams::{consumer::builder::ConsumerBuilder, tray::WorkerConfig},
+    streams::{consumer::builder::ConsumerBuilder, job_queue::WorkerConfig},
 };
 
-/// A consumer that will share the items with others; [`build`](Self::build) opens it. From
+/// Configures a worker; [`build`](Self::build) creates it. Returned by
 /// [`shared`](ConsumerBuilder::shared).
-#[must_use = "a worker is opened by build()"]
+#[must_use = "the worker is not created until `build()` is called"]
 pub struct WorkerBuilder<'a, D: Datum> {
     consumer: ConsumerBuilder<'a, D>,
     config: WorkerConfig,
 }
 
 impl<'a, D: Datum> ConsumerBuilder<'a, D> {
-    /// Shares the items with all consumers that say the same name: each item of each producer goes to one of them. Call
-    /// it last.
+    /// Joins the consumer group with this name: each item of each producer goes to only one of the
+    /// group's workers. Call this after the other consumer settings.
     ///
-    /// [`with_window`](Self::with_window) then says how many items the worker takes ahead of its confirmations; by
-    /// default [`limits::WORKER_JOBS`]. One at a time is the fairest. `with_replay` has no effect.
+    /// [`with_window`](Self::with_window) then limits the unconfirmed jobs that the worker
+    /// prefetches. The default is [`limits::WORKER_JOBS`], and it grows while the worker confirms
+    /// more than that within four round trips to a distant producer. A window of one distributes
+    /// jobs most evenly. `with_replay` has no effect.
     ///
     /// ```no_run
     /// # use mosaik_driver::Network;
@@ -38,8 +40,8 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     pub fn shared(self, name: impl AsRef<str>) -> WorkerBuilder<'a, D> {
         let name = name.as_ref();
         let fits = name.len() <= limits::CREW_NAME;
-        let crew = if fits { name.to_owned() } else { Digest::hash(name.as_bytes()).to_string() };
-        let config = WorkerConfig { crew, ack_timeout: None };
+        let group = if fits { name.to_owned() } else { Digest::hash(name.as_bytes()).to_string() };
+        let config = WorkerConfig { group, ack_timeout: None };
         WorkerBuilder { consumer: self.with_worker_window(), config }
     }
 }
@@ -55,10 +57,10 @@ impl<D: Datum> WorkerBuilder<'_, D> {
         self
     }
 
-    /// Opens the worker.
+    /// Creates the worker, which subscribes to producers in the background as it discovers them.
     ///
     /// # Panics
-    /// If this node has [`limits::STREAMS`] consumers.
+    /// If this node already has [`limits::STREAMS`] consumers.
     #[must_use]
     pub fn build(self) -> Worker<D> {
         Worker::of(self.consumer.open(Some(self.config)))

@@ -174,12 +174,12 @@ fn col_03_restarts_neither_keep_an_entry_alive_nor_end_it_early() {
 
 #[test]
 fn col_03_ages_are_bounded_in_size_and_error() {
-    let mut ages = ages::Ages::default();
+    let mut ages = command_ages::Ages::default();
     let at = |index: u64| Instant::from_millis(index * 997);
     (1..=50_000).for_each(|index| _ = ages.start_of(Index(index), at(index)));
     let checkpoint = ages.checkpoint(at(50_000), u64::MAX);
     assert!(checkpoint.len() < limits::TTL_SAMPLES / 2);
-    let mut restarted = ages::Ages::default();
+    let mut restarted = command_ages::Ages::default();
     assert!(restarted.merge(&checkpoint, Instant::ZERO));
     assert!(!restarted.merge(&checkpoint, Instant::ZERO));
     for index in 1..=50_000 {

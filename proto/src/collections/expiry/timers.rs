@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::time::Duration;
 
-use super::{Env, ages::Ages, batch::Batch};
+use super::{Env, batch::Batch, command_ages::Ages};
 use crate::{
     collections::{Blob, Lease, Leased, Table},
     groups::Index,
@@ -66,7 +66,7 @@ impl Timers {
         earliest([self.scan.as_ref().map(|_| Instant::ZERO), self.schedule.map(|it| it.next)])
     }
 
-    /// Starts the timers of written keys, takes in a checkpoint, and continues the scan.
+    /// Starts the timers of written keys, merges a checkpoint, and continues the scan.
     pub(super) fn update(
         &mut self,
         table: &Table,
@@ -97,7 +97,8 @@ impl Timers {
         }
     }
 
-    /// Serves up to `budget` timers; the leader adds expired keys to the batch. Returns when to call again.
+    /// Fires up to `budget` timers; the leader adds expired keys to the batch. Returns when to call
+    /// again.
     pub(super) fn collect(
         &mut self,
         table: &Table,
@@ -178,7 +179,8 @@ impl Schedule {
         }
     }
 
-    /// Short at first, so that even a process that keeps crashing saves most of its uptime.
+    /// Returns the time until the next checkpoint. It starts short, so that even a crash-looping
+    /// process records most of its uptime.
     fn interval(&self, now: Instant) -> Duration {
         let span = now.since(self.began).min(Duration::from_millis(self.shortest_ms));
         (span / 4).clamp(limits::TTL_CHECKPOINT_MIN, limits::TTL_CHECKPOINT_MAX)

@@ -25,7 +25,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A map of the standard library that does the same. A lease is the place of its command.
+/// A reference model built on `BTreeMap`. A lease is represented by its command index.
 #[derive(Clone, Default)]
 struct Model(BTreeMap<Blob, (Blob, Option<u64>)>);
 
@@ -84,7 +84,8 @@ fn command() -> impl Strategy<Value = Command> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Like a map of the standard library; the changes that are told make the same map.
+    /// The table behaves like the reference model, and replaying its reported changes yields the
+    /// same map.
     #[test]
     fn a_table_is_a_sorted_map(commands in vec(command(), 0..30)) {
         let (mut table, mut told) = (Table::default(), BTreeMap::new());
@@ -119,7 +120,7 @@ proptest! {
 }
 
 #[test]
-fn what_no_table_wrote_is_refused() {
+fn malformed_snapshots_are_rejected() {
     let pairs = |keys: &[u8]| {
         let mut bytes = Vec::new();
         keys.iter().for_each(|key| {
@@ -161,7 +162,7 @@ proptest! {
         }
     }
 
-    /// COL-12: members of released versions exchange these commands with ours.
+    /// COL-12: the commands that older versions also send keep their encoding.
     #[test]
     fn col_12_released_commands_keep_their_encoding(command in command()) {
         prop_assert_eq!(wire::encode(&v2::Command::from(command.clone())), wire::encode(&command));

@@ -1,7 +1,7 @@
 //! The commands of a [`Table`](super::Table) with entry versions.
 //!
-//! The first variants of each enum are encoded like those of the released enums. Members of a
-//! released version cannot decode the others (ADR 0018).
+//! The first variants of each enum are encoded like those of the original enums. Members running
+//! older versions cannot decode the others (ADR 0018).
 
 use alloc::vec::Vec;
 
@@ -22,7 +22,7 @@ pub enum Command {
     Clear,
     /// Applies one of two lists of steps.
     Transact {
-        /// The conditions.
+        /// The conditions to check.
         when: Vec<Condition>,
         /// The steps if all conditions hold.
         then: Vec<Step>,
@@ -36,7 +36,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Steps that are applied only if all conditions hold.
+    /// Creates a transaction that applies `then` if all conditions hold, and otherwise does
+    /// nothing.
     #[must_use]
     pub const fn of(when: Vec<Condition>, then: Vec<Step>) -> Self {
         Self::Transact { when, then, or_else: Vec::new() }

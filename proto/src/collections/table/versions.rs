@@ -1,24 +1,25 @@
 //! The versions of a table's entries (COL-10).
 
 use crate::{
-    collections::{Blob, tally::Tally, tree::Tree},
+    collections::{Blob, btree::Tree, checksum::Checksum},
     groups::Index,
 };
 
-/// The index of the last write of each key. A clone shares everything.
+/// The command index of the last write of each key. Clones share their data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Versions {
-    /// The version of the keys that `written` lacks, so that enabling versions takes constant time.
+    /// The version of every key that is not in `written`, so that enabling versions takes constant
+    /// time.
     floor: Index,
     written: Tree<Blob, Index>,
-    tally: Tally,
+    checksum: Checksum,
 }
 
 impl Versions {
     pub(super) fn new(floor: Index) -> Self {
-        let mut tally = Tally::default();
-        tally.add([&floor.0.to_le_bytes()]);
-        Self { floor, written: Tree::default(), tally }
+        let mut checksum = Checksum::default();
+        checksum.add([&floor.0.to_le_bytes()]);
+        Self { floor, written: Tree::default(), checksum }
     }
 
     /// Sets the version of a key, or forgets a removed key.
@@ -29,10 +30,10 @@ impl Versions {
             None => self.written.remove(key),
         };
         if let Some(version) = before {
-            self.tally.take([key, &version.0.to_le_bytes(), b"version"]);
+            self.checksum.take([key, &version.0.to_le_bytes(), b"version"]);
         }
         if let Some(version) = version {
-            self.tally.add([key, &version.0.to_le_bytes(), b"version"]);
+            self.checksum.add([key, &version.0.to_le_bytes(), b"version"]);
         }
     }
 
@@ -46,6 +47,6 @@ impl Versions {
     }
 
     pub(super) const fn digest(&self) -> u64 {
-        self.tally.get()
+        self.checksum.get()
     }
 }

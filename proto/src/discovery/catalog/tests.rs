@@ -1,4 +1,4 @@
-//! The catalog alone: it is a CRDT, it is bounded, and it hides without forgetting.
+//! Tests of the catalog: its CRDT laws, its size limit, and hiding peers that are down.
 
 use alloc::vec::Vec;
 
@@ -19,7 +19,8 @@ fn empty() -> Catalog {
     Catalog::new(network(), PeerId::from_bytes([255; 32]))
 }
 
-/// Entry (even) or tombstone (odd) of one of a few peers at one of a few versions.
+/// Returns a record (even `step`) or tombstone (odd `step`) of a test peer, at a version that grows
+/// with `step`.
 fn item(peer: u8, step: u8) -> (Rank, Result<SignedPeerEntry, Tombstone>) {
     let wall = UnixMillis(1_000_000);
     let mut local = LocalEntry::new(network(), SecretKey::from_bytes(&[peer + 1; 32]), wall);
@@ -42,7 +43,7 @@ fn merge(catalog: &mut Catalog, (peer, step): (u8, u8)) {
     }
 }
 
-/// The replicated state, in full.
+/// Returns the complete replicated state of a catalog, for comparison.
 fn state(catalog: &Catalog) -> Vec<(PeerId, Rank, bool)> {
     let entry = |peer: &PeerId| catalog.signed(peer).is_some();
     catalog.records.iter().map(|(peer, record)| (*peer, record.rank(), entry(peer))).collect()
@@ -50,11 +51,11 @@ fn state(catalog: &Catalog) -> Vec<(PeerId, Rank, bool)> {
 
 fn counts_hold(catalog: &Catalog) {
     let visible = catalog.records.values().filter(|record| record.visible().is_some()).count();
-    let ended = |record: &&Record| !matches!(record.held, Held::Entry(_));
+    let ended = |record: &&Record| !matches!(record.held, Stored::Entry(_));
     assert_eq!(catalog.visible, visible);
-    assert_eq!(catalog.graves.len(), catalog.records.values().filter(ended).count());
+    assert_eq!(catalog.ended.len(), catalog.records.values().filter(ended).count());
     let down = catalog.records.values().filter(|record| record.down.is_some()).count();
-    assert_eq!(catalog.fallen.len(), down);
+    assert_eq!(catalog.down_peers.len(), down);
     let weigh =
         |sum: u128, (peer, record): (&PeerId, &Record)| sum.wrapping_add(record.weight(peer));
     assert_eq!(catalog.fingerprint(), catalog.records.iter().fold(0, weigh));
@@ -63,7 +64,7 @@ fn counts_hold(catalog: &Catalog) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// DISC-01: whatever the order and however often, the same items give the same state.
+    /// DISC-01: the same items give the same state, regardless of order and duplicates.
     #[test]
     fn disc_01_merge_is_commutative_associative_idempotent(
         items in proptest::collection::vec((0u8..4, 0u8..8), 0..24), seed in any::<u64>()
@@ -91,17 +92,17 @@ proptest! {
         counts_hold(&first);
     }
 
-    /// Hiding, showing, purging and merging in any order keep the indexes right, and no version at
-    /// or below an end is ever visible again (INV-DISC-4).
+    /// Any sequence of marking down, reviving, purging and merging keeps the indexes consistent,
+    /// and no version at or below a tombstone becomes visible again (INV-DISC-4).
     #[test]
-    fn inv_disc_4_ends_hold(ops in proptest::collection::vec((0u8..6, 0u8..3, 0u8..8), 0..60)) {
+    fn inv_disc_4_removed_versions_never_reappear(ops in proptest::collection::vec((0u8..6, 0u8..3, 0u8..8), 0..60)) {
         let mut catalog = empty();
         let mut floors: BTreeMap<PeerId, PeerEntryVersion> = BTreeMap::new();
         for (n, (op, peer, step)) in ops.into_iter().enumerate() {
             let now = Instant::from_millis(n as u64);
             let id = SecretKey::from_bytes(&[peer + 1; 32]).public();
             match op {
-                0 => drop(catalog.give_up(now, id)),
+                0 => drop(catalog.mark_down(now, id)),
                 1 => drop(catalog.revive(&id)),
                 2 => {
                     if catalog.signed(&id).is_some() {
@@ -122,7 +123,7 @@ proptest! {
 }
 
 #[test]
-fn disc_06_strangers_find_no_room_but_the_known_and_connected_do() {
+fn disc_06_a_full_catalog_accepts_only_known_and_connected_peers() {
     let mut catalog = empty();
     let fake = |n: usize| {
         let mut bytes = [0; 32];
@@ -132,7 +133,7 @@ fn disc_06_strangers_find_no_room_but_the_known_and_connected_do() {
     let (_, entry) = item(1, 0);
     let entry = entry.unwrap();
     for n in 0..limits::CATALOG_PEERS {
-        catalog.install(Instant::ZERO, fake(n), Held::Entry(entry.clone()));
+        catalog.install(Instant::ZERO, fake(n), Stored::Entry(entry.clone()));
     }
     assert_eq!(catalog.merge_entry(Instant::ZERO, entry.clone(), false), Err(Refused::Full));
     let (_, tombstone) = item(2, 1);
@@ -140,9 +141,9 @@ fn disc_06_strangers_find_no_room_but_the_known_and_connected_do() {
     assert_eq!(result, Err(Refused::Full));
     assert_eq!(catalog.merge_entry(Instant::ZERO, entry, true), Ok(Merged::Discovered));
     assert_eq!(catalog.held_count(), limits::CATALOG_PEERS + 1);
-    // A peer that was given up makes room; a visible one does not.
-    assert!(catalog.give_up(Instant::ZERO, fake(7)));
-    assert!(catalog.give_up(Instant::ZERO, fake(8)));
+    // A peer that is down can be evicted, but a visible one cannot.
+    assert!(catalog.mark_down(Instant::ZERO, fake(7)));
+    assert!(catalog.mark_down(Instant::ZERO, fake(8)));
     let stranger = item(3, 0).1.unwrap();
     assert_eq!(catalog.merge_entry(Instant::ZERO, stranger, false), Ok(Merged::Discovered));
     assert!(catalog.rank(&fake(7)).is_none() && catalog.rank(&fake(9)).is_some());

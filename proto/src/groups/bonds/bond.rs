@@ -1,4 +1,4 @@
-//! The bond with one member, and the channels to it.
+//! The state of the bond (authenticated session) with one member, including its channels.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -12,28 +12,29 @@ use super::{
 use crate::{
     groups::context::Cx,
     ids::ChannelId,
+    meter::Meter,
     time::Instant,
     wire::{CloseCode, FrameReader, Head},
 };
 
-/// A channel, and what is under way on it.
+/// One channel of a bond, with its frame reader and the size of its send queue.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct Channel {
     pub(in crate::groups) channel: ChannelId,
     pub(in crate::groups) reader: FrameReader,
-    /// Bytes written and not drained.
-    pub(in crate::groups) debt: u64,
+    /// Bytes written to the channel that the transport has not yet accepted.
+    pub(in crate::groups) undrained: u64,
 }
 
-impl Lane {
+impl Channel {
     pub(in crate::groups) fn new(channel: ChannelId, reader: FrameReader) -> Self {
-        Self { channel, reader, debt: 0 }
+        Self { channel, reader, undrained: 0 }
     }
 
-    /// A sink that writes to the channel and counts the bytes.
+    /// Returns a sink that writes to the channel and counts the queued bytes.
     fn sink<'a>(&'a mut self, cx: &'a mut Cx<'_>) -> impl FnMut(Head, Bytes) + 'a {
         |head, body| {
-            self.debt += (head.len() + body.len()) as u64;
+            self.undrained += (head.len() + body.len()) as u64;
             cx.write(self.channel, head, body);
         }
     }
@@ -67,70 +68,74 @@ impl Lane {
     }
 }
 
-/// Phases of a bond's handshake.
+/// The phases of a bond's handshake.
 ///
-/// | phase | left by |
+/// | phase | next phase |
 /// |---|---|
-/// | `Opening` | the acceptor's announcement: `Up`, and `READY` is sent |
-/// | `Answered` | the opener's `READY`, or a further channel of it: `Up` |
-/// | `Up` | close, link lost, entry or tickets no longer fit |
+/// | `Opening` | `Up` when the acceptor's announcement arrives; `READY` is then sent |
+/// | `Answered` | `Up` when the opener sends `READY` or opens a request channel |
+/// | `Up` | closed on request, on disconnect, or when the peer fails the admission checks |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// We opened, and wait for the acceptor's announcement.
+    /// This node opened the channel and waits for the acceptor's announcement.
     Opening,
-    /// We accepted and answered; the opener has not said yet that it takes our announcement.
+    /// This node accepted the channel and replied, and waits for the opener's `READY`.
     Answered,
-    /// Both ends accept each other.
+    /// Both sides have accepted each other.
     Up,
 }
 
-/// The name of one of a bond's channels.
+/// Identifies one of a bond's channels by its class and direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Which {
+pub(super) struct ChannelKey {
     pub(in crate::groups) class: Class,
     /// True if the peer opened the channel.
     pub(in crate::groups) accepted: bool,
 }
 
-/// Counts of the announcements on a bond's channel: a frame says how many its sender had heard.
+/// Announcement counters of a bond. Each Raft frame carries the sender's count of received
+/// announcements, which reveals stale frames.
 #[derive(Debug, Default)]
-pub(super) struct Count {
-    /// Announcements of the peer that came.
+pub(super) struct AnnouncementCounts {
+    /// The number of announcements received from the peer.
     pub(super) heard: u32,
-    /// Announcements of ours that were sent.
-    pub(super) said: u32,
-    /// The number of our announcement with which our lineage or seat last changed.
+    /// The number of announcements sent to the peer.
+    pub(super) announced: u32,
+    /// The number of the last sent announcement that changed our lineage or replica id.
     pub(super) moved: u32,
 }
 
-/// A bond, or the attempt to have one.
+/// An authenticated session with one member, established or still in its handshake.
 #[derive(Debug)]
 pub(in crate::groups) struct Bond {
     pub(super) phase: Phase,
-    /// Our end of the bond.
+    /// Whether this node opened or accepted the bond.
     pub(in crate::groups) end: End,
     /// The serial number of the bond's `OPEN`.
     pub(in crate::groups) serial: u64,
-    /// Proofs under the group's id that both ends use here.
+    /// Computes proofs for the group id that both sides use on this bond.
     pub(in crate::groups) prover: Prover,
-    /// The binding of the bond's link.
+    /// The TLS channel binding of the underlying connection.
     pub(in crate::groups) binding: [u8; 32],
-    pub(super) main: Lane,
-    /// Channels for commands and for snapshots, each by the end that opened it: we, the peer.
-    further: [[Option<Lane>; 2]; 2],
+    pub(super) main: Channel,
+    /// Measures the rate at which the transport drains `main`.
+    pub(super) drain_rate: Meter,
+    /// The request channels, indexed by class (commands, snapshots) and then by opener (this node,
+    /// the peer).
+    requests: [[Option<Channel>; 2]; 2],
     /// The peer's last announcement; `None` only while opening.
     pub(in crate::groups) theirs: Option<Announcement>,
-    /// The peer's heartbeat interval when it leads, if it told that.
+    /// The heartbeat interval that the peer uses as leader, if it has sent one.
     pub(in crate::groups) heartbeat: Option<Duration>,
     /// True if the peer may write without a vote.
     pub(super) writes: bool,
-    /// True if an earlier announcement of the peer on this bond was a voting writer's.
+    /// True if the peer announced earlier on this bond that it can vote.
     pub(super) could_vote: bool,
-    /// When data arrived last, on any channel.
+    /// When data last arrived on any of the channels.
     pub(super) last_data: Instant,
     /// The reason why the peer's schema is incompatible with ours.
     pub(super) mismatch: Option<String>,
-    pub(super) count: Count,
+    pub(super) count: AnnouncementCounts,
     pub(in crate::groups) since: Instant,
 }
 
@@ -140,7 +145,7 @@ impl Bond {
         serial: u64,
         prover: Prover,
         binding: [u8; 32],
-        main: Lane,
+        main: Channel,
         since: Instant,
     ) -> Self {
         let end = if phase == Phase::Opening { End::Opener } else { End::Acceptor };
@@ -151,14 +156,15 @@ impl Bond {
             prover,
             binding,
             main,
-            further: [[None, None], [None, None]],
+            drain_rate: Meter::default(),
+            requests: [[None, None], [None, None]],
             theirs: None,
             heartbeat: None,
             writes: false,
             could_vote: false,
             last_data: since,
             mismatch: None,
-            count: Count::default(),
+            count: AnnouncementCounts::default(),
             since,
         }
     }
@@ -167,15 +173,19 @@ impl Bond {
         self.phase == Phase::Up
     }
 
-    /// The role of a channel in this bond; `None` if it belongs to another.
-    pub(super) fn which(&self, channel: ChannelId) -> Option<Which> {
+    /// Returns the role of a channel in this bond, or `None` if it is not one of this bond's
+    /// channels.
+    pub(super) fn which(&self, channel: ChannelId) -> Option<ChannelKey> {
         if self.main.channel == channel {
-            return Some(Which { class: Class::Bond, accepted: self.end == End::Acceptor });
+            return Some(ChannelKey { class: Class::Bond, accepted: self.end == End::Acceptor });
         }
         for class in [Class::Commands, Class::Snapshot] {
             for accepted in [false, true] {
-                let which = Which { class, accepted };
-                if self.lane(which).is_some_and(|lane| lane.channel == channel) {
+                let which = ChannelKey { class, accepted };
+                if self
+                    .channel_state(which)
+                    .is_some_and(|channel_state| channel_state.channel == channel)
+                {
                     return Some(which);
                 }
             }
@@ -183,36 +193,36 @@ impl Bond {
         None
     }
 
-    pub(super) fn slot(&mut self, which: Which) -> Option<&mut Option<Lane>> {
+    pub(super) fn slot(&mut self, which: ChannelKey) -> Option<&mut Option<Channel>> {
         let of_class = match which.class {
             Class::Bond => return None,
-            Class::Commands => &mut self.further[0],
-            Class::Snapshot => &mut self.further[1],
+            Class::Commands => &mut self.requests[0],
+            Class::Snapshot => &mut self.requests[1],
         };
         Some(&mut of_class[usize::from(which.accepted)])
     }
 
-    pub(super) fn lane(&self, which: Which) -> Option<&Lane> {
+    pub(super) fn channel_state(&self, which: ChannelKey) -> Option<&Channel> {
         let of_class = match which.class {
             Class::Bond => return Some(&self.main),
-            Class::Commands => &self.further[0],
-            Class::Snapshot => &self.further[1],
+            Class::Commands => &self.requests[0],
+            Class::Snapshot => &self.requests[1],
         };
         of_class[usize::from(which.accepted)].as_ref()
     }
 
-    pub(super) fn lane_mut(&mut self, which: Which) -> Option<&mut Lane> {
+    pub(super) fn channel_state_mut(&mut self, which: ChannelKey) -> Option<&mut Channel> {
         if which.class == Class::Bond {
             return Some(&mut self.main);
         }
         self.slot(which)?.as_mut()
     }
 
-    /// Ends all channels of the bond.
+    /// Closes all channels of the bond.
     pub(in crate::groups) fn close(self, code: CloseCode, cx: &mut Cx<'_>) {
-        let further = self.further.into_iter().flatten().flatten();
-        for lane in further {
-            cx.close(lane.channel, code);
+        let requests = self.requests.into_iter().flatten().flatten();
+        for channel_state in requests {
+            cx.close(channel_state.channel, code);
         }
         cx.close(self.main.channel, code);
     }

@@ -10,7 +10,7 @@
 //! | bond | 6 `DIGEST` | both | lineage, entry, digest |
 //! | bond | 7 `TOLD` | both | one of [`Told`] |
 //! | bond | 8 `HEARTBEAT` | both, once | nanoseconds; only to who can read it |
-//! | bond | 9 `WORD` | both | a [`Word`], only to members that read it |
+//! | bond | 9 `WORD` | both | a [`Negotiation`], only to members that read it |
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
 //! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
 //! | bond | 15 `SCHEMA` | both, once | a [`Schema`](crate::groups::Schema), only to members that use the family id |
@@ -33,10 +33,10 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use self::raft::{sensible, sensible_number};
+use self::raft::{is_in_range, valid_number};
 use crate::{
     Digest,
-    groups::{Index, stance::Word},
+    groups::{Index, split_brain::Negotiation},
     ids::{GroupId, PeerId},
     limits,
     raft::{Lineage, LogIndex, Message, Position, Refused, SeatId, Snapshot, Term},
@@ -68,103 +68,106 @@ const FETCH_CHUNK: u8 = 34;
 const CHUNK: u8 = 35;
 const NO_CHUNK: u8 = 36;
 
-/// Bytes of a proof.
+/// The size in bytes of a membership proof.
 pub(super) const PROOF: usize = 32;
-/// The longest head of a run: term, count, kind, session, number, length.
+/// The maximum size of a run's header: term, count, kind, session, number and length.
 const RUN_HEAD: usize = 10 + 5 + 1 + 10 + 10 + 5;
-/// The most bytes that an `APPEND` has in front of its runs.
+/// The maximum size of the headers that precede the runs of an `APPEND`.
 const APPEND_HEADS: usize = 96 + limits::APPEND_RUNS * RUN_HEAD;
 /// One entry of the largest command, with its length.
 const LARGEST_ENTRY: usize = item::LONG + limits::COMMAND_BYTES;
-/// Places and numbers of peers are below this, so that no sum of ours overflows.
-const SENSIBLE: u64 = 1 << 62;
+/// The upper bound on indexes and sequence numbers from peers, so that local arithmetic cannot
+/// overflow.
+const NUMBER_MAX: u64 = 1 << 62;
 
 /// The purpose of a group's channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(in crate::groups) enum Class {
-    /// Announcements and Raft.
+    /// The channel carries announcements and Raft messages.
     Bond,
-    /// Commands that are forwarded, and the answers.
+    /// The channel carries commands forwarded to the leader, and its responses.
     Commands,
-    /// Snapshots that are fetched.
+    /// The channel carries snapshot requests and chunks.
     Snapshot,
 }
 
-/// The beginning of a channel. On a bond an announcement with its proof follows.
+/// The first frame of a channel. On a bond, an announcement and its proof follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) struct Open {
     pub(in crate::groups) group: GroupId,
     pub(in crate::groups) class: Class,
-    /// Rises with every channel that the sender opens: a late `OPEN` is told from a new one.
+    /// Increases with every channel that the sender opens, to distinguish a late `OPEN` from a new
+    /// one.
     pub(in crate::groups) serial: u64,
 }
 
-/// The present start of a member's store.
+/// Identifies the current run of a member's process and storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::groups) struct Life {
-    /// The number of the start.
+pub(in crate::groups) struct BootId {
+    /// How many times the storage has been opened.
     pub(in crate::groups) boot: u64,
-    /// Random, new with every start of the process: tells two starts with one boot number apart.
+    /// A random value per process start, which distinguishes two starts with the same boot number.
     pub(in crate::groups) start: u64,
 }
 
 /// The state of a member, as it announces it when a bond begins and whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) struct Announcement {
-    /// The lineage that the member takes part in, or copies.
+    /// The cluster that the member belongs to or replicates.
     pub(in crate::groups) lineage: Option<Lineage>,
     /// The id of the member's store.
     pub(in crate::groups) seat: SeatId,
-    pub(in crate::groups) life: Life,
+    pub(in crate::groups) life: BootId,
     /// True if the member may vote and lead.
     pub(in crate::groups) can_vote: bool,
     /// True if the member is a voter by its own log.
     pub(in crate::groups) holds: bool,
-    /// True if the member leads that lineage.
+    /// True if the member is the leader of that cluster.
     pub(in crate::groups) leads: bool,
     /// The leader that the member follows.
     pub(in crate::groups) follows: Option<PeerId>,
-    /// True if the lineage is established.
+    /// True if the member's cluster is established.
     pub(in crate::groups) established: bool,
-    /// The number of commands in the member's log. Exact while the lineage may yield, or no leader
-    /// is known.
+    /// The number of commands in the member's log. Exact while its cluster may still yield to
+    /// another, or has no known leader.
     pub(in crate::groups) commands: u64,
     /// The end of the member's log, when it lost its leader.
     pub(in crate::groups) end: Position,
-    /// The lineage that this one was made from, because it could not go on.
+    /// The cluster that this one was forked from by a forced recovery.
     pub(in crate::groups) parent: Option<Lineage>,
-    /// True if the member has left the group: nothing more comes.
+    /// True if the member has left the group and sends nothing more.
     pub(in crate::groups) left: bool,
 }
 
 impl Announcement {
-    /// True if the member has a store: only stores count their starts.
+    /// Returns `true` if the member has persistent storage. Only such members have a boot number.
     pub(in crate::groups) const fn is_durable(&self) -> bool {
         self.life.boot > 0
     }
 }
 
-/// Why a leader refuses commands. None of them is in its log, and nothing behind them of the same
+/// Why a leader refuses commands. None of them was appended, and no later command of the same
 /// attempt will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::groups) enum Why {
-    /// The member that was asked does not lead, or hands over.
+pub(in crate::groups) enum RefusalReason {
+    /// The member is not the leader, or is transferring leadership.
     NotLeader,
-    /// Commands before them are missing.
+    /// Earlier commands of the same session are missing.
     Gap,
-    /// The session is unknown: it was never opened in this lineage, or has ended.
+    /// The session is unknown: it was never opened in this cluster, or has expired.
     NoSession,
-    /// The founders are not all there.
+    /// Not all initial members (founders) have joined yet.
     Founders,
     /// The log is full.
     LogFull,
     /// The sender may not write.
     ReadOnly,
-    /// Another history goes on in place of this one. Told only to members that know of that.
+    /// The cluster is in a split brain and read-only. Sent only to members whose version supports
+    /// this.
     Conflict,
 }
 
-impl From<Refused> for Why {
+impl From<Refused> for RefusalReason {
     fn from(refused: Refused) -> Self {
         match refused {
             Refused::NotLeader | Refused::Transferring | Refused::TooManyReads => Self::NotLeader,
@@ -174,12 +177,12 @@ impl From<Refused> for Why {
     }
 }
 
-/// A warning of one member to another.
+/// A warning that one member sends to another about its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) enum Told {
-    /// The receiver's store is an older copy of itself, and has to begin anew.
+    /// The receiver's storage was rolled back to an older copy, and must be reset.
     RolledBack,
-    /// The receiver's state behind this entry is not the sender's, which a majority has.
+    /// The receiver's state after this entry differs from that of the majority.
     Diverged { lineage: Lineage, at: LogIndex },
 }
 
@@ -196,7 +199,7 @@ pub(in crate::groups) enum Signal {
     Remove(PeerId),
     /// Asks the leader whether the sender can leave (GRP-24).
     Leaving,
-    /// The response if no voter set lists the receiver.
+    /// The response to `Leaving` if the receiver is not a voter, and so may leave.
     Released,
 }
 
@@ -205,9 +208,10 @@ pub(in crate::groups) enum Signal {
 pub(in crate::groups) struct Manifest {
     /// The sender's term, in which it knows that what the snapshot covers is committed (GRP-47).
     pub(in crate::groups) term: Term,
-    /// The last entry that the snapshot covers, with voters and commands up to there.
+    /// The last entry that the snapshot covers, with the membership and command count at that
+    /// entry.
     pub(in crate::groups) snapshot: Snapshot,
-    /// The length of the core's part.
+    /// The length of the snapshot's header.
     pub(in crate::groups) head: u32,
     /// The size of the snapshot.
     pub(in crate::groups) bytes: u64,
@@ -216,11 +220,11 @@ pub(in crate::groups) struct Manifest {
 }
 
 impl Manifest {
-    /// True if a member may send this manifest.
-    fn is_sound(&self) -> bool {
+    /// Returns `true` if the manifest is well formed.
+    fn is_valid(&self) -> bool {
         let Snapshot { last, membership, commands, .. } = &self.snapshot;
-        sensible_number(last.index.0.max(*commands)).is_ok()
-            && membership.is_sound()
+        valid_number(last.index.0.max(*commands)).is_ok()
+            && membership.is_valid()
             && u64::from(self.head) <= self.bytes
     }
 }
@@ -228,34 +232,35 @@ impl Manifest {
 /// A frame from one bonded member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::groups) enum Frame {
-    /// A message of Raft.
+    /// A Raft message.
     Raft {
-        /// The lineage that the message is about: the one that both ends announced last.
+        /// The cluster that the message belongs to, which both ends announced last.
         lineage: Lineage,
-        /// The other end's seat: the receiver's in a frame to send, the sender's in one that came.
+        /// The replica id of the other end: the receiver when sending, and the sender when
+        /// receiving.
         seat: SeatId,
         message: Message,
     },
-    /// The digest of the sender's state behind an entry.
+    /// The digest of the sender's state after applying an entry.
     Digest { lineage: Lineage, at: LogIndex, digest: Digest },
     /// A warning; see [`Told`].
     Told(Told),
-    /// A message from the leader of another lineage.
-    Word(Word),
-    /// See [`Signal`].
+    /// A message from the leader of a different cluster of the same group.
+    Negotiation(Negotiation),
+    /// A liveness or membership message; see [`Signal`].
     Signal(Signal),
     /// Spans of the commands that follow on a channel of this class, by their numbers in a session.
     Spans { class: Class, lineage: Lineage, session: u64, spans: Spans },
 
-    /// To the leader: append these commands, or, without data, an entry that uses up their numbers.
+    /// To the leader: append these commands or, without data, a no-op that consumes their sequence
+    /// numbers.
     Commands { lineage: Lineage, session: u64, number: u64, count: u32, attempt: u64, data: Bytes },
     /// To the leader: open a session for the sender.
     OpenSession { lineage: Lineage, nonce: u64, attempt: u64 },
-    /// From the leader: the commands are in its log, the first at this place if that is a command
-    /// and remembered.
+    /// From the leader: the commands were appended, the first at `index` if that is known.
     Taken { lineage: Lineage, number: u64, attempt: u64, index: Option<Index> },
     /// From the leader: the commands are not in its log, or no session was opened.
-    Refused { lineage: Lineage, number: u64, attempt: u64, why: Why },
+    Refused { lineage: Lineage, number: u64, attempt: u64, why: RefusalReason },
 
     /// Asks which snapshot can be fetched.
     FetchManifest,
@@ -265,7 +270,7 @@ pub(in crate::groups) enum Frame {
     FetchChunk { last: LogIndex, digest: Digest, chunk: u64 },
     /// A chunk of a snapshot.
     Chunk { chunk: u64, data: Bytes },
-    /// The chunk cannot be had here.
+    /// The sender does not have the requested chunk.
     NoChunk { chunk: u64 },
 }
 
@@ -276,7 +281,7 @@ impl Frame {
             Self::Raft { .. }
             | Self::Digest { .. }
             | Self::Told(_)
-            | Self::Word(_)
+            | Self::Negotiation(_)
             | Self::Signal(_) => Class::Bond,
             Self::Spans { class, .. } => *class,
             Self::Commands { .. }
@@ -291,7 +296,7 @@ impl Frame {
         }
     }
 
-    /// True if the frame is an answer, which goes back on the channel of the question.
+    /// Returns `true` if the frame is a response, which is sent on the request's channel.
     pub(in crate::groups) const fn is_answer(&self) -> bool {
         matches!(
             self,
@@ -335,7 +340,7 @@ pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
 
 // --- writing ---------------------------------------------------------------------------------
 
-/// The writes of one frame, in order.
+/// Receives the writes that make up an encoded frame, in order.
 pub(in crate::groups) trait Sink {
     fn write(&mut self, head: Head, body: Bytes);
 }
@@ -372,7 +377,7 @@ fn encode(scratch: &mut Vec<u8>, value: &impl Serialize) {
     wire::encode_into(value, scratch);
 }
 
-/// Writes the first frame of a channel; `sealed` is a proof and an announcement, on a bond.
+/// Writes the first frame of a channel. On a bond, `sealed` is a proof and an announcement.
 pub(in crate::groups) fn put_open(
     open: &Open,
     sealed: &[u8],
@@ -389,7 +394,7 @@ pub(super) fn put_announce(sealed: &[u8], sink: &mut impl Sink) {
     put(ANNOUNCE, sealed, Bytes::new(), sink);
 }
 
-/// Writes that the opener takes the acceptor's announcement.
+/// Writes a `READY` frame, with which the opener accepts the other end's announcement.
 pub(in crate::groups) fn put_ready(sink: &mut impl Sink) {
     put(READY, &[], Bytes::new(), sink);
 }
@@ -426,83 +431,85 @@ pub(in crate::groups) fn put_frame(
             raft::encode(message, scratch);
             (RAFT, Bytes::new())
         }
-        Frame::Digest { lineage, at, digest } => bodiless(DIGEST, &(lineage, at, digest), scratch),
-        Frame::Told(told) => bodiless(TOLD, told, scratch),
+        Frame::Digest { lineage, at, digest } => put_value(DIGEST, &(lineage, at, digest), scratch),
+        Frame::Told(told) => put_value(TOLD, told, scratch),
         Frame::Spans { class, lineage, session, spans } => {
             encode(scratch, &(lineage, session, spans));
             (if *class == Class::Bond { SPANS } else { OWN_SPANS }, Bytes::new())
         }
-        Frame::Signal(signal) => bodiless(SIGNAL, signal, scratch),
-        Frame::Word(word) => bodiless(WORD, word, scratch),
+        Frame::Signal(signal) => put_value(SIGNAL, signal, scratch),
+        Frame::Negotiation(word) => put_value(WORD, word, scratch),
         Frame::Commands { lineage, session, number, count, attempt, data } => {
             encode(scratch, &(lineage, session, number, count, attempt));
             (COMMANDS, data.clone())
         }
         Frame::OpenSession { lineage, nonce, attempt } => {
-            bodiless(OPEN_SESSION, &(lineage, nonce, attempt), scratch)
+            put_value(OPEN_SESSION, &(lineage, nonce, attempt), scratch)
         }
         Frame::Taken { lineage, number, attempt, index } => {
-            bodiless(TAKEN, &(lineage, number, attempt, index), scratch)
+            put_value(TAKEN, &(lineage, number, attempt, index), scratch)
         }
         Frame::Refused { lineage, number, attempt, why } => {
-            bodiless(REFUSED, &(lineage, number, attempt, why), scratch)
+            put_value(REFUSED, &(lineage, number, attempt, why), scratch)
         }
         Frame::FetchManifest => {
             scratch.clear();
             (FETCH_MANIFEST, Bytes::new())
         }
-        Frame::Manifest(manifest) => bodiless(MANIFEST, manifest, scratch),
+        Frame::Manifest(manifest) => put_value(MANIFEST, manifest, scratch),
         Frame::FetchChunk { last, digest, chunk } => {
-            bodiless(FETCH_CHUNK, &(last, digest, chunk), scratch)
+            put_value(FETCH_CHUNK, &(last, digest, chunk), scratch)
         }
         Frame::Chunk { chunk, data } => {
             encode(scratch, chunk);
             (CHUNK, data.clone())
         }
-        Frame::NoChunk { chunk } => bodiless(NO_CHUNK, chunk, scratch),
+        Frame::NoChunk { chunk } => put_value(NO_CHUNK, chunk, scratch),
     };
     put(kind, scratch, body, sink);
 }
 
 /// Encodes a frame whose whole payload is `value`.
-fn bodiless(kind: u8, value: &impl Serialize, scratch: &mut Vec<u8>) -> (u8, Bytes) {
+fn put_value(kind: u8, value: &impl Serialize, scratch: &mut Vec<u8>) -> (u8, Bytes) {
     encode(scratch, value);
     (kind, Bytes::new())
 }
 
 // --- reading ---------------------------------------------------------------------------------
 
-/// A frame as it was read, before the bond says for whom it was meant.
+/// A decoded frame, before the bond has added its cluster and replica ids.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::groups) enum Heard {
-    /// A message of Raft, sent when this announcement of ours was the last one known.
+pub(in crate::groups) enum Decoded {
+    /// A Raft message, with the number of our latest announcement that its sender had received.
     Raft { heard: u32, message: Message },
     /// A frame of any other kind.
     Frame(Frame),
 }
 
-/// The parts of an `OPEN`: what it opens, and the proof and announcement on a bond.
+/// Decodes an `OPEN` frame into its header and the remaining bytes, which on a bond are the proof
+/// and the announcement.
 pub(in crate::groups) fn read_open(payload: &Bytes) -> Result<(Open, Bytes), DecodeError> {
     first(payload)
 }
 
-/// The parts of what was sealed: the proof, and the announcement's bytes, over which it was made.
+/// Splits an authenticated announcement into its proof and the bytes that the proof covers.
 pub(super) fn read_sealed(sealed: &[u8]) -> Result<([u8; PROOF], &[u8]), DecodeError> {
     let (proof, announcement) = sealed.split_at_checked(PROOF).ok_or(DecodeError)?;
     Ok((proof.try_into().map_err(|_| DecodeError)?, announcement))
 }
 
-/// A frame of any kind but `OPEN`, `ANNOUNCE` and `READY`, which bonds keep to themselves.
-pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, DecodeError> {
-    Ok(Heard::Frame(match kind {
+/// Decodes a frame of any kind except `OPEN`, `ANNOUNCE` and `READY`, which the bond handles
+/// itself.
+pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Decoded, DecodeError> {
+    Ok(Decoded::Frame(match kind {
         RAFT => {
             let (heard, rest) = wire::decode_first::<u32>(payload)?;
-            return Ok(Heard::Raft { heard, message: raft::read(rest)? });
+            return Ok(Decoded::Raft { heard, message: raft::read(rest)? });
         }
         APPEND => return raft::read_append(payload.clone()),
         DIGEST => {
             let (lineage, at, digest) = wire::decode(payload)?;
-            Frame::Digest { lineage, at: sensible(at)?, digest }
+            Frame::Digest { lineage, at: is_in_range(at)?, digest }
         }
         TOLD => Frame::Told(wire::decode(payload)?),
         SPANS | OWN_SPANS => {
@@ -511,10 +518,10 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
             Frame::Spans { class, lineage, session, spans }
         }
         SIGNAL => Frame::Signal(wire::decode(payload)?),
-        WORD => Frame::Word(wire::decode(payload)?),
+        WORD => Frame::Negotiation(wire::decode(payload)?),
         COMMANDS => {
             let ((lineage, session, number, count, attempt), data) = first(payload)?;
-            let (session, number) = (sensible_number(session)?, sensible_number(number)?);
+            let (session, number) = (valid_number(session)?, valid_number(number)?);
             Frame::Commands { lineage, session, number, count, attempt, data }
         }
         OPEN_SESSION => {
@@ -524,24 +531,24 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
         TAKEN => {
             let (lineage, number, attempt, index) =
                 wire::decode::<(_, _, _, Option<Index>)>(payload)?;
-            index.map_or(Ok(0), |index| sensible_number(index.0))?;
-            Frame::Taken { lineage, number: sensible_number(number)?, attempt, index }
+            index.map_or(Ok(0), |index| valid_number(index.0))?;
+            Frame::Taken { lineage, number: valid_number(number)?, attempt, index }
         }
         REFUSED => {
             let (lineage, number, attempt, why) = wire::decode(payload)?;
-            Frame::Refused { lineage, number: sensible_number(number)?, attempt, why }
+            Frame::Refused { lineage, number: valid_number(number)?, attempt, why }
         }
         FETCH_MANIFEST => Frame::FetchManifest,
         MANIFEST => {
             let manifest: Option<Box<Manifest>> = wire::decode(payload)?;
-            if !manifest.iter().all(|manifest| manifest.is_sound()) {
+            if !manifest.iter().all(|manifest| manifest.is_valid()) {
                 return Err(DecodeError);
             }
             Frame::Manifest(manifest)
         }
         FETCH_CHUNK => {
             let (last, digest, chunk) = wire::decode(payload)?;
-            Frame::FetchChunk { last, digest, chunk: sensible_number(chunk)? }
+            Frame::FetchChunk { last, digest, chunk: valid_number(chunk)? }
         }
         CHUNK => {
             let (chunk, data) = first(payload)?;
@@ -552,7 +559,7 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Heard, Decode
     }))
 }
 
-/// A value, and what follows it as a slice of the same memory.
+/// Decodes a leading value, and returns it with the remaining bytes without copying.
 fn first<T: DeserializeOwned>(payload: &Bytes) -> Result<(T, Bytes), DecodeError> {
     let (value, rest) = wire::decode_first(payload)?;
     Ok((value, payload.slice(payload.len() - rest.len()..)))

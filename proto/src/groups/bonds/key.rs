@@ -1,4 +1,4 @@
-//! The key that members of a group share, and what is derived from it.
+//! The shared secret of a group, and the ids and proofs derived from it.
 
 use alloc::{sync::Arc, vec::Vec};
 use core::fmt;
@@ -13,40 +13,41 @@ use crate::{
     tickets::TicketValidator,
 };
 
-/// Contexts that keep the uses of the secret apart: hashes of different uses cannot be equal.
+/// Key derivation contexts, which provide domain separation between the uses of the secret.
 const GROUP_ID: &str = "mosaik 2026-12-18 group id v2";
 const FORMER_ID: &str = "mosaik 2026-11-22 group id v1";
 const TRACE: &str = "mosaik 2026-12-18 group key trace v1";
 const PROOF: &str = "mosaik 2026-11-22 group bond proof v1";
 
-/// The secret of a group. Whoever has it may bond with the members, subject to their tickets.
+/// The shared secret of a group. Any peer that knows it can join, subject to the members' ticket
+/// checks.
 ///
-/// A key made of a public name ([`from_secret`](Self::from_secret) of something that others can guess,
-/// or the signature of a validator) names a group; it keeps nobody out.
+/// A key derived from public data (a guessable [`from_secret`](Self::from_secret) argument, or a
+/// validator's signature) identifies a group but does not restrict access to it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GroupKey(Digest);
 
 impl GroupKey {
-    /// The key with these bytes.
+    /// Creates a key from its raw bytes.
     #[must_use]
     pub const fn new(secret: Digest) -> Self {
         Self(secret)
     }
 
-    /// The key of a secret: text is hashed, unless it is 64 hexadecimal digits.
+    /// Derives a key from a secret. Text is hashed unless it consists of 64 hexadecimal digits.
     #[must_use]
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
         Self(secret.into())
     }
 
-    /// The secret itself.
+    /// Returns the secret bytes.
     #[must_use]
     pub const fn secret(&self) -> &Digest {
         &self.0
     }
 
-    /// The trace of the key, as entries list it (DISC-09), so that members with another machine can
-    /// be told of each other. It does not lead to the key.
+    /// Returns the one-way fingerprint of the key that peer records list (DISC-09). It lets
+    /// diagnostics find peers that use the same key with a different state machine.
     #[must_use]
     pub fn trace(&self) -> [u8; 11] {
         let mut trace = [0; 11];
@@ -54,7 +55,7 @@ impl GroupKey {
         trace
     }
 
-    /// The id of the group that has this key and a machine with this signature (GRP-01).
+    /// Returns the group id for this key and the state machine signature `machine` (GRP-01).
     #[must_use]
     pub fn group_of(&self, machine: &UniqueId) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(GROUP_ID);
@@ -63,10 +64,9 @@ impl GroupKey {
         Digest::from_hasher(&hasher)
     }
 
-    /// The id that the first release gave to the group with this key and these terms: it made
-    /// another group of every setting. Members of today are known under it as well (GRP-01), so
-    /// that members of the first release find them: see
-    /// [`Fact::FormerId`](crate::groups::Fact::FormerId).
+    /// Returns the legacy group id, which the first release derived from the key and all settings.
+    /// Current members advertise it as well (GRP-01), so that members of that release can find
+    /// them. See [`Fact::FormerId`](crate::groups::Fact::FormerId).
     #[must_use]
     pub fn group_id(&self, terms: &GroupTerms<'_>) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(FORMER_ID);
@@ -112,15 +112,16 @@ impl From<&Digest> for GroupKey {
     }
 }
 
-/// The key of a group for all whom the validator accepts. The validator's signature is no secret:
-/// others are kept out by the validator itself, which the group has to require as well.
+/// Derives a key from a validator's signature, for a group open to every peer that the validator
+/// accepts. The signature is public, so the group must also require the validator to restrict
+/// access.
 impl<V: TicketValidator> From<&V> for GroupKey {
     fn from(validator: &V) -> Self {
         Self(validator.signature())
     }
 }
 
-/// Shows first and last byte.
+/// Prints only the first and last byte of the secret.
 impl fmt::Display for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [first, .., last] = self.0.as_bytes();
@@ -128,25 +129,26 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// Shows what [`Display`](fmt::Display) shows.
+/// Prints the same redacted form as [`Display`](fmt::Display).
 impl fmt::Debug for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "GroupKey({self})")
     }
 }
 
-/// The terms that [`GroupKey::group_id`] makes an id of. Only the machine still tells groups apart.
+/// The settings that [`GroupKey::group_id`] hashes into a legacy group id. Of these, only the state
+/// machine signature is part of the current id.
 #[derive(Clone, Copy)]
 pub struct GroupTerms<'a> {
-    /// The timing, of which the heartbeat settings count.
+    /// The timing. Only its heartbeat settings are hashed.
     pub timing: &'a ConsensusConfig,
-    /// The signature of the machine.
+    /// The signature of the state machine.
     pub machine: UniqueId,
-    /// The signature of the way in which the machine's state is handed on.
+    /// The signature of the state synchronization method.
     pub sync: UniqueId,
-    /// The founders that must be there before the first command is taken.
+    /// The initial members required before the first command is accepted.
     pub founders: &'a Founders,
-    /// The validators of tickets, in order.
+    /// The ticket validators, in order.
     pub validators: &'a [Arc<dyn TicketValidator>],
 }
 
@@ -160,14 +162,14 @@ impl fmt::Debug for GroupTerms<'_> {
     }
 }
 
-/// Makes and checks the proofs of one group, under one of its ids.
+/// Computes the proofs of knowledge of the group secret, for one group id.
 #[derive(Clone, Copy)]
 pub(in crate::groups) struct Prover {
     pub(in crate::groups) group: GroupId,
     key: [u8; 32],
 }
 
-/// One of the two ends of a bond.
+/// The side of a bond: the node that opened it or the node that accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::groups) enum End {
     /// The end that opened the bond's channel.
@@ -190,8 +192,9 @@ impl Prover {
         Self { group, key: blake3::derive_key(PROOF, secret.as_bytes()) }
     }
 
-    /// GRP-02: the proof that `sender`, on the link with this binding and at this end of the bond,
-    /// knows the secret and announces these bytes. All fields but the last have a fixed length.
+    /// GRP-02: computes the MAC which proves that `sender` knows the secret. It covers the
+    /// connection's binding, the sender's side and its announcement. All fields except the last
+    /// have a fixed length.
     pub(in crate::groups) fn proof(
         &self,
         binding: &[u8; 32],
@@ -242,19 +245,19 @@ mod tests {
     }
 
     #[test]
-    fn grp_01_a_group_is_its_key_and_its_machine() {
+    fn grp_01_the_id_depends_on_the_key_and_the_state_machine() {
         let [a, b] = ["a secret", "another"].map(GroupKey::from_secret);
         let [machine, other] = ["machine", "other"].map(Digest::from);
         let ids = [a.group_of(&machine), a.group_of(&other), b.group_of(&machine)];
         assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len());
         assert!(!ids.contains(&a.secret().hashed()), "the id does not lead to the key");
         let known = "416a12729dd80bbc1fed3c20f64e4f3d0301c9f0dcbbdc364b28f26b20e4919a";
-        assert_eq!(format!("{}", ids[0]), known, "stores have this name");
+        assert_eq!(format!("{}", ids[0]), known, "storage directories are named after this id");
     }
 
-    /// One former id for each set of terms that differs in one thing, and for two orders of validators.
+    /// Changing any one setting, or the order of the validators, gives a different legacy id.
     #[test]
-    fn grp_01_the_former_id_had_every_setting_in_it() {
+    fn grp_01_the_legacy_id_depends_on_every_setting() {
         let key = GroupKey::from_secret("a secret");
         let timing = ConsensusConfig::default();
         let [a, b] = ["a", "b"].map(|name| Arc::new(Named(name)) as Arc<dyn TicketValidator>);
@@ -288,11 +291,15 @@ mod tests {
             key.group_id(&GroupTerms { validators: &ba, ..terms }),
         ];
         assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len());
-        // The election timeout is not in the id: each member may have its own patience.
+        // The election timeout is not part of the id, so members may configure it differently.
         assert_eq!(with(&|timing| timing.election_timeout *= 2), ids[0]);
         assert_eq!(with(&|_| ()), ids[0], "the same terms, the same group");
         let known = "f0354372ad709be3fb8ed3441178470ec4c90be0d1d0b6f40977ff42fd01cd9e";
-        assert_eq!(format!("{}", ids[0]), known, "stores of then have this name");
+        assert_eq!(
+            format!("{}", ids[0]),
+            known,
+            "legacy storage directories are named after this id"
+        );
     }
 
     #[test]

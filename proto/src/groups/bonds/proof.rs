@@ -1,21 +1,22 @@
-//! The ids of a group, and the proofs that go with announcements.
+//! Creating and verifying the proofs that authenticate announcements.
 
 use super::*;
 use crate::discovery::PeerEntry;
 
 impl Bonds {
-    /// GRP-01: members of earlier versions know the group under this id.
+    /// GRP-01: adds a legacy id under which older versions know the group.
     pub(in crate::groups) fn also_known_as(&mut self, former: GroupId, config: &GroupConfig) {
         self.provers.push(Prover::new(former, &config.secret));
     }
 
-    /// The prover for the id under which an entry lists the group: today's, if it lists several.
+    /// Returns the state for computing membership proofs under the group id that a peer's record
+    /// lists, preferring the current id.
     pub(super) fn common(&self, entry: &PeerEntry) -> Option<Prover> {
         self.provers.iter().find(|prover| entry.is_in(&prover.group)).copied()
     }
 }
 
-/// Reads an announcement of a peer, if its proof is right.
+/// Verifies the proof on a peer's announcement and decodes the announcement.
 pub(super) fn verify(
     prover: &Prover,
     binding: &[u8; 32],
@@ -32,7 +33,7 @@ pub(super) fn verify(
     wire::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
 }
 
-/// An announcement of ours with its proof in front.
+/// Prefixes an encoded announcement of this member with its proof.
 pub(super) fn seal(prover: &Prover, bond: &Bond, me: PeerId, announcement: &[u8]) -> Vec<u8> {
     let proof = prover.proof(&bond.binding, &me, bond.end, announcement);
     [&proof.as_bytes()[..], announcement].concat()

@@ -1,14 +1,14 @@
-//! The wait before another attempt at a bond.
+//! Exponential backoff between attempts to connect to a member.
 
 use core::time::Duration;
 
 use crate::limits::{BOND_RETRY_MAX, BOND_RETRY_MIN};
 
-/// Attempts that follow sooner than [`BOND_RETRY_MIN`] if the peer declined: of members that join together, one mostly is
-/// still opening its store.
-const EARLY: u32 = 5;
+/// The number of retries faster than [`BOND_RETRY_MIN`] after the peer declined. When members start
+/// together, the peer is usually still opening its storage.
+const FAST_RETRIES: u32 = 5;
 
-/// The attempts at a bond with one peer that failed in a row.
+/// Counts the consecutive failed handshakes with one peer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Retry {
     early: u32,
@@ -18,9 +18,9 @@ pub(super) struct Retry {
 impl Retry {
     /// Counts a failure, and returns the wait until the next attempt.
     pub(super) fn after(&mut self, declined: bool) -> Duration {
-        if declined && self.failures == 0 && self.early < EARLY {
+        if declined && self.failures == 0 && self.early < FAST_RETRIES {
             self.early += 1;
-            return BOND_RETRY_MIN / (2 << (EARLY - self.early));
+            return BOND_RETRY_MIN / (2 << (FAST_RETRIES - self.early));
         }
         let doubled = BOND_RETRY_MIN.saturating_mul(1 << self.failures.min(8));
         self.failures = self.failures.saturating_add(1);

@@ -1,4 +1,4 @@
-//! The exchange of schemas in the handshake of a bond.
+//! The exchange of type schemas during the handshake between two members.
 
 use alloc::{format, string::String, sync::Arc};
 
@@ -17,12 +17,15 @@ impl Bonds {
         self.versioned = Some(versioned);
     }
 
-    /// The bonded members whose schema is incompatible, with their announcements and the reasons.
+    /// Returns the connected members whose schema is incompatible, with their announcements and the
+    /// reasons.
     pub(in crate::groups) fn mismatches(
         &self,
     ) -> impl Iterator<Item = (PeerId, &Announcement, &String)> {
         let peers = self.versioned.iter().flat_map(|_| self.peers());
-        peers.filter_map(|(peer, said)| Some((peer, said, self.bond(&peer)?.mismatch.as_ref()?)))
+        peers.filter_map(|(peer, announced)| {
+            Some((peer, announced, self.bond(&peer)?.mismatch.as_ref()?))
+        })
     }
 
     /// GRP-81: sends our schema. Only peers that use the family id can read the frame.

@@ -1,22 +1,32 @@
-mod meeting;
-mod speaking;
-mod world;
+mod handshake;
+mod harness;
+mod messages;
 
-use self::world::{Side, World};
+use self::harness::{Harness, Side};
 use super::*;
 use crate::groups::Action;
 
-fn peers(world: &World) -> [PeerId; 2] {
-    [world.sides[0].me, world.sides[1].me]
+fn peers(harness: &Harness) -> [PeerId; 2] {
+    [harness.sides[0].me, harness.sides[1].me]
 }
 
-/// The answer that a stranger gets from a node that is not in the group.
+/// Returns the close code for a peer without the secret, which is the same as from a node that is
+/// not in the group.
 fn not_found() -> CloseCode {
     CloseCode::GROUP_NOT_FOUND
 }
 
-/// Sends these bytes on a new channel of the peer, and returns the code with which it is closed.
-fn say(side: &mut Side, peer: PeerId, channel: u64, bytes: Bytes) -> Option<CloseCode> {
+fn encode_open(open: &Open, sealed: &[u8]) -> Bytes {
+    let mut bytes = Vec::new();
+    frames::put_open(open, sealed, &mut Vec::new(), &mut |head: wire::Head, body: Bytes| {
+        bytes.extend([head.as_slice(), &body].concat());
+    });
+    bytes.into()
+}
+
+/// Delivers `bytes` on a new channel from `peer`, and returns the code with which that channel is
+/// closed.
+fn deliver_raw(side: &mut Side, peer: PeerId, channel: u64, bytes: Bytes) -> Option<CloseCode> {
     let channel = ChannelId::driver(channel);
     side.accept(peer, channel);
     side.data(channel, bytes);

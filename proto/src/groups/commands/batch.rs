@@ -1,48 +1,48 @@
-//! Batches: what one call executed, on its way to the outcome.
+//! A batch of commands that is waiting for its outcome.
 
 use bytes::Bytes;
 
 use crate::{limits, streams::item, time::Instant};
 
-/// Commands that were executed by one call.
+/// The commands submitted by one `execute` call.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// The host's number of the first command.
+    /// The driver's sequence number of the first command.
     pub(super) first: u64,
     pub(super) count: u32,
-    /// The first command's number in the session, once it was sent.
+    /// The session sequence number of the first command, assigned when it is first sent.
     pub(super) number: Option<u64>,
-    /// The encoded commands; empty once the outcome was told.
+    /// The encoded commands. Cleared once the outcome is reported.
     pub(super) data: Bytes,
     pub(super) deadline: Instant,
-    /// True if a copy of an earlier attempt may be in some log, or get there.
-    pub(super) doubt: bool,
-    /// True if the host was told that the leader has the commands.
+    /// True if an earlier attempt may have reached a log, or still may.
+    pub(super) may_be_appended: bool,
+    /// True if the driver was told that the leader appended the commands.
     pub(super) taken: bool,
-    /// True if the outcome was told: the numbers are only to be used up.
-    pub(super) told: bool,
+    /// True if the outcome was reported, and only the sequence numbers remain to be consumed.
+    pub(super) reported: bool,
 }
 
 impl Batch {
-    /// A placeholder for a batch that is being worked on.
-    pub(super) const NOTHING: Self = Self {
+    /// A placeholder for a batch that is temporarily moved out of its queue.
+    pub(super) const PLACEHOLDER: Self = Self {
         first: 0,
         count: 0,
         number: None,
         data: Bytes::new(),
         deadline: Instant::ZERO,
-        doubt: false,
+        may_be_appended: false,
         taken: false,
-        told: true,
+        reported: true,
     };
 
-    /// Takes in the numbers of the next batch, which are only to be used up as well.
+    /// Merges the next batch into this one. Both only have sequence numbers left to consume.
     pub(super) fn join(&mut self, next: &Self) {
         self.count += next.count;
-        self.doubt |= next.doubt;
+        self.may_be_appended |= next.may_be_appended;
     }
 
-    /// Keeps as many commands as one frame may carry, at least one; returns the others.
+    /// Keeps as many commands as fit one frame, but at least one, and returns the rest.
     pub(super) fn split_large(&mut self) -> Option<Self> {
         const MOST: usize = limits::APPEND_BYTES;
         if self.data.len() <= MOST || self.count == 1 {
@@ -52,7 +52,7 @@ impl Batch {
         if fits < self.count { self.split(fits.max(1)) } else { None }
     }
 
-    /// Keeps the first `count` commands, which are not all; returns the others.
+    /// Keeps the first `count` commands and returns the rest, which must not be empty.
     pub(super) fn split(&mut self, count: u32) -> Option<Self> {
         let end = item::prefix(&self.data, 0, u64::from(count), u64::MAX, usize::MAX).ok()?.end;
         let data = self.data.split_off(end);

@@ -1,16 +1,16 @@
-//! This node's commands, from the call to the outcome.
+//! The client that proposes this node's commands and tracks them until their outcome is known.
 //!
 //! ```text
 //!  execute ─► unnumbered ──sent──► numbered ──taken──► in the leader's log ──applied here──► outcome
 //!                  │                  │  ▲                    │
 //!                  └── deadline: ─────┤  └── leader lost: ────┘
 //!                      rejected       └── deadline: unknown, unless every copy was refused;
-//!                                         the number is used up by nothing
+//!                                         a no-op consumes the number
 //! ```
 //!
-//! Commands stay in order, and get their number in the session when they are first sent; a number
-//! never names another command. A batch of them costs as much as one: its bytes are kept by
-//! reference until it is resolved.
+//! Commands stay in order. Each gets a sequence number in the session when it is first sent, and a
+//! number is never reused. A batch costs as much as one command, because its bytes are shared until
+//! it is resolved.
 
 mod outcomes;
 
@@ -22,46 +22,47 @@ use bytes::Bytes;
 use super::batch::Batch;
 use crate::{
     core::Outbox,
-    groups::{Index, Outcome, Output, Rejection, bonds::frames::Why},
+    groups::{Index, Outcome, Output, Rejection, bonds::frames::RefusalReason},
     ids::PeerId,
     limits,
+    meter::Meter,
     raft::Term,
     time::{Instant, earliest},
 };
 
-/// The session in the present lineage.
+/// The state of this node's client session in the current cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Session {
     None,
-    /// A session is asked for, or is to be asked for.
+    /// A session has been requested, or is about to be.
     Opening {
         nonce: u64,
         asked: bool,
     },
     Open {
         id: u64,
-        /// The number for the next batch.
+        /// The sequence number for the first command of the next batch.
         next: u64,
-        /// The first number that is not applied here.
+        /// The first sequence number that this member has not applied.
         unresolved: u64,
     },
-    /// The leader does not know the session, which is over when the table here says so.
+    /// The leader does not know the session. It ends once the local session table agrees.
     Ending(u64),
 }
 
-/// A question to the leader.
+/// A request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(super) enum Request {
     /// Asks for a session.
     Open {
-        /// Tells the openings of this peer apart.
+        /// Distinguishes this peer's requests for a session.
         nonce: u64,
         /// The number of the attempt.
         attempt: u64,
     },
     /// Asks to append commands.
     Commands {
-        /// The session.
+        /// The id of the client session.
         session: u64,
         /// The number of the first command.
         number: u64,
@@ -69,27 +70,27 @@ pub(super) enum Ask {
         count: u32,
         /// The number of the attempt.
         attempt: u64,
-        /// The commands; empty if their numbers are only to be used up.
+        /// The encoded commands; empty to consume their sequence numbers with a no-op.
         data: Bytes,
     },
 }
 
-/// How far the first batches are on their way to the leader.
+/// The progress of sending the queued batches to the leader.
 #[derive(Debug)]
-struct Way {
-    /// Rises whenever something has to be sent again (GRP-34).
+struct SendProgress {
+    /// The attempt number, which increases whenever commands have to be resent (GRP-34).
     attempt: u64,
     /// Batches that were sent in this attempt.
     sent: usize,
     /// Sent batches that are in the leader's log.
     taken: usize,
-    /// Since when the leader owes an answer.
+    /// Since when the client has been waiting for the leader's response.
     waiting: Option<Instant>,
     /// The time before which nothing is sent.
     retry_at: Option<Instant>,
 }
 
-/// This node's commands. See the module's documentation.
+/// Proposes this node's commands and tracks their outcomes. See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Client {
     me: PeerId,
@@ -100,19 +101,24 @@ pub(super) struct Client {
     /// Batches in the order of execution; the numbered ones first.
     batches: VecDeque<Batch>,
     leader: Option<(PeerId, Term)>,
-    way: Way,
-    /// The reason to give when commands that no leader took are rejected.
-    obstacle: Rejection,
-    /// The reason to give when new commands are rejected, while they are.
+    progress: SendProgress,
+    /// The rejection reason for commands that time out before a leader accepts them.
+    timeout_rejection: Rejection,
+    /// The reason for rejecting new commands, if they are currently rejected.
     refusing: Option<Rejection>,
-    /// The commands and bytes whose outcome was told, ever.
-    told: (u64, u64),
+    /// The total commands and bytes whose outcome has been reported.
+    reported: (u64, u64),
     announced: (u64, u64),
+    /// A meter for the rate at which commands complete, and the total bytes recorded in it.
+    meter: (Meter, u64),
+    /// The maximum bytes of commands that may be awaiting their outcome (WIN-11).
+    window_bytes: u64,
 }
 
 impl Client {
-    /// No commands. `nonce` is random: openings of an earlier life must not be taken for ours.
-    pub(super) const fn new(
+    /// Creates an idle client. `nonce` is random, so that sessions from before a restart are not
+    /// mistaken for this one's.
+    pub(super) fn new(
         me: PeerId,
         nonce: u64,
         command_timeout: Duration,
@@ -126,11 +132,13 @@ impl Client {
             session: Session::None,
             batches: VecDeque::new(),
             leader: None,
-            way: Way { attempt: 0, sent: 0, taken: 0, waiting: None, retry_at: None },
-            obstacle: Rejection::Offline,
+            progress: SendProgress { attempt: 0, sent: 0, taken: 0, waiting: None, retry_at: None },
+            timeout_rejection: Rejection::Offline,
             refusing: None,
-            told: (0, 0),
+            reported: (0, 0),
             announced: (0, 0),
+            meter: (Meter::default(), 0),
+            window_bytes: limits::COMMANDS_BYTES,
         }
     }
 
@@ -144,10 +152,10 @@ impl Client {
 
     /// True if no command waits for its outcome.
     pub(super) fn is_idle(&self) -> bool {
-        self.batches.iter().all(|batch| batch.told)
+        self.batches.iter().all(|batch| batch.reported)
     }
 
-    /// Takes commands of this node, which the host has numbered.
+    /// Queues a batch of this node's commands, which the host has numbered.
     pub(super) fn execute(
         &mut self,
         first: u64,
@@ -157,9 +165,10 @@ impl Client {
         out: &mut Outbox<Output>,
     ) {
         let deadline = now + self.command_timeout;
-        let mut batch = Batch { first, count, data, deadline, told: false, ..Batch::NOTHING };
+        let mut batch =
+            Batch { first, count, data, deadline, reported: false, ..Batch::PLACEHOLDER };
         if let Some(rejection) = self.refusing {
-            return self.tell(&mut batch, Outcome::Rejected(rejection), out);
+            return self.report(&mut batch, Outcome::Rejected(rejection), out);
         }
         while let Some(rest) = batch.split_large() {
             self.batches.push_back(core::mem::replace(&mut batch, rest));
@@ -174,10 +183,21 @@ impl Client {
         }
     }
 
-    /// Opens the window of the host as far as outcomes allow, in steps of a quarter.
+    /// Resizes the byte window by the recent outcomes. `rtt` returns the round-trip time of a commit on a long path.
+    pub(super) fn tune(&mut self, rtt: impl FnOnce() -> Option<Duration>, now: Instant) {
+        let bytes = self.reported.1 - self.meter.1;
+        if bytes >= limits::APPEND_BYTES as u64 {
+            self.meter.1 = self.reported.1;
+            let needed = self.meter.0.window(bytes, rtt(), now);
+            self.window_bytes = needed.clamp(limits::COMMANDS_BYTES, limits::APPEND_WINDOW_MAX);
+        }
+    }
+
+    /// Extends the host's command window as outcomes are reported, a quarter of the window at a
+    /// time.
     pub(super) fn open_window(&mut self, out: &mut Outbox<Output>) {
-        let commands = self.told.0 + limits::COMMANDS_IN_FLIGHT;
-        let bytes = self.told.1 + limits::COMMANDS_BYTES;
+        let commands = self.reported.0 + limits::COMMANDS_IN_FLIGHT;
+        let bytes = (self.reported.1 + self.window_bytes).max(self.announced.1);
         if commands - self.announced.0 >= limits::COMMANDS_IN_FLIGHT / 4
             || bytes - self.announced.1 >= limits::COMMANDS_BYTES / 4
         {
@@ -188,37 +208,37 @@ impl Client {
 
     // --- sending ---------------------------------------------------------------------------
 
-    /// The next thing to ask the leader for; call again until there is nothing.
-    pub(super) fn next(&mut self, now: Instant) -> Option<Ask> {
+    /// Returns the next request for the leader. Call it until it returns `None`.
+    pub(super) fn next(&mut self, now: Instant) -> Option<Request> {
         if self.leader.is_none()
-            || self.way.sent == self.batches.len()
-            || self.way.retry_at.is_some_and(|at| now < at)
+            || self.progress.sent == self.batches.len()
+            || self.progress.retry_at.is_some_and(|at| now < at)
         {
             return None;
         }
-        self.way.retry_at = None;
-        let attempt = self.way.attempt;
+        self.progress.retry_at = None;
+        let attempt = self.progress.attempt;
         match &mut self.session {
             Session::None => {
                 self.nonce = self.nonce.wrapping_add(1);
                 self.session = Session::Opening { nonce: self.nonce, asked: true };
-                self.way.waiting = Some(now);
-                Some(Ask::Open { nonce: self.nonce, attempt })
+                self.progress.waiting = Some(now);
+                Some(Request::Open { nonce: self.nonce, attempt })
             }
             Session::Opening { nonce, asked } if !*asked => {
                 *asked = true;
-                self.way.waiting = Some(now);
-                Some(Ask::Open { nonce: *nonce, attempt })
+                self.progress.waiting = Some(now);
+                Some(Request::Open { nonce: *nonce, attempt })
             }
             Session::Opening { .. } | Session::Ending(_) => None,
             Session::Open { id, next, unresolved } => {
-                let batch = &mut self.batches[self.way.sent];
+                let batch = &mut self.batches[self.progress.sent];
                 let number = match batch.number {
                     Some(number) => number,
                     None => {
-                        let under_way = *next - *unresolved;
+                        let in_flight = *next - *unresolved;
                         let most = limits::SESSION_WINDOW.max(u64::from(batch.count));
-                        if under_way + u64::from(batch.count) > most {
+                        if in_flight + u64::from(batch.count) > most {
                             return None;
                         }
                         *next += u64::from(batch.count);
@@ -226,54 +246,55 @@ impl Client {
                     }
                 };
                 batch.number = Some(number);
-                self.way.sent += 1;
-                self.way.waiting.get_or_insert(now);
+                self.progress.sent += 1;
+                self.progress.waiting.get_or_insert(now);
                 let (session, count, data) = (*id, batch.count, batch.data.clone());
-                Some(Ask::Commands { session, number, count, attempt, data })
+                Some(Request::Commands { session, number, count, attempt, data })
             }
         }
     }
 
     /// The host's number for the first of the commands that [`next`](Self::next) has just returned.
     pub(super) fn last_sent(&self) -> u64 {
-        self.batches[self.way.sent - 1].first
+        self.batches[self.progress.sent - 1].first
     }
 
-    /// Takes in another leader, or none: commands that are not applied yet are sent again (GRP-34).
+    /// Handles a leader change by resending the commands that are not applied yet (GRP-34).
     pub(super) fn on_leader(&mut self, leader: Option<(PeerId, Term)>) {
         if self.leader != leader {
             self.leader = leader;
-            self.begin_again();
-            self.way.retry_at = None;
+            self.resend_all();
+            self.progress.retry_at = None;
         }
     }
 
-    /// Notes that the way to the leader was cut: what was sent may not have arrived.
-    pub(super) fn on_cut(&mut self, now: Instant) {
-        if self.way.waiting.is_some() || self.way.taken < self.way.sent {
-            self.begin_again();
-            self.way.retry_at = Some(now + limits::COMMAND_RETRY);
+    /// Handles a lost channel to the leader by resending the commands that may not have arrived.
+    pub(super) fn on_channel_lost(&mut self, now: Instant) {
+        if self.progress.waiting.is_some() || self.progress.taken < self.progress.sent {
+            self.resend_all();
+            self.progress.retry_at = Some(now + limits::COMMAND_RETRY);
         }
     }
 
-    /// Notes that bytes still move towards the leader, so that its answer is not due yet.
+    /// Restarts the response timeout, because bytes are still being sent to the leader.
     pub(super) fn on_progress(&mut self, now: Instant) {
-        if let Some(waiting) = &mut self.way.waiting {
+        if let Some(waiting) = &mut self.progress.waiting {
             *waiting = now;
         }
     }
 
-    fn begin_again(&mut self) {
-        self.batches.range_mut(..self.way.sent).for_each(|batch| batch.doubt = true);
+    fn resend_all(&mut self) {
+        self.batches.range_mut(..self.progress.sent).for_each(|batch| batch.may_be_appended = true);
         self.withdraw(0);
     }
 
-    /// Counts the batches from `at` on as not sent.
+    /// Marks the batches from `at` onwards as unsent, and starts a new attempt.
     fn withdraw(&mut self, at: usize) {
-        self.way.sent = self.way.sent.min(at);
-        self.way.taken = self.way.taken.min(at);
-        self.way.attempt += 1;
-        self.way.waiting = (self.way.taken < self.way.sent).then_some(self.way.waiting).flatten();
+        self.progress.sent = self.progress.sent.min(at);
+        self.progress.taken = self.progress.taken.min(at);
+        self.progress.attempt += 1;
+        self.progress.waiting =
+            (self.progress.taken < self.progress.sent).then_some(self.progress.waiting).flatten();
         if let Session::Opening { asked, .. } = &mut self.session {
             *asked = false;
         }
@@ -281,10 +302,10 @@ impl Client {
 
     // --- answers ---------------------------------------------------------------------------
 
-    /// The batch whose numbers begin at or contain `number`, among those that were sent.
+    /// Returns the position of the first sent batch that ends after sequence number `number`.
     fn sent_at(&self, number: u64) -> Option<usize> {
         let end = |batch: &Batch| batch.number.map(|number| number + u64::from(batch.count));
-        let (mut low, mut high) = (0, self.way.sent);
+        let (mut low, mut high) = (0, self.progress.sent);
         while low < high {
             let middle = usize::midpoint(low, high);
             if end(&self.batches[middle]).is_some_and(|end| end <= number) {
@@ -293,10 +314,10 @@ impl Client {
                 high = middle;
             }
         }
-        (low < self.way.sent).then_some(low)
+        (low < self.progress.sent).then_some(low)
     }
 
-    /// Notes that the leader has commands in its log.
+    /// Records that the leader appended the commands that start at `number`.
     pub(super) fn on_taken(
         &mut self,
         attempt: u64,
@@ -305,75 +326,78 @@ impl Client {
         now: Instant,
         out: &mut Outbox<Output>,
     ) {
-        if attempt != self.way.attempt {
+        if attempt != self.progress.attempt {
             return;
         }
-        self.obstacle = Rejection::Offline;
+        self.timeout_rejection = Rejection::Offline;
         if let Some(at) = self.sent_at(number) {
-            self.way.taken = self.way.taken.max(at + 1);
+            self.progress.taken = self.progress.taken.max(at + 1);
             let batch = &mut self.batches[at];
             if let Some(index) = index.filter(|_| batch.number == Some(number))
                 && !batch.taken
-                && !batch.told
+                && !batch.reported
             {
                 batch.taken = true;
                 let (first, count) = (batch.first, batch.count);
                 out.push(Output::Taken { first, count, index });
             }
         }
-        self.way.waiting = (self.way.taken < self.way.sent).then_some(now);
+        self.progress.waiting = (self.progress.taken < self.progress.sent).then_some(now);
     }
 
-    /// Notes a refusal of commands from `number` on, or of an opening (then without a number).
+    /// Handles the leader's refusal of the commands from `number` onwards, or of a session request.
     pub(super) fn on_refused(
         &mut self,
         attempt: u64,
         number: u64,
-        why: Why,
+        why: RefusalReason,
         now: Instant,
         out: &mut Outbox<Output>,
     ) {
-        if attempt != self.way.attempt {
+        if attempt != self.progress.attempt {
             return;
         }
         let at = match self.session {
-            Session::Open { .. } => self.sent_at(number).unwrap_or(self.way.sent),
+            Session::Open { .. } => self.sent_at(number).unwrap_or(self.progress.sent),
             _ => 0,
         };
         self.withdraw(at);
-        self.way.retry_at = Some(now + limits::COMMAND_RETRY);
+        self.progress.retry_at = Some(now + limits::COMMAND_RETRY);
         match why {
-            Why::NotLeader => {}
-            Why::Gap => self.begin_again(),
-            Why::NoSession => {
+            RefusalReason::NotLeader => {}
+            RefusalReason::Gap => self.resend_all(),
+            RefusalReason::NoSession => {
                 if let Session::Open { id, .. } = self.session {
-                    self.begin_again();
+                    self.resend_all();
                     self.session = Session::Ending(id);
                 }
             }
-            Why::Founders => self.obstacle = Rejection::Founders,
-            Why::LogFull => self.reject_from(at, Rejection::LogFull, out),
-            // GRP-23: a member that may write since a moment ago has said so on another channel,
-            // and the leader may not have heard it yet.
-            Why::ReadOnly if self.refusing.is_none() => self.obstacle = Rejection::ReadOnly,
-            Why::ReadOnly => self.reject_from(at, Rejection::ReadOnly, out),
-            Why::Conflict => self.reject_from(at, Rejection::Conflict, out),
+            RefusalReason::Founders => self.timeout_rejection = Rejection::Founders,
+            RefusalReason::LogFull => self.reject_from(at, Rejection::LogFull, out),
+            // GRP-23: this member has just announced on another channel that it may write, and the
+            // leader may not have received that yet.
+            RefusalReason::ReadOnly if self.refusing.is_none() => {
+                self.timeout_rejection = Rejection::ReadOnly
+            }
+            RefusalReason::ReadOnly => self.reject_from(at, Rejection::ReadOnly, out),
+            RefusalReason::Conflict => self.reject_from(at, Rejection::Conflict, out),
         }
     }
 
-    /// Rejects the batches from `at` on, which are not sent, if no copy of them can be anywhere.
+    /// Rejects the unsent batches from `at` onwards, unless an earlier attempt may have delivered
+    /// them.
     fn reject_from(&mut self, at: usize, rejection: Rejection, out: &mut Outbox<Output>) {
         let rest = self.batches.split_off(at.min(self.batches.len()));
         for mut batch in rest {
-            if !batch.doubt && !batch.told {
-                self.tell(&mut batch, Outcome::Rejected(rejection), out);
+            if !batch.may_be_appended && !batch.reported {
+                self.report(&mut batch, Outcome::Rejected(rejection), out);
             }
-            if batch.told && batch.number.is_none() {
+            if batch.reported && batch.number.is_none() {
                 continue;
             }
-            let joins = batch.told && self.batches.len() > at;
+            let joins = batch.reported && self.batches.len() > at;
             match self.batches.back_mut() {
-                Some(last) if joins && last.told => last.join(&batch),
+                Some(last) if joins && last.reported => last.join(&batch),
                 _ => self.batches.push_back(batch),
             }
         }
@@ -381,39 +405,43 @@ impl Client {
 
     // --- time ------------------------------------------------------------------------------
 
-    /// Serves the deadlines that have passed (GRP-36).
+    /// Handles expired command deadlines and retry timers (GRP-36).
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Output>) {
         let mut at = 0;
-        while at < self.batches.len() && (self.batches[at].told || self.batches[at].deadline <= now)
+        while at < self.batches.len()
+            && (self.batches[at].reported || self.batches[at].deadline <= now)
         {
             at = self.expire(at, out);
         }
-        if self.way.retry_at.is_some_and(|at| at <= now) {
-            self.way.retry_at = None;
+        if self.progress.retry_at.is_some_and(|at| at <= now) {
+            self.progress.retry_at = None;
         }
-        if self.way.waiting.is_some_and(|since| since + self.forward_timeout <= now) {
-            self.begin_again();
+        if self.progress.waiting.is_some_and(|since| since + self.forward_timeout <= now) {
+            self.resend_all();
         }
     }
 
-    /// Ends the batch at `at`, before which all are told; returns where the next one is.
+    /// Times out the batch at `at`, all earlier ones being resolved. Returns the position of the
+    /// next batch.
     fn expire(&mut self, at: usize, out: &mut Outbox<Output>) -> usize {
-        let mut batch = core::mem::replace(&mut self.batches[at], Batch::NOTHING);
-        if !batch.told {
-            let anywhere = batch.doubt || at < self.way.sent;
-            let rejected = Outcome::Rejected(self.obstacle);
-            self.tell(&mut batch, if anywhere { Outcome::Unknown } else { rejected }, out);
+        let mut batch = core::mem::replace(&mut self.batches[at], Batch::PLACEHOLDER);
+        if !batch.reported {
+            let anywhere = batch.may_be_appended || at < self.progress.sent;
+            let rejected = Outcome::Rejected(self.timeout_rejection);
+            self.report(&mut batch, if anywhere { Outcome::Unknown } else { rejected }, out);
         }
-        let joins =
-            at > 0 && at != self.way.sent && at != self.way.taken && self.batches[at - 1].told;
+        let joins = at > 0
+            && at != self.progress.sent
+            && at != self.progress.taken
+            && self.batches[at - 1].reported;
         if batch.number.is_none() {
             self.batches.remove(at);
             at
         } else if joins {
             self.batches[at - 1].join(&batch);
             self.batches.remove(at);
-            self.way.sent -= usize::from(at < self.way.sent);
-            self.way.taken -= usize::from(at < self.way.taken);
+            self.progress.sent -= usize::from(at < self.progress.sent);
+            self.progress.taken -= usize::from(at < self.progress.taken);
             at
         } else {
             self.batches[at] = batch;
@@ -421,21 +449,21 @@ impl Client {
         }
     }
 
-    /// When [`on_timeout`](Self::on_timeout) would change something, or something can be sent again.
+    /// Returns the next command deadline, response timeout or retry time.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let live = self.batches.iter().find(|batch| !batch.told);
+        let live = self.batches.iter().find(|batch| !batch.reported);
         let end = live.map(|batch| batch.deadline);
-        let word = self.way.waiting.map(|since| since + self.forward_timeout);
-        let unsent = self.leader.is_some() && self.way.sent < self.batches.len();
-        let retry = self.way.retry_at.filter(|_| unsent);
-        earliest([end, word, retry])
+        let response = self.progress.waiting.map(|since| since + self.forward_timeout);
+        let unsent = self.leader.is_some() && self.progress.sent < self.batches.len();
+        let retry = self.progress.retry_at.filter(|_| unsent);
+        earliest([end, response, retry])
     }
 
-    /// Tells the host how a batch ended.
-    fn tell(&mut self, batch: &mut Batch, outcome: Outcome, out: &mut Outbox<Output>) {
-        batch.told = true;
-        self.told.0 += u64::from(batch.count);
-        self.told.1 += core::mem::take(&mut batch.data).len() as u64;
+    /// Reports a batch's outcome to the host.
+    fn report(&mut self, batch: &mut Batch, outcome: Outcome, out: &mut Outbox<Output>) {
+        batch.reported = true;
+        self.reported.0 += u64::from(batch.count);
+        self.reported.1 += core::mem::take(&mut batch.data).len() as u64;
         out.push(Output::Outcome { first: batch.first, count: batch.count, outcome });
     }
 }

@@ -1,40 +1,43 @@
-//! Entries of a group's own: not commands of users, and not counted as such.
+//! Control entries: internal log entries that are not user commands and have no command index.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{groups::stance::Decision, ids::PeerId, raft::Lineage, wire};
+use crate::{groups::split_brain::Decision, ids::PeerId, raft::Lineage, wire};
 
 /// The content of a [`Kind::Control`](crate::raft::Kind::Control) entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) enum Control {
-    /// Opens a session, named by the place of this entry (GRP-30).
+    /// Opens a client session, whose id is the log index of this entry (GRP-30).
     OpenSession {
-        /// The peer that gets the session.
+        /// The peer that owns the session.
         peer: PeerId,
-        /// Tells openings of one peer apart.
+        /// Distinguishes the sessions that one peer opens.
         nonce: u64,
     },
-    /// Uses up numbers of the origin's session without commands (GRP-33).
+    /// Consumes sequence numbers of the proposer's session without applying commands (GRP-33).
     Skip {
-        /// The count of numbers.
+        /// How many sequence numbers to skip.
         count: u32,
     },
-    /// A snapshot is frozen here (GRP-41).
+    /// Every member takes a snapshot at this entry (GRP-41).
     Mark,
-    /// States are compared here (GRP-48).
+    /// Members compare checksums of their state at this entry (GRP-48).
     Compare,
-    /// The first own entry of a lineage made from another: sessions of that one end here (GRP-37).
+    /// The first entry of a lineage forked from another. It ends all sessions of the parent
+    /// (GRP-37).
     Fork {
-        /// The lineage that this one was made from.
+        /// The parent lineage.
         from: Lineage,
     },
-    /// The operator ended this lineage for another (GRP-14): members that apply this leave it.
+    /// An operator discarded this lineage in favour of another (GRP-14). Members leave when they
+    /// apply this entry.
     Yield {
-        /// The lineage that stays.
+        /// The lineage that survives.
         to: Lineage,
     },
-    /// Whether this history goes on beside another (GRP-14). Only where every member reads it.
+    /// Records whether this lineage continues after a split brain (GRP-14). Appended only if all
+    /// members can decode it.
     Decided(Decision),
 }
 
@@ -44,8 +47,8 @@ impl Control {
         wire::encode(self)
     }
 
-    /// Decodes the content of an entry; `None` if this version does not know it. Such an entry
-    /// changes nothing.
+    /// Decodes the content of an entry. Returns `None` for entries unknown to this version, which
+    /// are ignored.
     pub(in crate::groups) fn decode(data: &[u8]) -> Option<Self> {
         wire::decode(data).ok()
     }
@@ -56,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_round_trip() {
+    fn control_entries_round_trip() {
         let all = [
             Control::OpenSession { peer: PeerId::from_bytes([7; 32]), nonce: 9 },
             Control::Skip { count: 300 },
@@ -64,7 +67,7 @@ mod tests {
             Control::Compare,
             Control::Fork { from: Lineage([1; 16]) },
             Control::Yield { to: Lineage([2; 16]) },
-            Control::Decided(Decision::Stops(crate::groups::stance::Weight {
+            Control::Decided(Decision::Stops(crate::groups::split_brain::Weight {
                 said: 1,
                 several: true,
                 standing: 300,

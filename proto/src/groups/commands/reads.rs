@@ -1,39 +1,39 @@
-//! Linearizable reads of this node: those of one moment share one question to Raft.
+//! Linearizable reads on this node. Concurrent reads share one Raft read-index request.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use crate::{core::Outbox, groups::Output, limits, raft::LogIndex, time::Instant};
 
-/// Reads in the order of their calls: first those that wait for the machine, then those that share the
-/// question under way, then those that came later.
+/// Pending reads in arrival order: first those that wait for the state machine, then those covered
+/// by the read-index request in flight, then newer ones.
 #[derive(Debug)]
 pub(super) struct Reads {
     timeout: Duration,
     waiting: VecDeque<(u64, Instant)>,
-    /// Counts of reads, the first of all, with the entry up to which the machine must be handed the
-    /// log before they are served.
+    /// Groups of reads at the front of `waiting`: the size of each group, and the log index that
+    /// must be applied before it is served.
     ready: VecDeque<(usize, LogIndex)>,
-    /// The count of reads behind the ready ones: they share the question under way.
+    /// The number of reads covered by the read-index request in flight.
     asked: usize,
-    question: u64,
+    request_id: u64,
     open: bool,
 }
 
 impl Reads {
-    /// No reads.
+    /// Creates an empty queue whose reads fail after `timeout`.
     pub(super) const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
             waiting: VecDeque::new(),
             ready: VecDeque::new(),
             asked: 0,
-            question: 0,
+            request_id: 0,
             open: false,
         }
     }
 
-    /// Takes a read of the host.
+    /// Queues a read, or fails it if the queue is full.
     pub(super) fn read(&mut self, id: u64, now: Instant, out: &mut Outbox<Output>) {
         if self.waiting.len() >= limits::GROUP_READS {
             return out.push(Output::ReadFailed(id));
@@ -41,8 +41,8 @@ impl Reads {
         self.waiting.push_back((id, now + self.timeout));
     }
 
-    /// The question to ask Raft now, if there is one. GRP-38: it covers the reads that came before it
-    /// and no others.
+    /// Returns the id of the read-index request to send now, if any. GRP-38: the request covers
+    /// only the reads that arrived before it.
     pub(super) fn next(&mut self) -> Option<u64> {
         let ready: usize = self.ready.iter().map(|(count, _)| count).sum();
         let fresh = self.waiting.len() - ready - self.asked;
@@ -50,14 +50,14 @@ impl Reads {
             return None;
         }
         self.open = true;
-        self.question += 1;
+        self.request_id += 1;
         self.asked = fresh;
-        Some(self.question)
+        Some(self.request_id)
     }
 
-    /// Takes Raft's answer: everything up to `index` has to be applied.
-    pub(super) fn on_answer(&mut self, question: u64, index: LogIndex) {
-        if self.open && question == self.question {
+    /// Handles Raft's read index: the reads are served once the log is applied up to `index`.
+    pub(super) fn on_answer(&mut self, request_id: u64, index: LogIndex) {
+        if self.open && request_id == self.request_id {
             self.open = false;
             let count = core::mem::take(&mut self.asked);
             if count > 0 {
@@ -66,7 +66,7 @@ impl Reads {
         }
     }
 
-    /// Fails the reads whose question Raft did not take.
+    /// Fails the reads whose read-index request Raft refused.
     pub(super) fn on_refused(&mut self, out: &mut Outbox<Output>) {
         self.open = false;
         let ready: usize = self.ready.iter().map(|(count, _)| count).sum();
@@ -76,17 +76,17 @@ impl Reads {
         self.asked = 0;
     }
 
-    /// Serves the reads for which the machine was handed enough, which is everything up to
-    /// `handed`.
-    pub(super) fn serve(&mut self, handed: LogIndex, out: &mut Outbox<Output>) {
-        let is_served = |(_, index): &mut (usize, LogIndex)| *index <= handed;
+    /// Serves the reads whose read index is at most `dispatched`, the last entry dispatched to the
+    /// state machine.
+    pub(super) fn serve(&mut self, dispatched: LogIndex, out: &mut Outbox<Output>) {
+        let is_served = |(_, index): &mut (usize, LogIndex)| *index <= dispatched;
         while let Some((count, _)) = self.ready.pop_front_if(is_served) {
             self.waiting.drain(..count).for_each(|(id, _)| out.push(Output::ReadReady(id)));
         }
     }
 
-    /// Has open questions asked again, because Raft begins anew in another lineage.
-    pub(super) fn ask_again(&mut self) {
+    /// Makes all pending reads request a new read index, because Raft restarts in another lineage.
+    pub(super) fn restart(&mut self) {
         self.ready.clear();
         self.asked = 0;
         self.open = false;
@@ -99,7 +99,7 @@ impl Reads {
         self.asked = 0;
     }
 
-    /// Fails the reads that took too long.
+    /// Fails the reads that have timed out.
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Output>) {
         while let Some((id, _)) = self.waiting.pop_front_if(|(_, deadline)| *deadline <= now) {
             out.push(Output::ReadFailed(id));
@@ -115,7 +115,7 @@ impl Reads {
         }
     }
 
-    /// When the next read fails.
+    /// Returns the time at which the oldest read times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.front().map(|(_, deadline)| *deadline)
     }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn grp_38_a_question_covers_the_reads_before_it_and_no_others() {
+    fn grp_38_a_read_index_covers_only_earlier_reads() {
         let (mut reads, mut out) = (Reads::new(TIMEOUT), Outbox::new());
         assert_eq!(reads.next(), None);
         reads.read(1, at(0), &mut out);
@@ -172,10 +172,10 @@ mod tests {
         assert_eq!(reads.deadline(), Some(at(2_000)));
         reads.on_timeout(at(2_000), &mut out);
         assert_eq!(told(&mut out), [(1, false)]);
-        assert_eq!(reads.next(), None, "Raft still looks for an answer");
+        assert_eq!(reads.next(), None, "the read-index request is still pending");
         reads.on_answer(1, LogIndex(5));
         reads.serve(LogIndex(5), &mut out);
-        assert_eq!(told(&mut out), [], "the second came after the question");
+        assert_eq!(told(&mut out), [], "the second read arrived after the request");
         assert_eq!(reads.next(), Some(2));
         reads.on_answer(2, LogIndex(5));
         reads.on_timeout(at(2_500), &mut out);
@@ -185,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn grp_38_another_lineage_is_asked_again() {
+    fn grp_38_reads_restart_in_a_new_lineage() {
         let (mut reads, mut out) = (Reads::new(TIMEOUT), Outbox::new());
         reads.read(1, at(0), &mut out);
         assert_eq!(reads.next(), Some(1));
         reads.on_answer(1, LogIndex(70));
         reads.read(2, at(0), &mut out);
         assert_eq!(reads.next(), Some(2));
-        reads.ask_again();
+        reads.restart();
         assert_eq!(reads.next(), Some(3));
         reads.on_answer(2, LogIndex(71));
         reads.on_answer(3, LogIndex(4));

@@ -1,7 +1,7 @@
-//! The replicated table of sessions: how far the commands of each client are applied.
+//! The replicated session table, which records how far each client's commands have been applied.
 //!
-//! Every member keeps one and changes it by nothing but the entries of the log, in order, so all
-//! tables are equal at equal places. It is part of every snapshot.
+//! Every member updates its table only from log entries, in order, so all tables are equal at the
+//! same log index. The table is part of every snapshot.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::cmp::Reverse;
@@ -9,11 +9,11 @@ use core::cmp::Reverse;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::places::{Place, Places};
+use super::sequence_ranges::{SequenceRange, SequenceRanges};
 use crate::{
     groups::{
         Index,
-        stance::{Stance, Weight},
+        split_brain::{SplitBrainState, Weight},
     },
     ids::PeerId,
     limits,
@@ -21,36 +21,39 @@ use crate::{
     wire,
 };
 
-/// One client's commands in one lineage.
+/// The deduplication state of one client in one lineage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Session {
     peer: PeerId,
     nonce: u64,
-    /// The number that comes next.
+    /// The next expected sequence number.
     next: u64,
-    /// The last entry that used the session.
+    /// The log index of the last entry that used the session.
     used: LogIndex,
-    /// The places of the last [`limits::SESSION_WINDOW`] numbers.
-    places: Places,
+    /// The command indexes of the last [`limits::SESSION_WINDOW`] sequence numbers.
+    ranges: SequenceRanges,
 }
 
-/// All sessions, and what else the log says that a snapshot has to keep. See the module's documentation.
+/// The session table, plus the split-brain state that snapshots must preserve. See the module
+/// documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
     table: BTreeMap<u64, Session>,
-    /// The stance towards other histories (GRP-14).
-    pub(super) stance: Stance,
+    /// The split-brain state (GRP-14).
+    pub(super) split_brain: SplitBrainState,
 }
 
 impl Session {
-    /// GRP-31: true if the session was unused for so long that it is over at `at`.
+    /// GRP-31: returns true if the session has been idle for so long that it has expired at log
+    /// index `at`.
     const fn is_over(&self, at: LogIndex) -> bool {
         at.0.saturating_sub(self.used.0) > limits::SESSION_IDLE
     }
 }
 
 impl Sessions {
-    /// GRP-30: the entry at `at` opens a session. Of too many the one that was used longest ago goes.
+    /// GRP-30: opens a session for the entry at `at`, evicting the least recently used one if a
+    /// limit is reached.
     pub(super) fn open(&mut self, at: LogIndex, peer: PeerId, nonce: u64) {
         self.table.retain(|_, session| !session.is_over(at));
         let of_peer = self.table.values().filter(|session| session.peer == peer).count();
@@ -59,7 +62,7 @@ impl Sessions {
         } else if self.table.len() >= limits::SESSIONS {
             self.drop_oldest(|_| true);
         }
-        let session = Session { peer, nonce, next: 0, used: at, places: Places::default() };
+        let session = Session { peer, nonce, next: 0, used: at, ranges: SequenceRanges::default() };
         self.table.insert(at.0, session);
     }
 
@@ -70,9 +73,10 @@ impl Sessions {
         }
     }
 
-    /// Uses up `count` numbers of a session: by commands whose first entry is `first` and whose first
-    /// place is `index`, or by one entry that skips them. False if they are void: GRP-30, the session
-    /// is unknown, or, which no leader lets happen, the numbers do not follow.
+    /// Consumes `count` sequence numbers of a session, for commands at log index `first` and
+    /// command index `index`, or for a skip entry. Returns false if the commands must not be
+    /// applied: the session is unknown (GRP-30), or the numbers are out of order, which a correct
+    /// leader prevents.
     pub(super) fn apply(
         &mut self,
         origin: Origin,
@@ -87,13 +91,13 @@ impl Sessions {
         let count = u64::from(count);
         session.next += count;
         session.used = if index.is_some() { LogIndex(first.0 + count - 1) } else { first };
-        session.places.push(Place { number: origin.number, count, index });
-        session.places.forget_below(session.next.saturating_sub(limits::SESSION_WINDOW));
-        session.places.keep(limits::SESSION_RANGES);
+        session.ranges.push(SequenceRange { number: origin.number, count, index });
+        session.ranges.forget_below(session.next.saturating_sub(limits::SESSION_WINDOW));
+        session.ranges.keep(limits::SESSION_RANGES);
         true
     }
 
-    /// GRP-37: forgets all sessions, because the log goes on in another lineage.
+    /// GRP-37: drops all sessions, because the log continues under a new lineage.
     pub(super) fn clear(&mut self) {
         self.table.clear();
     }
@@ -102,15 +106,15 @@ impl Sessions {
         self.table.get(&id).filter(|session| !session.is_over(at))
     }
 
-    /// The peer of a session, and the number that comes next; `None` if the session is unknown at
+    /// Returns a session's owner and next sequence number, or `None` if it is unknown or expired at
     /// `at`.
     pub(super) fn next(&self, id: u64, at: LogIndex) -> Option<(PeerId, u64)> {
         self.session(id, at).map(|session| (session.peer, session.next))
     }
 
-    /// The place of a number of a session, if that is still remembered.
-    pub(super) fn place(&self, id: u64, number: u64) -> Option<Place> {
-        self.table.get(&id)?.places.find(number)
+    /// Returns the range starting at a session's sequence number, if it is still recorded.
+    pub(super) fn range(&self, id: u64, number: u64) -> Option<SequenceRange> {
+        self.table.get(&id)?.ranges.find(number)
     }
 
     /// The session that this peer opened with this nonce.
@@ -121,55 +125,59 @@ impl Sessions {
             .map(|(id, _)| *id)
     }
 
-    /// The table as a snapshot behind `at` holds it: the same bytes on every member.
+    /// Encodes the table for a snapshot at `at`. The bytes are identical on every member.
     pub(super) fn encode(&self, at: LogIndex) -> Bytes {
         let live: Vec<(&u64, &Session)> =
             self.table.iter().filter(|(_, session)| !session.is_over(at)).collect();
-        let stance = frozen_stance(&self.stance);
+        let split_brain = encode_split_brain(&self.split_brain);
         wire::encode(
-            &live.into_iter().chain(stance.iter().map(|(id, it)| (id, it))).collect::<Vec<_>>(),
+            &live
+                .into_iter()
+                .chain(split_brain.iter().map(|(id, it)| (id, it)))
+                .collect::<Vec<_>>(),
         )
     }
 
-    /// Reads what [`encode`](Self::encode) made; `None` if the bytes are something else.
+    /// Decodes the output of [`encode`](Self::encode). Returns `None` if the bytes are malformed.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut live: Vec<(u64, Session)> = wire::decode(bytes).ok()?;
-        let stance = thawed_stance(&mut live);
+        let split_brain = decode_split_brain(&mut live);
         let rising = live.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let sound = live
             .iter()
-            .all(|(_, session)| session.places.is_sound(session.next, limits::SESSION_RANGES));
+            .all(|(_, session)| session.ranges.is_valid(session.next, limits::SESSION_RANGES));
         let fits = live.len() <= limits::SESSIONS;
-        (rising && sound && fits).then(|| Self { table: live.into_iter().collect(), stance })
+        (rising && sound && fits).then(|| Self { table: live.into_iter().collect(), split_brain })
     }
 }
 
-/// The first bytes of the peer in a session that only keeps a stance.
-const STANCE: [u8; 10] = *b"mosaik say";
+/// The peer id prefix that marks a pseudo-session, which stores split-brain state.
+const SPLIT_BRAIN_PREFIX: [u8; 10] = *b"mosaik say";
 
-/// A stance as sessions of nobody that never end: an earlier version, which knows nothing else in a
-/// snapshot, keeps them as they are.
-fn frozen_stance(stance: &Stance) -> Vec<(u64, Session)> {
-    let weights = [(1, stance.claimed), (2, stance.stopped)];
+/// Encodes the split-brain state as pseudo-sessions that never expire. Older versions have no other
+/// field for it in a snapshot, and preserve these unchanged.
+fn encode_split_brain(split_brain: &SplitBrainState) -> Vec<(u64, Session)> {
+    let weights = [(1, split_brain.claimed), (2, split_brain.stopped)];
     let freeze = |(kind, weight): (u8, Option<Weight>)| {
         let Weight { said, several, standing, lineage: Reverse(lineage) } = weight?;
         let mut peer = [0; 32];
-        peer[..10].copy_from_slice(&STANCE);
+        peer[..10].copy_from_slice(&SPLIT_BRAIN_PREFIX);
         (peer[10], peer[11]) = (kind, u8::from(several));
         peer[12..16].copy_from_slice(&said.to_be_bytes());
         peer[16..].copy_from_slice(&lineage.0);
         let (peer, used) = (PeerId::from_bytes(peer), LogIndex(u64::MAX));
-        let session = Session { peer, nonce: standing, next: 0, used, places: Places::default() };
+        let session =
+            Session { peer, nonce: standing, next: 0, used, ranges: SequenceRanges::default() };
         Some((u64::MAX - 2 + u64::from(kind), session))
     };
     weights.into_iter().filter_map(freeze).collect()
 }
 
-/// Takes the sessions that keep a stance out of the table, and returns the stance.
-fn thawed_stance(live: &mut Vec<(u64, Session)>) -> Stance {
-    let mut stance = Stance::default();
+/// Removes the pseudo-sessions from the table and returns the split-brain state that they encode.
+fn decode_split_brain(live: &mut Vec<(u64, Session)>) -> SplitBrainState {
+    let mut split_brain = SplitBrainState::default();
     while let Some((_, Session { peer, nonce, .. })) = live.last()
-        && peer.as_bytes()[..10] == STANCE
+        && peer.as_bytes()[..10] == SPLIT_BRAIN_PREFIX
     {
         let bytes = peer.as_bytes();
         let [_, _, a, b, c, d] = bytes[10..16] else { break };
@@ -181,11 +189,11 @@ fn thawed_stance(live: &mut Vec<(u64, Session)>) -> Stance {
             standing: *nonce,
             lineage: Reverse(Lineage(lineage)),
         };
-        let place = if bytes[10] == 1 { &mut stance.claimed } else { &mut stance.stopped };
-        *place = Some(weight);
+        let slot = if bytes[10] == 1 { &mut split_brain.claimed } else { &mut split_brain.stopped };
+        *slot = Some(weight);
         live.pop();
     }
-    stance
+    split_brain
 }
 
 #[cfg(test)]
@@ -193,10 +201,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    fn peer(n: u8) -> PeerId {
-        PeerId::from_bytes([n; 32])
-    }
+    use crate::fixtures::peer;
 
     fn run(sessions: &mut Sessions, id: u64, number: u64, count: u32, at: u64) -> bool {
         let origin = Origin { session: id, number };
@@ -216,7 +221,7 @@ mod tests {
         assert!(!run(&mut sessions, 11, 4, 1, 15), "a gap");
         assert!(run(&mut sessions, 11, 3, 1, 15));
         assert_eq!(sessions.next(11, LogIndex(15)), Some((peer(1), 4)));
-        assert_eq!(sessions.place(11, 2).unwrap().index, Some(Index(14)));
+        assert_eq!(sessions.range(11, 2).unwrap().index, Some(Index(14)));
     }
 
     #[test]
@@ -226,33 +231,33 @@ mod tests {
         assert!(run(&mut sessions, 1, 0, 1, 2));
         let last = 2 + limits::SESSION_IDLE;
         assert!(run(&mut sessions.clone(), 1, 1, 1, last));
-        assert!(!run(&mut sessions, 1, 1, 1, last + 1), "nobody used it for too long");
+        assert!(!run(&mut sessions, 1, 1, 1, last + 1), "the session has expired");
         assert_eq!(sessions.next(1, LogIndex(last + 1)), None);
         let gone = Sessions::decode(&sessions.encode(LogIndex(last + 1))).unwrap();
-        assert_eq!(gone, Sessions::default(), "what is over is in no snapshot");
+        assert_eq!(gone, Sessions::default(), "expired sessions are not in snapshots");
     }
 
     #[test]
-    fn grp_31_of_too_many_the_longest_unused_goes() {
+    fn grp_31_the_least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         for at in 1..=limits::SESSIONS as u64 {
             sessions.open(LogIndex(at), PeerId::from_bytes([0; 32].map(|_: u8| at as u8)), at);
         }
-        // 256 peers have 16 each, and so many are allowed.
+        // 256 peers have 16 sessions each, which is exactly the limit.
         let at = LogIndex(5_000);
         assert_eq!(sessions.table.len(), limits::SESSIONS);
         assert!(run(&mut sessions, 1, 0, 1, 4_999), "the first is used again");
         sessions.open(at, peer(3), 0);
-        assert_eq!(sessions.next(3, at), None, "of its peer's the oldest");
+        assert_eq!(sessions.next(3, at), None, "the oldest session of the same peer is evicted");
         assert_eq!(sessions.table.len(), limits::SESSIONS);
         assert_eq!(sessions.next(1, at).unwrap().1, 1);
     }
 
     proptest! {
-        /// GRP-32: the same entries make the same table and the same bytes, however they are cut into
-        /// runs, and whether or not a snapshot lay in between.
+        /// GRP-32: the same entries produce the same table and encoding, regardless of batching and
+        /// of intermediate snapshots.
         #[test]
-        fn grp_32_tables_are_equal_at_equal_places(
+        fn grp_32_tables_are_equal_at_equal_indexes(
             entries in proptest::collection::vec((0u8..5, 1u32..40, any::<bool>()), 1..60),
             cut in 1u32..7,
         ) {
@@ -267,14 +272,14 @@ mod tests {
                 let id = u64::from(who) + 1;
                 let number = whole.next(id, LogIndex(at)).map_or(0, |(_, next)| next);
                 let origin = Origin { session: id, number };
-                let place = Some(Index(index));
-                let applied = whole.apply(origin, count, LogIndex(at), place);
+                let first = Some(Index(index));
+                let applied = whole.apply(origin, count, LogIndex(at), first);
                 prop_assert_eq!(applied, who < 4);
                 let mut done = 0;
                 while done < count {
                     let part = cut.min(count - done);
-                    let (at, place) = (at + u64::from(done), Some(Index(index + u64::from(done))));
-                    let applied = cuts.apply(origin.behind(done), part, LogIndex(at), place);
+                    let (at, first) = (at + u64::from(done), Some(Index(index + u64::from(done))));
+                    let applied = cuts.apply(origin.behind(done), part, LogIndex(at), first);
                     prop_assert_eq!(applied, who < 4);
                     done += part;
                 }

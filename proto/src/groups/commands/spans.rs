@@ -1,11 +1,12 @@
-//! The spans of traced commands, which go from caller to leader to all members beside the log (TRC-04).
+//! Tracing spans of commands, propagated from the caller to the leader and all members outside the
+//! log (TRC-04).
 
 use crate::{
     groups::{
         Index,
         bonds::frames::{Class, Frame},
-        facts::Report,
-        step::Step,
+        optional_events::Report,
+        step_context::Step,
     },
     ids::PeerId,
     limits,
@@ -13,11 +14,11 @@ use crate::{
     trace::{SpanTable, Spans, wants_spans},
 };
 
-/// The spans that one member knows. A command is named by its session and its number there, which no change of the
-/// leader alters.
+/// The tracing spans known to one member. Commands are keyed by session and sequence number, which
+/// survive leader changes.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct CommandSpans {
-    /// Spans of this node's commands, by the numbers that the host gave them.
+    /// The spans of local commands, keyed by the driver's sequence numbers.
     own: SpanTable,
     by_session: SpanTable,
 }
@@ -28,30 +29,31 @@ impl CommandSpans {
         self.by_session.is_empty()
     }
 
-    /// Takes spans from the host.
+    /// Stores the spans of local commands.
     pub(in crate::groups) fn on_own(&mut self, spans: Spans) {
         self.own.keep(0, spans);
     }
 
-    /// Takes spans from another member.
+    /// Stores the spans received from another member.
     pub(in crate::groups) fn on_sent(&mut self, session: u64, spans: Spans) {
         self.by_session.keep(session, spans);
     }
 
-    /// Notes the numbers in a session that the host's commands from `first` on were given.
+    /// Re-keys the spans of the local commands from `first` by the session sequence numbers that
+    /// they were assigned.
     pub(super) fn on_numbered(&mut self, first: u64, count: u32, origin: Origin) {
         if !self.own.is_empty() {
             self.by_session.keep(origin.session, self.own.range((0, first), count, origin.number));
         }
     }
 
-    /// Forgets all sessions, whose ids mean others in another lineage.
+    /// Drops all spans keyed by session, because session ids are only valid within one lineage.
     pub(super) fn on_lineage_left(&mut self) {
         self.by_session = SpanTable::default();
     }
 
-    /// Sends the spans of commands that are written to a member next. They are left out on a channel that is
-    /// congested, so that they never cost a command its room.
+    /// Sends the spans of the commands that are about to be sent to a member. Spans are omitted on
+    /// a congested channel, so they never displace commands.
     pub(in crate::groups) fn send(
         &self,
         (Origin { session, number }, count): (Origin, u32),
@@ -65,14 +67,15 @@ impl CommandSpans {
         for spans in
             self.by_session.range((session, number), count, number).chunks(limits::SPANS_PER_FRAME)
         {
-            if step.bonds.debt(to, class) < limits::CHANNEL_DEBT / 2 {
+            if step.bonds.undrained(to, class) < limits::CHANNEL_DEBT / 2 {
                 let spans = spans.to_vec();
                 step.bonds.send(to, &Frame::Spans { class, lineage, session, spans }, step.cx);
             }
         }
     }
 
-    /// Tells the host the spans of a run that it is about to apply, from the place `first` on.
+    /// Reports to the driver the spans of the commands that it is about to apply, starting at index
+    /// `first`.
     pub(super) fn report(&self, run: &Run, first: Index, step: &mut Step<'_, '_>) {
         if self.is_empty() {
             return;

@@ -7,26 +7,27 @@ use crate::{
     groups::context::{Cx, Timer},
     ids::PeerId,
     limits,
-    raft::{Directive, Raft, Seat},
+    raft::{InternalEvent, Raft, Seat},
 };
 
 impl Group {
-    /// Reacts to the current voters and leader: dials the former, probes or replaces the latter.
+    /// Keeps dialling the current voters, and probes the leader or starts an election if there is
+    /// none.
     pub(super) fn watch_voters(&mut self, cx: &mut Cx<'_>) {
-        let voters = self.history.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let voters = self.cluster.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         let others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect();
         self.bonds.pin(others, cx);
-        let fast = self.config.timing.has_fast_failover() && self.history.holds();
+        let fast = self.config.timing.has_fast_failover() && self.cluster.holds();
         // Fewer than three voters cannot replace their leader.
         let probes =
             |leader: &PeerId| fast && voters.len() > 2 && *leader != cx.me && !cx.is_legacy(leader);
-        let leader = self.history.leader().filter(probes);
+        let leader = self.cluster.leader().filter(probes);
         self.probe(leader, cx);
         if fast
             && voters.len() > 1
-            && self.history.raft().is_some_and(|raft| self.is_best_candidate(raft))
+            && self.cluster.raft().is_some_and(|raft| self.is_best_candidate(raft))
         {
-            self.direct(Directive::Campaign, cx);
+            self.handle_internal(InternalEvent::Campaign, cx);
         }
     }
 
@@ -47,7 +48,7 @@ impl Group {
 
     /// Forgets a leader that does not respond to probes. Its next message makes it the leader again.
     pub(in crate::groups) fn suspect_leader(&mut self, cx: &mut Cx<'_>) {
-        self.direct(Directive::SuspectLeader, cx);
+        self.handle_internal(InternalEvent::SuspectLeader, cx);
     }
 
     /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.
@@ -57,11 +58,13 @@ impl Group {
             return false;
         }
         let leaderless = |seat: &Seat| {
-            let said = self.bonds.get(&seat.peer)?;
-            let ours = said.seat == seat.id && said.lineage == Some(raft.lineage()) && !said.left;
-            (ours && !said.leads && said.follows.is_none()).then_some((
-                said.end,
-                said.can_vote,
+            let announced = self.bonds.get(&seat.peer)?;
+            let ours = announced.seat == seat.id
+                && announced.lineage == Some(raft.lineage())
+                && !announced.left;
+            (ours && !announced.leads && announced.follows.is_none()).then_some((
+                announced.end,
+                announced.can_vote,
                 Reverse(seat.peer),
             ))
         };

@@ -7,42 +7,46 @@ use crate::{
     groups::{
         MemberOptions, OperatorError, Output, Rejection, Report,
         bonds::frames::Signal,
-        changes::Changes,
+        cluster::{Departure, Leaving, Vote},
         context::Cx,
-        history::{Departure, Leaving, Vote},
+        dirty_flags::Changes,
     },
     ids::{PeerId, RequestId},
-    raft::{self, Directive, Seat},
+    raft::{self, InternalEvent, Seat},
 };
 
 impl Group {
-    /// Takes in which members are bonded.
-    pub(super) fn look_around(&mut self, cx: &mut Cx<'_>) {
+    /// Tells Raft about changes in the set of connected members.
+    pub(super) fn sync_members(&mut self, cx: &mut Cx<'_>) {
         if !self.changes.take(Changes::BONDS) {
             return;
         }
-        self.changes |= Changes::SEEN;
-        self.history.note_company(&self.bonds, cx.now());
-        let legacy = self.bonds.peers().any(|(peer, said)| said.can_vote && cx.is_legacy(&peer));
+        self.changes |= Changes::CLUSTER_AND_STATUS;
+        self.cluster.note_members(&self.bonds, cx.now());
+        let legacy =
+            self.bonds.peers().any(|(peer, announced)| announced.can_vote && cx.is_legacy(&peer));
         self.snapshots.fix_log_limit(legacy);
-        let met = self.history.part_mut().and_then(|part| part.meet(&self.bonds));
+        let met = self.cluster.replica_mut().and_then(|replica| replica.meet(&self.bonds));
         if let Some(met) = met {
             self.raft(met, cx);
         }
-        // A member that cannot read that this history stopped must not lead it.
-        let stopped = self.commands.stance().is_stopped();
-        let guests = self.guests();
-        let reads =
-            |peer: &PeerId| (!stopped || cx.reads_decisions(peer)) && !guests.contains(peer);
-        let gap = self.history.has_gap();
+        // A member that cannot decode the decision to stop this lineage must not become its leader.
+        let stopped = self.commands.split_brain().is_stopped();
+        let ineligible_writers = self.ineligible_writers();
+        let reads = |peer: &PeerId| {
+            (!stopped || cx.supports_split_brain_decisions(peer))
+                && !ineligible_writers.contains(peer)
+        };
+        let gap = self.cluster.has_gap();
         let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
         let admits = |peer: &PeerId| admits(peer) && !(self.upgraded_only && cx.is_outdated(peer));
-        let members = self.history.part_mut().map(|part| part.link(&self.bonds, admits, reads));
+        let members =
+            self.cluster.replica_mut().map(|replica| replica.link(&self.bonds, admits, reads));
         for event in members.into_iter().flatten() {
             self.raft(event, cx);
         }
-        if let Some(part) = self.history.part_mut() {
-            part.note_heartbeats(&self.bonds);
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.note_heartbeats(&self.bonds);
         }
     }
 
@@ -50,14 +54,14 @@ impl Group {
         if self.config.can_vote != can_vote {
             self.config.can_vote = can_vote;
             self.changes |= Changes::ALL;
-            self.judge_calls();
+            self.update_rejection();
             self.raft(raft::Event::CanVote(can_vote), cx);
         }
     }
 
     pub(in crate::groups) fn on_options(&mut self, options: MemberOptions, cx: &mut Cx<'_>) {
         self.options = options;
-        self.judge_calls();
+        self.update_rejection();
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             self.declare_writes(&peer, cx);
         }
@@ -76,15 +80,16 @@ impl Group {
                 self.bonds.signal(&peer, Signal::Pong, cx);
             }
             Signal::Writes => self.bonds.allow_writes(&peer),
-            Signal::Remove(voter) => self.direct(Directive::Evict(voter), cx),
+            Signal::Remove(voter) => self.handle_internal(InternalEvent::Evict(voter), cx),
             Signal::Leaving => {
-                let member = self.bonds.get(&peer).zip(self.history.raft());
-                if member.is_some_and(|(said, raft)| !raft.counts_on(&Seat { peer, id: said.seat }))
-                {
+                let member = self.bonds.get(&peer).zip(self.cluster.raft());
+                if member.is_some_and(|(announced, raft)| {
+                    !raft.is_voter(&Seat { peer, id: announced.seat })
+                }) {
                     self.bonds.signal(&peer, Signal::Released, cx);
                 }
             }
-            Signal::Released if self.history.leader() == Some(peer) => {
+            Signal::Released if self.cluster.leader() == Some(peer) => {
                 self.leaving.advance(Vote::Released)
             }
             Signal::Pong => self.changes |= Changes::BONDS.when(self.pinged.remove(&peer)),
@@ -92,9 +97,9 @@ impl Group {
         }
     }
 
-    /// COL-05: reports for how long a writer has been silent.
+    /// COL-05: reports how long a writer has been unresponsive.
     pub(in crate::groups) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        let silence = self.history.raft().map(|raft| self.bonds.probe(peer, raft.membership(), cx));
+        let silence = self.cluster.raft().map(|raft| self.bonds.probe(peer, raft.membership(), cx));
         let (group, silence) = (self.config.id, silence.unwrap_or_default());
         cx.shared.reports.push_back(Report::Silence { group, peer, silence });
     }
@@ -120,9 +125,9 @@ impl Group {
 
     pub(super) fn request_removals(&mut self, cx: &mut Cx<'_>) {
         while let Some(voter) = self.removals.next_due(&self.config.timing, cx.now()) {
-            if self.history.leads() {
-                self.direct(Directive::Evict(voter), cx);
-            } else if let Some(leader) = self.history.leader() {
+            if self.cluster.leads() {
+                self.handle_internal(InternalEvent::Evict(voter), cx);
+            } else if let Some(leader) = self.cluster.leader() {
                 self.bonds.signal(&leader, Signal::Remove(voter), cx);
             }
         }
@@ -137,10 +142,10 @@ impl Group {
             return;
         }
         let end = cx.now() + self.config.timing.leave_timeout;
-        let led = self.history.leads();
+        let led = self.cluster.leads();
         let resigns = !self.config.durable
             || self.options.retires_on_leave
-            || self.history.should_resign(self.config.max_voters, &self.bonds);
+            || self.cluster.should_resign(self.config.max_voters, &self.bonds);
         let vote = if resigns { Vote::Resigning } else { Vote::Kept };
         self.leaving = Leaving::Until { end, led, vote };
         // Writes in flight stay valid after the vote is given up.
@@ -161,11 +166,11 @@ impl Group {
     }
 
     /// Closes the group once no other member depends on this one.
-    pub(super) fn go_on_leaving(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn advance_leave(&mut self, cx: &mut Cx<'_>) {
         if !self.leaving.has_begun() {
             return;
         }
-        match self.leaving.judge(&self.history, self.commands.is_idle(), &self.bonds) {
+        match self.leaving.next_step(&self.cluster, self.commands.is_idle(), &self.bonds) {
             Departure::Later => {}
             Departure::HandOver => {
                 self.raft(raft::Event::Transfer(None), cx);
@@ -177,7 +182,7 @@ impl Group {
                 } else {
                     Vote::Released
                 });
-                self.go_on_leaving(cx);
+                self.advance_leave(cx);
             }
             Departure::Now => self.close(cx),
         }
@@ -190,7 +195,7 @@ impl Group {
         self.probe(None, cx);
         self.report_commit(cx);
         self.end_requests(cx);
-        self.end_calls(Rejection::Closed, cx);
+        self.fail_pending(Rejection::Closed, cx);
         self.output(Output::Closed, cx);
     }
 }

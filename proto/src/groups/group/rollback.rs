@@ -15,21 +15,27 @@ use crate::{
 impl Group {
     /// Handles a member whose boot number shows an older copy. Only a voter rejects it; any other member
     /// accepts a restored cluster, and drops its own replica.
-    pub(super) fn on_older_start(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        if self.history.holds() {
+    pub(super) fn on_older_boot(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        if self.cluster.holds() {
             return self.reject_copy(peer, cx);
         }
-        let lineage = self.history.raft().map(Raft::lineage);
-        if self.bonds.get(&peer).is_some_and(|said| said.leads && said.lineage == lineage) {
+        let lineage = self.cluster.raft().map(Raft::lineage);
+        if self
+            .bonds
+            .get(&peer)
+            .is_some_and(|announced| announced.leads && announced.lineage == lineage)
+        {
             self.notice(Notice::RolledBack(peer), cx);
-            self.history.forget_starts();
+            self.cluster.forget_boots();
             self.give_up(cx);
         }
     }
 
     /// Sets this member's storage aside if a voter reports that it is an older copy.
-    pub(super) fn on_told_rolled_back(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        if self.has_store_to_lose() && self.bonds.get(&peer).is_some_and(|said| said.holds) {
+    pub(super) fn on_rollback_warning(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        if self.has_store_to_lose()
+            && self.bonds.get(&peer).is_some_and(|announced| announced.holds)
+        {
             self.notice(Notice::RolledBack(cx.me), cx);
             self.lose_store(cx);
         }
@@ -44,7 +50,7 @@ impl Group {
         self.notice(Notice::Faulty(peer), cx);
         if fault == Fault::ContradictsCommit {
             // A quorum of older copies elected the leader. This replica can never follow it.
-            self.history.forget_starts();
+            self.cluster.forget_boots();
             self.give_up(cx);
         } else {
             self.bonds.refuse(&peer, CloseCode::PROTOCOL_VIOLATION, cx);

@@ -1,4 +1,4 @@
-//! What a member does when it meets one with an incompatible schema.
+//! Handling of members whose type schema is incompatible with this member's.
 
 use alloc::{string::String, vec::Vec};
 
@@ -10,17 +10,19 @@ use crate::{
 };
 
 impl Group {
-    /// GRP-82: runs before any other decision, so that no command crosses such a bond.
-    pub(super) fn judge_schemas(&mut self, cx: &mut Cx<'_>) {
+    /// GRP-82: disconnects from members with an incompatible schema, or withdraws. Runs before any
+    /// other decision, so that no command is exchanged with them.
+    pub(super) fn check_schemas(&mut self, cx: &mut Cx<'_>) {
         if self.bonds.mismatches().next().is_none() {
             return;
         }
-        let has_data = |said: &Announcement| said.established || said.commands > 0;
-        let logged = self.history.raft().is_some_and(|raft| raft.log().commands() > 0);
+        let has_data = |announced: &Announcement| announced.established || announced.commands > 0;
+        let logged = self.cluster.raft().is_some_and(|raft| raft.log().commands() > 0);
         let (holds, leader) =
-            (logged || self.bonds.mine().is_some_and(has_data), self.history.leader());
-        let superior = self.bonds.mismatches().filter(|(peer, said, _)| {
-            has_data(said) || !holds && said.leads && leader.is_none_or(|leader| leader == *peer)
+            (logged || self.bonds.mine().is_some_and(has_data), self.cluster.leader());
+        let superior = self.bonds.mismatches().filter(|(peer, announced, _)| {
+            has_data(announced)
+                || !holds && announced.leads && leader.is_none_or(|leader| leader == *peer)
         });
         let superior: Vec<_> = superior.map(|(peer, _, why)| (peer, why.clone())).collect();
         for (peer, why) in superior {
@@ -32,7 +34,7 @@ impl Group {
         }
     }
 
-    /// Takes no further part in the group.
+    /// Stops participating in the group because of a schema mismatch.
     fn withdraw(&mut self, why: String, cx: &mut Cx<'_>) {
         self.withdrawn = true;
         if let Some(mine) = self.bonds.mine().cloned() {
@@ -42,7 +44,7 @@ impl Group {
         self.fence(why.clone(), cx);
         // The status goes first, because the errors of pending calls quote it.
         self.publish(cx);
-        self.end_calls(Rejection::Closed, cx);
+        self.fail_pending(Rejection::Closed, cx);
         self.report_mismatch(why, true, cx);
     }
 

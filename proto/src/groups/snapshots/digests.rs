@@ -1,4 +1,4 @@
-//! Digests: machines are compared, so that one that went another way serves nobody (GRP-48).
+//! Compares state digests, so that a member whose state has diverged stops serving (GRP-48).
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -15,63 +15,64 @@ use crate::{
 /// The result of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// This member's state is not that of the others.
+    /// This member's state has diverged from the others.
     Mine(LogIndex),
-    /// The state of another member is not that of the others.
+    /// Another member's state has diverged from the others.
     Theirs(PeerId, LogIndex),
 }
 
-/// The digests of machines, by the entry behind which they were taken.
+/// The state digests of this member and others, by log index.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     mine: BTreeMap<LogIndex, Digest>,
     /// The digests of others, which only a leader has: at most [`limits::DIGESTS`] of each.
     theirs: BTreeMap<PeerId, BTreeMap<LogIndex, Digest>>,
-    /// Members that were told that their state is another.
-    told: BTreeSet<PeerId>,
+    /// The members that were notified that their state has diverged.
+    notified: BTreeSet<PeerId>,
 }
 
 impl Digests {
-    /// Forgets all digests: the history is another one, or the machine was replaced.
+    /// Clears all digests, after a change of cluster or a snapshot installation.
     pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 
-    /// Notes a digest of this member's machine.
+    /// Records a digest of this member's state machine.
     pub(super) fn mine(&mut self, at: LogIndex, digest: Digest) {
         keep(&mut self.mine, at, digest);
     }
 
-    /// The latest digests of this member, for a leader that was not told yet.
+    /// Returns this member's latest digests, to send to a new leader.
     pub(super) fn latest(&self) -> impl Iterator<Item = (LogIndex, Digest)> + '_ {
         self.mine.iter().map(|(at, digest)| (*at, *digest))
     }
 
-    /// True if this member has a digest of that place, so that the leader may call it wrong.
+    /// Returns `true` if this member has a digest at this index, which the leader may declare
+    /// diverged.
     pub(super) fn has(&self, at: LogIndex) -> bool {
         self.mine.contains_key(&at)
     }
 
-    /// Notes a digest of another member's machine.
+    /// Records a digest of another member's state machine.
     pub(super) fn theirs(&mut self, peer: PeerId, at: LogIndex, digest: Digest) {
         keep(self.theirs.entry(peer).or_default(), at, digest);
     }
 
-    /// Forgets a member whose bond ended; it tells all its digests again with the next bond.
+    /// Drops the digests of a member that disconnected. It sends them again when it reconnects.
     pub(super) fn lost(&mut self, peer: PeerId) {
         self.theirs.remove(&peer);
-        self.told.remove(&peer);
+        self.notified.remove(&peer);
     }
 
     /// Forgets the digests of others, because this member does not lead any more.
-    pub(super) fn deposed(&mut self) {
+    pub(super) fn on_step_down(&mut self) {
         self.theirs.clear();
-        self.told.clear();
+        self.notified.clear();
     }
 
-    /// The verdicts of the leader, `me`. A state that a majority of the voters has is the right
-    /// one. If there is none though all voters that are linked have spoken, it is the leader's: two
-    /// states must not be served.
+    /// Returns the members that have diverged, as judged by the leader `me`. The state of a
+    /// majority of voters is correct. If all connected voters have reported and there is no
+    /// majority, the leader's state wins, because two states must not be served.
     pub(super) fn verdicts(
         &mut self,
         me: PeerId,
@@ -88,8 +89,8 @@ impl Digests {
             };
             let right = self.theirs.values().filter_map(|all| all.get(at)).chain([mine]);
             let right = right.copied().find(agree);
-            let spoken = |seat: &crate::raft::Seat| of(&seat.peer).is_some();
-            let waits = |seat: &crate::raft::Seat| linked(&seat.peer) && !spoken(seat);
+            let reported = |seat: &crate::raft::Seat| of(&seat.peer).is_some();
+            let waits = |seat: &crate::raft::Seat| linked(&seat.peer) && !reported(seat);
             let right = match right {
                 Some(right) => right,
                 None if voters.seats().iter().any(waits) => continue,
@@ -99,7 +100,8 @@ impl Digests {
                 return [Verdict::Mine(*at)].into();
             }
             for (peer, all) in &self.theirs {
-                if all.get(at).is_some_and(|theirs| *theirs != right) && self.told.insert(*peer) {
+                if all.get(at).is_some_and(|theirs| *theirs != right) && self.notified.insert(*peer)
+                {
                     verdicts.push(Verdict::Theirs(*peer, *at));
                 }
             }
@@ -108,7 +110,7 @@ impl Digests {
     }
 }
 
-/// Keeps the latest digests; older ones go.
+/// Inserts a digest, and evicts the oldest beyond the limit.
 fn keep(all: &mut BTreeMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
     all.insert(at, digest);
     while all.len() > limits::DIGESTS {
@@ -119,19 +121,18 @@ fn keep(all: &mut BTreeMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{Seat, SeatId, Voters};
-
-    fn peer(name: u8) -> PeerId {
-        PeerId::from_bytes([name; 32])
-    }
+    use crate::{
+        fixtures::peer,
+        raft::{Seat, SeatId, Voters},
+    };
 
     fn voters(names: &[u8]) -> Membership {
         let seat = |name: &u8| Seat { peer: peer(*name), id: SeatId([0; 16]) };
         Membership::single(Voters::new(names.iter().map(seat)))
     }
 
-    /// The verdicts of a leader, member 1, on digests of entry 9.
-    fn judge(votes: &[u8], all: &[(u8, &str)], linked: &[u8]) -> Vec<(u8, u64)> {
+    /// Returns the members that the leader, member 1, finds to have diverged at entry 9.
+    fn diverged(votes: &[u8], all: &[(u8, &str)], linked: &[u8]) -> Vec<(u8, u64)> {
         let mut digests = Digests::default();
         for (name, digest) in all {
             match name {
@@ -151,30 +152,38 @@ mod tests {
 
     /// GRP-48: the state that a majority of the voters has is right.
     #[test]
-    fn grp_48_a_majority_says_what_is_right() {
+    fn grp_48_the_majority_digest_is_correct() {
         let three = [1, 2, 3];
-        assert_eq!(judge(&three, &[(1, "a"), (2, "a"), (3, "a")], &three), []);
-        assert_eq!(judge(&three, &[(1, "a"), (2, "a"), (3, "b")], &three), [(3, 9)]);
-        assert_eq!(judge(&three, &[(1, "a"), (2, "b"), (3, "b")], &three), [(1, 9)]);
+        assert_eq!(diverged(&three, &[(1, "a"), (2, "a"), (3, "a")], &three), []);
+        assert_eq!(diverged(&three, &[(1, "a"), (2, "a"), (3, "b")], &three), [(3, 9)]);
+        assert_eq!(diverged(&three, &[(1, "a"), (2, "b"), (3, "b")], &three), [(1, 9)]);
         // A member that does not vote does not count, but is told.
-        assert_eq!(judge(&three, &[(1, "a"), (2, "a"), (7, "b")], &three), [(7, 9)]);
-        assert_eq!(judge(&[1], &[(1, "a"), (6, "b"), (7, "b")], &three), [(6, 9), (7, 9)]);
+        assert_eq!(diverged(&three, &[(1, "a"), (2, "a"), (7, "b")], &three), [(7, 9)]);
+        assert_eq!(diverged(&[1], &[(1, "a"), (6, "b"), (7, "b")], &three), [(6, 9), (7, 9)]);
     }
 
-    /// GRP-48: no verdict before all that can have spoken, or a majority agrees.
+    /// GRP-48: there is no verdict until a majority agrees or all connected voters have reported.
     #[test]
-    fn grp_48_no_verdict_without_knowing() {
+    fn grp_48_no_verdict_without_enough_digests() {
         let three = [1, 2, 3];
-        assert_eq!(judge(&three, &[(1, "a"), (2, "b")], &three), [], "the third will tell");
-        assert_eq!(judge(&three, &[(1, "a"), (2, "b")], &[2]), [(2, 9)], "nobody else will");
-        assert_eq!(judge(&three, &[(1, "a"), (2, "b"), (3, "c")], &three), [(2, 9), (3, 9)]);
-        assert_eq!(judge(&three, &[(2, "b"), (3, "b")], &three), [], "not applied here yet");
-        assert_eq!(judge(&[1, 2], &[(1, "a"), (2, "b")], &[2]), [(2, 9)]);
+        assert_eq!(
+            diverged(&three, &[(1, "a"), (2, "b")], &three),
+            [],
+            "the third voter has not reported yet"
+        );
+        assert_eq!(
+            diverged(&three, &[(1, "a"), (2, "b")], &[2]),
+            [(2, 9)],
+            "no other voter is connected"
+        );
+        assert_eq!(diverged(&three, &[(1, "a"), (2, "b"), (3, "c")], &three), [(2, 9), (3, 9)]);
+        assert_eq!(diverged(&three, &[(2, "b"), (3, "b")], &three), [], "not applied here yet");
+        assert_eq!(diverged(&[1, 2], &[(1, "a"), (2, "b")], &[2]), [(2, 9)]);
     }
 
-    /// GRP-48: digests are compared at equal places only, and what is kept is bounded.
+    /// GRP-48: digests are compared only at equal indexes, and their number is bounded.
     #[test]
-    fn grp_48_only_equal_places_are_compared() {
+    fn grp_48_only_equal_indexes_are_compared() {
         let mut digests = Digests::default();
         digests.mine(LogIndex(9), Digest::from("a"));
         digests.theirs(peer(2), LogIndex(10), Digest::from("b"));

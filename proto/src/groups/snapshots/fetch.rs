@@ -1,16 +1,16 @@
-//! Fetching a snapshot from the members that hold it.
+//! Fetching a snapshot from the members that have it.
 //!
 //! ```text
-//!            the leader says what            all chunks are there,
+//!            the leader names a              all chunks received,
 //!   Idle ───────────────────────► Fetching ────────────────────────► Installing ───► Idle
-//!    ▲   is to be fetched            │  ▲    the head is what it says   │
-//!    └── not needed, or nobody ──────┘  └─────── wrong bytes: again ────┘
-//!        has it any more                         from one source
+//!    ▲   snapshot                    │  ▲    the header matches         │
+//!    └── not needed, or no ──────────┘  └─────── corrupt: refetch ──────┘
+//!        source has it                           from one source
 //! ```
 //!
-//! The leader names the snapshot to fetch (GRP-42); chunks come from everybody who holds the same
-//! bytes. Questions to one member are answered in order, so an answer is told by its question, and
-//! a late one by the number of the attempt that the question was asked in (GRP-43).
+//! The leader names the snapshot to fetch (GRP-42), and chunks come from every member that has the
+//! same bytes. Each member responds in order, so responses are matched to requests by position.
+//! Late responses are recognised by the request's attempt number (GRP-43).
 
 mod source;
 mod target;
@@ -25,9 +25,11 @@ use self::{
 };
 use crate::{
     core::Outbox,
+    discovery::Abilities,
     groups::{
         InstallFault, Output,
         bonds::frames::{Frame, Manifest},
+        context::Cx,
     },
     ids::PeerId,
     limits,
@@ -38,19 +40,19 @@ use crate::{
 /// An effect of fetching or serving.
 #[derive(Clone, Debug)]
 pub(super) enum Effect {
-    /// Send this to a bonded member.
+    /// Send this frame to a connected member.
     Send(PeerId, Frame),
-    /// Tell the host.
+    /// Pass this output to the host.
     Output(Output),
-    /// End the channel on which a silent member is asked, unless nothing is left of it.
-    HangUp(PeerId),
-    /// End the bond with a member that breaks the protocol.
+    /// Close the snapshot channel to an unresponsive member.
+    CloseChannel(PeerId),
+    /// Disconnect a member that violated the protocol.
     Violation(PeerId),
-    /// Report a member that alone sent wrong bytes.
+    /// Report a member that was the only source of a corrupt snapshot.
     Faulty(PeerId),
 }
 
-/// A snapshot that was fetched and is in force now.
+/// A snapshot that has been fetched and installed.
 #[derive(Debug)]
 pub(in crate::groups) struct Fetched {
     /// The description of the snapshot, with the leader's term, which Raft needs.
@@ -62,17 +64,17 @@ pub(in crate::groups) struct Fetched {
 /// The state of fetching at one member. See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Fetch {
-    /// The leader that names what is fetched, and the entry that this must hold.
+    /// The leader that names the snapshot, and the entry that the snapshot must cover.
     leader: Option<(PeerId, Position)>,
     target: Option<Target>,
     sources: BTreeMap<PeerId, Source>,
-    /// Rises with every beginning: questions belong to one attempt.
+    /// The number of the current attempt, which increases on every restart of the fetch.
     attempt: u64,
-    /// The member behind which the search for more sources goes on.
+    /// The member that was last asked for its manifest; the search continues after it.
     asked_last: Option<PeerId>,
-    /// The time before which nothing is fetched, because the host could not take a snapshot.
-    resting: Option<Instant>,
-    /// The reason for that, and how often in a row.
+    /// The end of the backoff after the host failed to install a snapshot.
+    backoff_until: Option<Instant>,
+    /// The reason for the last failed installation, and the number of consecutive failures.
     refused: Option<(String, u32)>,
 }
 
@@ -87,28 +89,28 @@ impl Fetch {
         self.target.as_ref().is_some_and(|target| target.installing)
     }
 
-    /// The reason why this member has no snapshot that it needs.
+    /// Returns why this member could not install the snapshot that it needs, if it failed.
     pub(super) fn refused(&self) -> Option<&str> {
         self.refused.as_ref().map(|(why, _)| why.as_str())
     }
 
-    /// The moment at which the first member has been silent for too long.
+    /// Returns when the next source times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.target.as_ref()?;
         self.sources.values().filter_map(Source::deadline).min()
     }
 
-    /// Forgets everything about the history that was left.
+    /// Clears all fetch state, because this member has left its cluster.
     pub(super) fn reset(&mut self, out: &mut Outbox<Effect>) {
         self.cancel(out);
         self.leader = None;
-        self.resting = None;
+        self.backoff_until = None;
         self.refused = None;
         self.sources.values_mut().for_each(|source| source.offer = None);
     }
 
-    /// Fetches a snapshot, because Raft needs entries that only snapshots have. Called again with
-    /// every heartbeat of the leader. `peers` are the bonded members of this lineage.
+    /// Fetches a snapshot, because Raft needs compacted entries. Called again on every heartbeat of
+    /// the leader. `peers` are the connected members of this cluster.
     pub(super) fn need(
         &mut self,
         from: PeerId,
@@ -117,17 +119,17 @@ impl Fetch {
         now: Instant,
         out: &mut Outbox<Effect>,
     ) {
-        if self.is_installing() || self.resting.is_some_and(|until| now < until) {
+        if self.is_installing() || self.backoff_until.is_some_and(|until| now < until) {
             return;
         }
-        self.resting = None;
+        self.backoff_until = None;
         self.leader = Some((from, base));
         if self.target.as_ref().is_some_and(|target| target.last() < base.index) {
             self.cancel(out);
         }
-        if self.is_hopeless() {
+        if self.all_sources_failed() {
             self.cancel(out);
-            self.resting = Some(now + limits::FETCH_SILENCE);
+            self.backoff_until = Some(now + limits::FETCH_SILENCE);
             return;
         }
         if self.holders() == 0 {
@@ -137,13 +139,14 @@ impl Fetch {
         self.pump(now, out);
     }
 
-    /// GRP-59: fetches nothing for a machine that cannot be restored, and notes that.
-    pub(super) fn cannot(&mut self, from: PeerId, base: Position) {
+    /// GRP-59: records that a snapshot is needed, but the state machine cannot be restored from
+    /// one.
+    pub(super) fn on_unsupported(&mut self, from: PeerId, base: Position) {
         self.leader = Some((from, base));
-        self.note_refusal("its state machine has no snapshots");
+        self.note_refusal("its state machine does not support snapshots");
     }
 
-    /// GRP-47: notes that everything up to `handed` was handed to the machine by other means.
+    /// GRP-47: cancels the fetch if the entries up to `handed` have made it unnecessary.
     pub(super) fn passed(&mut self, handed: LogIndex, out: &mut Outbox<Effect>) {
         if self.leader.is_some_and(|(_, base)| base.index <= handed) {
             self.refused = None;
@@ -154,14 +157,14 @@ impl Fetch {
         }
     }
 
-    /// Notes that bytes of a member arrived.
+    /// Restarts a source's timeout, because bytes arrived from it.
     pub(super) fn heard(&mut self, from: PeerId, now: Instant) {
         if let Some(source) = self.sources.get_mut(&from) {
             source.hear(now);
         }
     }
 
-    /// Takes in the snapshot that a member offers.
+    /// Handles the manifest of the snapshot that a member offers.
     pub(super) fn on_manifest(
         &mut self,
         from: PeerId,
@@ -176,11 +179,11 @@ impl Fetch {
         };
         source.hear(now);
         source.asked_manifest = false;
-        if manifest.as_ref().is_some_and(|manifest| !is_sound(manifest)) {
+        if manifest.as_ref().is_some_and(|manifest| !is_valid(manifest)) {
             return out.push(Effect::Violation(from));
         }
         source.offer = manifest.filter(|manifest| manifest.snapshot.lineage == lineage);
-        if source.is_of_no_use() {
+        if source.is_unused() {
             self.sources.remove(&from);
         } else {
             self.consider(from, out);
@@ -188,21 +191,21 @@ impl Fetch {
         self.pump(now, out);
     }
 
-    /// GRP-42: begins to fetch what the leader offers, while nothing is fetched or nobody has that
-    /// any more.
+    /// GRP-42: starts fetching the leader's snapshot, if no fetch is running or its snapshot has no
+    /// source left.
     fn consider(&mut self, from: PeerId, out: &mut Outbox<Effect>) {
         let Some((leader, base)) = self.leader.filter(|_| !self.is_installing()) else { return };
         let offer = self.sources.get(&from).and_then(|source| source.offer.as_ref());
         let Some(offer) = offer.filter(|offer| offer.snapshot.last.index >= base.index) else {
             return;
         };
-        if leader == from && self.resting.is_none() && self.holders() == 0 {
+        if leader == from && self.backoff_until.is_none() && self.holders() == 0 {
             let offer = offer.clone();
             self.begin(offer, out);
         }
     }
 
-    /// Takes a chunk, or `None` if the member does not have it any more.
+    /// Handles a received chunk, or `None` if the member no longer has it.
     pub(super) fn on_chunk(
         &mut self,
         from: PeerId,
@@ -252,15 +255,30 @@ impl Fetch {
         }
     }
 
-    /// Notes that the host took one chunk over.
+    /// WIN-09: resizes the fetch window for the source with the highest round-trip time, after the
+    /// host has stored a chunk.
+    pub(super) fn tune(&mut self, cx: &Cx<'_>) {
+        let Some(target) = &mut self.target else { return };
+        let rtt = self.sources.keys().filter_map(|peer| cx.env.paths.long_rtt(peer)).max();
+        let window = target.tune(rtt, &cx.shared.budget, cx.now());
+        for (peer, source) in &mut self.sources {
+            let able = cx.has_ability(peer, Abilities::WINDOWS);
+            source.max_pending = if able { window } else { limits::FETCH_ASKS };
+        }
+    }
+
+    /// Records that the host has stored one chunk.
     pub(super) fn kept(&mut self, now: Instant, out: &mut Outbox<Effect>) {
         if let Some(target) = &mut self.target {
-            target.keep();
+            target.keep(out);
+            if !target.installing {
+                self.check_end(now, out);
+            }
             self.pump(now, out);
         }
     }
 
-    /// Gives up a member whose bond or channel ended.
+    /// Drops a source whose bond or channel closed.
     pub(super) fn lost(&mut self, peer: PeerId, now: Instant, out: &mut Outbox<Effect>) {
         let Some(source) = self.sources.remove(&peer) else { return };
         if let Some(target) = &mut self.target {
@@ -269,17 +287,17 @@ impl Fetch {
         self.pump(now, out);
     }
 
-    /// GRP-44: gives up members that are silent. Their channels end, so that no late answer is
-    /// taken for one to a later question.
+    /// GRP-44: drops unresponsive sources. Their channels are closed, so that a late response
+    /// cannot match a later request.
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Effect>) {
         let silent = |source: &Source| source.deadline().is_some_and(|at| at <= now);
         while let Some(peer) = self.sources.iter().find(|(_, s)| silent(s)).map(|(peer, _)| *peer) {
-            out.push(Effect::HangUp(peer));
+            out.push(Effect::CloseChannel(peer));
             self.lost(peer, now, out);
         }
     }
 
-    /// Ends the fetch: the machine was restored from the snapshot.
+    /// Completes the fetch after the state machine was restored from the snapshot.
     pub(super) fn on_installed(&mut self, last: LogIndex) -> Option<Fetched> {
         self.refused = None;
         self.target
@@ -287,7 +305,7 @@ impl Fetch {
             .map(Target::into_fetched)
     }
 
-    /// Notes that the machine could not install the snapshot and is unchanged.
+    /// Handles a failed snapshot installation, which left the state machine unchanged.
     pub(super) fn on_install_failed(
         &mut self,
         last: LogIndex,
@@ -300,28 +318,28 @@ impl Fetch {
         }
         match why {
             InstallFault::Digest => {
-                self.wrong_bytes(now, out);
+                self.on_corrupt_data(now, out);
                 self.pump(now, out);
             }
             InstallFault::Refused(what) => self.on_fetch_failed(what, now, out),
         }
     }
 
-    /// Notes that the host cannot keep the snapshot, or the machine does not take it. That may be
-    /// mended, so it is fetched again, less and less often.
+    /// Records that the host cannot store or install the snapshot. The cause may be fixed, so the
+    /// fetch is retried with exponential backoff.
     pub(super) fn on_fetch_failed(&mut self, what: &str, now: Instant, out: &mut Outbox<Effect>) {
         let times = self.note_refusal(what);
         self.cancel(out);
-        self.resting = Some(now + limits::FETCH_SILENCE * (1 << times.min(5)));
+        self.backoff_until = Some(now + limits::FETCH_SILENCE * (1 << times.min(5)));
     }
 
     // --- inside ----------------------------------------------------------------------------
 
-    /// Notes a refusal. Returns how many there were before.
+    /// Records a failed installation, and returns the number of earlier failures.
     fn note_refusal(&mut self, what: &str) -> u32 {
         let (why, times) = self.refused.take().unwrap_or_default();
         if why != what {
-            tracing::warn!(%what, "this member cannot catch up: a snapshot that it needs is refused here");
+            tracing::warn!(%what, "this member cannot catch up: it failed to install the snapshot that it needs");
         }
         self.refused = Some((what.to_owned(), times.saturating_add(1)));
         times
@@ -345,15 +363,15 @@ impl Fetch {
         }
     }
 
-    /// The number of members that have what is being fetched.
+    /// Returns the number of members that have the snapshot being fetched.
     fn holders(&self) -> usize {
         let held = |target: &Target| self.sources.values().filter(|s| target.is_held_by(s)).count();
         self.target.as_ref().map_or(0, held)
     }
 
-    /// GRP-45: true if all that hold the snapshot sent wrong bytes, and no other member is being
-    /// asked. What was wrong may be right later, so all begins again after a while.
-    fn is_hopeless(&self) -> bool {
+    /// GRP-45: returns `true` if every source sent corrupt data and no other member is being asked.
+    /// The fetch then restarts after a delay.
+    fn all_sources_failed(&self) -> bool {
         let Some(target) = &self.target else { return false };
         let is_bad = |(peer, source): (&PeerId, &Source)| {
             target.trust.bad.contains(peer) || !target.is_held_by(source) && !source.asked_manifest
@@ -361,7 +379,8 @@ impl Fetch {
         self.holders() > 0 && self.sources.iter().all(is_bad)
     }
 
-    /// Asks members for their snapshots, where those are not known: a few at a time and in turn.
+    /// Requests manifests from members whose snapshots are unknown, a few at a time in round-robin
+    /// order.
     fn search(
         &mut self,
         peers: impl Iterator<Item = PeerId>,
@@ -382,7 +401,7 @@ impl Fetch {
         }
     }
 
-    /// Asks for chunks, always the member that has least to answer.
+    /// Requests chunks, each from the source with the fewest outstanding requests.
     fn pump(&mut self, now: Instant, out: &mut Outbox<Effect>) {
         self.choose();
         let Some(target) = self.target.as_mut().filter(|target| !target.installing) else { return };
@@ -400,8 +419,8 @@ impl Fetch {
         }
     }
 
-    /// GRP-45: after wrong bytes, chooses one member to ask alone: the leader if possible, another
-    /// if that one does not have the snapshot any more.
+    /// GRP-45: after corrupt data, picks a single source: the leader if it still has the snapshot,
+    /// or else another member.
     fn choose(&mut self) {
         let Some(target) = self.target.as_mut().filter(|target| target.trust.alone) else { return };
         let good = |peer: &PeerId| {
@@ -414,13 +433,13 @@ impl Fetch {
         }
     }
 
-    /// Ends the fetch when everything is there: the host compares, and installs.
+    /// Asks the host to verify and install the snapshot once all chunks have arrived.
     fn check_end(&mut self, now: Instant, out: &mut Outbox<Effect>) {
         let Some(target) = self.target.as_mut().filter(|target| target.is_complete()) else {
             return;
         };
-        if !target.open_head() {
-            return self.wrong_bytes(now, out);
+        if !target.decode_header() {
+            return self.on_corrupt_data(now, out);
         }
         target.installing = true;
         let Manifest { snapshot, head, bytes, digest, term: _ } = target.manifest.clone();
@@ -428,8 +447,8 @@ impl Fetch {
         out.push(Effect::Output(Output::Install { snapshot, head, bytes, digest }));
     }
 
-    /// GRP-45: begins again after wrong bytes, from one member at a time.
-    fn wrong_bytes(&mut self, now: Instant, out: &mut Outbox<Effect>) {
+    /// GRP-45: restarts the fetch after corrupt data, using one source at a time.
+    fn on_corrupt_data(&mut self, now: Instant, out: &mut Outbox<Effect>) {
         let Some(Target { manifest, trust, .. }) = self.target.take() else { return };
         let Trust { used, mut bad, .. } = trust;
         if let (Some(culprit), 1) = (used.first(), used.len()) {
@@ -444,15 +463,15 @@ impl Fetch {
         if self.target.as_ref().is_some_and(|target| target.trust.only.is_none()) {
             // All members were tried.
             self.cancel(out);
-            self.resting = Some(now + limits::FETCH_SILENCE);
+            self.backoff_until = Some(now + limits::FETCH_SILENCE);
         }
     }
 }
 
-/// True if a member may send this manifest.
-fn is_sound(manifest: &Manifest) -> bool {
+/// Returns `true` if the manifest is well formed.
+fn is_valid(manifest: &Manifest) -> bool {
     let Manifest { term, snapshot, head, bytes, digest: _ } = manifest;
-    snapshot.membership.is_sound()
+    snapshot.membership.is_valid()
         && (LogIndex(1)..).contains(&snapshot.last.index)
         && snapshot.last.term <= *term
         && *head as usize <= limits::SNAPSHOT_HEAD_BYTES

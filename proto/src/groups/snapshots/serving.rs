@@ -21,51 +21,51 @@ use crate::{
     raft::{LogIndex, Term},
 };
 
-/// A question of a member that fetches.
+/// A request from a member that is fetching a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum Request {
     /// Asks which snapshot can be fetched.
     Manifest,
     /// Asks for a chunk of this snapshot.
     Chunk { last: LogIndex, digest: Digest, chunk: u64 },
 }
 
-/// Questions of other members. Each member is answered in the order of its questions, and every
-/// question once (GRP-46).
+/// The pending snapshot requests of other members. Each is answered exactly once, in order per
+/// member (GRP-46).
 #[derive(Debug, Default)]
 pub(super) struct Serving {
-    asked: BTreeMap<PeerId, VecDeque<Question>>,
-    /// Reads under way, each for the first question of this member. One per member.
+    asked: BTreeMap<PeerId, VecDeque<Request>>,
+    /// The disk reads in progress, at most one per member, for its oldest request.
     reads: BTreeMap<u64, PeerId>,
     last_read: u64,
-    /// The member whose turn it was last.
+    /// The member that was served last, for round-robin fairness.
     turn: Option<PeerId>,
 }
 
 impl Serving {
-    /// Takes a question of a member.
-    pub(super) fn ask(&mut self, from: PeerId, question: Question, out: &mut Outbox<Effect>) {
+    /// Queues a member's request.
+    pub(super) fn ask(&mut self, from: PeerId, request: Request, out: &mut Outbox<Effect>) {
         let asked = self.asked.entry(from).or_default();
-        // One more than the window of chunks: the question for the manifest comes before.
-        if asked.len() > limits::FETCH_ASKS {
+        // Allow one more than the window of chunks, for the preceding manifest request.
+        if asked.len() > limits::FETCH_ASKS_MAX {
             return out.push(Effect::Violation(from));
         }
-        asked.push_back(question);
+        asked.push_back(request);
     }
 
-    /// Forgets the questions of a member whose channel ended.
+    /// Drops the requests of a member whose channel closed.
     pub(super) fn lost(&mut self, peer: PeerId) {
         self.asked.remove(&peer);
         self.reads.retain(|_, reader| *reader != peer);
     }
 
-    /// Answers what can be answered at once, and reads a chunk for each member whose channel has room: the next one when
-    /// the channel took that. `debt` is what was handed to a member's channel and not sent yet.
+    /// Answers the requests that need no disk read, and reads one chunk for each member whose
+    /// channel has room. `undrained` returns the unsent bytes in a member's channel.
     pub(super) fn pump(
         &mut self,
         held: Option<&Manifest>,
         term: Term,
-        debt: impl Fn(PeerId) -> u64,
+        undrained: impl Fn(PeerId) -> u64,
         out: &mut Outbox<Effect>,
     ) {
         let turn = self.turn;
@@ -73,14 +73,14 @@ impl Serving {
         let mut peers = self.asked.keys().copied().filter(waits).collect::<Vec<_>>();
         peers.sort_unstable_by_key(|peer| (Some(*peer) <= turn, *peer));
         for peer in peers {
-            if debt(peer) < limits::CHANNEL_DEBT {
+            if undrained(peer) < limits::CHANNEL_DEBT {
                 self.answer_all(peer, held, term, out);
             }
         }
     }
 
-    /// Answers the questions of a member up to the first for which a chunk has to be read. Nothing may be left for the
-    /// moment when these answers are sent: hosts need not report so few bytes.
+    /// Answers a member's requests up to the first that needs a disk read. It must not wait for
+    /// these responses to drain, because hosts need not report so few bytes.
     fn answer_all(
         &mut self,
         peer: PeerId,
@@ -88,15 +88,15 @@ impl Serving {
         term: Term,
         out: &mut Outbox<Effect>,
     ) {
-        while let Some(question) = self.asked.get(&peer).and_then(|asked| asked.front().copied()) {
-            let frame = match question {
-                Question::Chunk { last, digest, chunk } if has(held, last, digest, chunk) => {
+        while let Some(request) = self.asked.get(&peer).and_then(|asked| asked.front().copied()) {
+            let frame = match request {
+                Request::Chunk { last, digest, chunk } if has(held, last, digest, chunk) => {
                     return self.read(peer, last, chunk, out);
                 }
-                Question::Chunk { chunk, .. } => Frame::NoChunk { chunk },
-                // GRP-47: the present term, in which the snapshot is known to be committed, and
-                // not the one in which it was frozen.
-                Question::Manifest => {
+                Request::Chunk { chunk, .. } => Frame::NoChunk { chunk },
+                // GRP-47: send the current term, in which the snapshot is known to be committed,
+                // not the one in which it was taken.
+                Request::Manifest => {
                     Frame::Manifest(held.map(|held| Box::new(Manifest { term, ..held.clone() })))
                 }
             };
@@ -104,7 +104,7 @@ impl Serving {
         }
     }
 
-    /// Has a chunk read, unless too many reads are under way.
+    /// Asks the host to read a chunk, unless too many reads are in progress.
     fn read(&mut self, peer: PeerId, last: LogIndex, chunk: u64, out: &mut Outbox<Effect>) {
         if self.reads.len() < limits::CHUNK_READS {
             self.last_read += 1;
@@ -115,7 +115,7 @@ impl Serving {
         }
     }
 
-    /// Answers the first question of a member.
+    /// Responds to a member's oldest request.
     fn answer(&mut self, peer: PeerId, frame: Frame, out: &mut Outbox<Effect>) {
         if let Some(asked) = self.asked.get_mut(&peer) {
             asked.pop_front();
@@ -126,7 +126,8 @@ impl Serving {
         }
     }
 
-    /// Passes on a chunk that the host read. True if the snapshot held cannot be read.
+    /// Sends a member the chunk that the host read. Returns `true` if the current snapshot is
+    /// unreadable.
     pub(super) fn on_read(
         &mut self,
         read: u64,
@@ -136,8 +137,8 @@ impl Serving {
     ) -> bool {
         // Without the asker there is nothing to answer.
         let Some(peer) = self.reads.remove(&read) else { return false };
-        let question = self.asked.get(&peer).and_then(|asked| asked.front().copied());
-        let Some(Question::Chunk { last, digest, chunk }) = question else { return false };
+        let request = self.asked.get(&peer).and_then(|asked| asked.front().copied());
+        let Some(Request::Chunk { last, digest, chunk }) = request else { return false };
         let failed = data.is_none() && has(held, last, digest, chunk);
         let frame = match data {
             Some(data) => Frame::Chunk { chunk, data },
@@ -148,7 +149,7 @@ impl Serving {
     }
 }
 
-/// True if the chunk is part of the snapshot that is held.
+/// Returns `true` if the chunk belongs to the current snapshot, `held`.
 fn has(held: Option<&Manifest>, last: LogIndex, digest: Digest, chunk: u64) -> bool {
     held.is_some_and(|held| {
         (held.snapshot.last.index, held.digest) == (last, digest)
@@ -161,11 +162,10 @@ mod tests {
     use core::cell::RefCell;
 
     use super::*;
-    use crate::raft::{Lineage, Position, Snapshot};
-
-    fn peer(name: u8) -> PeerId {
-        PeerId::from_bytes([name; 32])
-    }
+    use crate::{
+        fixtures::peer,
+        raft::{Lineage, Position, Snapshot},
+    };
 
     fn held(last: u64, chunks: u64) -> Manifest {
         let last = Position { term: Term(1), index: LogIndex(last) };
@@ -174,8 +174,8 @@ mod tests {
         Manifest { term: Term(0), snapshot, head: 9, bytes, digest: Digest::from("it") }
     }
 
-    fn chunk(last: u64, chunk: u64) -> Question {
-        Question::Chunk { last: LogIndex(last), digest: Digest::from("it"), chunk }
+    fn chunk(last: u64, chunk: u64) -> Request {
+        Request::Chunk { last: LogIndex(last), digest: Digest::from("it"), chunk }
     }
 
     /// The effects as text: reads, and answers with the name of the receiver.
@@ -199,26 +199,26 @@ mod tests {
         out.drain().map(text).collect()
     }
 
-    struct Bench {
+    struct Harness {
         serving: Serving,
         held: Option<Manifest>,
-        debt: RefCell<BTreeMap<PeerId, u64>>,
+        undrained: RefCell<BTreeMap<PeerId, u64>>,
         out: Outbox<Effect>,
     }
 
-    impl Bench {
+    impl Harness {
         fn new(held: Option<Manifest>) -> Self {
-            let (serving, debt, out) = (Serving::default(), RefCell::default(), Outbox::new());
-            Self { serving, held, debt, out }
+            let (serving, undrained, out) = (Serving::default(), RefCell::default(), Outbox::new());
+            Self { serving, held, undrained, out }
         }
 
-        fn ask(&mut self, name: u8, question: Question) {
-            self.serving.ask(peer(name), question, &mut self.out);
+        fn ask(&mut self, name: u8, request: Request) {
+            self.serving.ask(peer(name), request, &mut self.out);
         }
 
         fn pump(&mut self) -> Vec<alloc::string::String> {
-            let debt = |peer| self.debt.borrow().get(&peer).copied().unwrap_or(0);
-            self.serving.pump(self.held.as_ref(), Term(5), debt, &mut self.out);
+            let undrained = |peer| self.undrained.borrow().get(&peer).copied().unwrap_or(0);
+            self.serving.pump(self.held.as_ref(), Term(5), undrained, &mut self.out);
             said(&mut self.out)
         }
 
@@ -228,68 +228,69 @@ mod tests {
         }
     }
 
-    /// GRP-46: questions are answered in their order, each once; one read at a time for each member.
+    /// GRP-46: each request is answered once and in order, with one read at a time per member.
     #[test]
-    fn grp_46_answers_come_in_the_order_of_questions() {
-        let mut bench = Bench::new(Some(held(100, 3)));
-        let questions =
-            [chunk(100, 1), chunk(90, 0), Question::Manifest, chunk(100, 3), chunk(100, 0)];
-        questions.into_iter().for_each(|question| bench.ask(1, question));
-        assert_eq!(bench.pump(), ["read 1: 1"]);
-        assert!(bench.pump().is_empty());
-        assert!(!bench.read(1, true));
+    fn grp_46_responses_are_in_request_order() {
+        let mut harness = Harness::new(Some(held(100, 3)));
+        let requests =
+            [chunk(100, 1), chunk(90, 0), Request::Manifest, chunk(100, 3), chunk(100, 0)];
+        requests.into_iter().for_each(|request| harness.ask(1, request));
+        assert_eq!(harness.pump(), ["read 1: 1"]);
+        assert!(harness.pump().is_empty());
+        assert!(!harness.read(1, true));
         let all = ["1: 1", "1: no 0", "1: manifest Some(5)", "1: no 3", "read 2: 0"];
-        assert_eq!(bench.pump(), all, "what needs no disk waits for nothing");
-        assert!(!bench.read(2, true));
-        assert_eq!(bench.pump(), ["1: 0"]);
-        assert!(bench.serving.asked.is_empty());
+        assert_eq!(harness.pump(), all, "requests that need no read are answered at once");
+        assert!(!harness.read(2, true));
+        assert_eq!(harness.pump(), ["1: 0"]);
+        assert!(harness.serving.asked.is_empty());
     }
 
     /// GRP-46: nothing is read for a member whose channel is full, and only a few chunks for all.
     #[test]
-    fn grp_46_what_is_read_is_bounded_and_shared() {
-        let mut bench = Bench::new(Some(held(100, 9)));
+    fn grp_46_reads_are_bounded_and_fair() {
+        let mut harness = Harness::new(Some(held(100, 9)));
         for name in 1..=6 {
-            bench.ask(name, chunk(100, u64::from(name)));
-            bench.ask(name, chunk(100, 0));
+            harness.ask(name, chunk(100, u64::from(name)));
+            harness.ask(name, chunk(100, 0));
         }
-        bench.debt.borrow_mut().insert(peer(2), limits::CHANNEL_DEBT);
-        assert_eq!(bench.pump(), ["read 1: 1", "read 2: 3", "read 3: 4", "read 4: 5"]);
-        assert!(!bench.read(1, true));
-        bench.debt.borrow_mut().clear();
-        assert_eq!(bench.pump(), ["1: 1", "read 5: 6"], "whose turn it is comes first");
-        assert!(!bench.read(2, true));
-        assert_eq!(bench.pump(), ["3: 3", "read 6: 0"]);
+        harness.undrained.borrow_mut().insert(peer(2), limits::CHANNEL_DEBT);
+        assert_eq!(harness.pump(), ["read 1: 1", "read 2: 3", "read 3: 4", "read 4: 5"]);
+        assert!(!harness.read(1, true));
+        harness.undrained.borrow_mut().clear();
+        assert_eq!(harness.pump(), ["1: 1", "read 5: 6"], "members are served round-robin");
+        assert!(!harness.read(2, true));
+        assert_eq!(harness.pump(), ["3: 3", "read 6: 0"]);
     }
 
-    /// GRP-46: more questions than a window are a violation; a member that is gone is not answered.
+    /// GRP-46: more requests than one window are a violation, and a disconnected member gets no
+    /// response.
     #[test]
-    fn grp_46_a_flood_of_questions_is_refused() {
-        let mut bench = Bench::new(Some(held(100, 9)));
-        (0..=limits::FETCH_ASKS).for_each(|_| bench.ask(1, chunk(100, 0)));
-        assert_eq!(bench.pump(), ["read 1: 0"]);
-        bench.ask(1, chunk(100, 0));
-        assert_eq!(said(&mut bench.out), ["1 breaks the rules"]);
-        bench.serving.lost(peer(1));
-        assert!(!bench.read(1, true));
-        assert!(bench.pump().is_empty());
+    fn grp_46_a_flood_of_requests_is_refused() {
+        let mut harness = Harness::new(Some(held(100, 9)));
+        (0..=limits::FETCH_ASKS_MAX).for_each(|_| harness.ask(1, chunk(100, 0)));
+        assert_eq!(harness.pump(), ["read 1: 0"]);
+        harness.ask(1, chunk(100, 0));
+        assert_eq!(said(&mut harness.out), ["1 breaks the rules"]);
+        harness.serving.lost(peer(1));
+        assert!(!harness.read(1, true));
+        assert!(harness.pump().is_empty());
     }
 
     /// GRP-46: a snapshot that cannot be read is lost, unless it was replaced meanwhile.
     #[test]
-    fn grp_46_what_cannot_be_read_is_not_offered_any_more() {
-        let mut bench = Bench::new(Some(held(100, 9)));
-        bench.ask(1, chunk(100, 0));
-        assert_eq!(bench.pump(), ["read 1: 0"]);
-        assert!(bench.read(1, false));
-        bench.held = None;
-        bench.ask(1, Question::Manifest);
-        assert_eq!(bench.pump(), ["1: no 0", "1: manifest None"]);
-        bench.held = Some(held(100, 9));
-        bench.ask(1, chunk(100, 0));
-        assert_eq!(bench.pump(), ["read 2: 0"]);
-        bench.held = Some(held(200, 9));
-        assert!(!bench.read(2, false));
-        assert_eq!(bench.pump(), ["1: no 0"]);
+    fn grp_46_an_unreadable_snapshot_is_no_longer_offered() {
+        let mut harness = Harness::new(Some(held(100, 9)));
+        harness.ask(1, chunk(100, 0));
+        assert_eq!(harness.pump(), ["read 1: 0"]);
+        assert!(harness.read(1, false));
+        harness.held = None;
+        harness.ask(1, Request::Manifest);
+        assert_eq!(harness.pump(), ["1: no 0", "1: manifest None"]);
+        harness.held = Some(held(100, 9));
+        harness.ask(1, chunk(100, 0));
+        assert_eq!(harness.pump(), ["read 2: 0"]);
+        harness.held = Some(held(200, 9));
+        assert!(!harness.read(2, false));
+        assert_eq!(harness.pump(), ["1: no 0"]);
     }
 }

@@ -2,20 +2,20 @@
 
 use crate::Digest;
 
-/// The digest of a snapshot's bytes: this core's part, then what the machine wrote of itself. Members
-/// that froze the same state at the same entry have the same one, if the machine writes equal states
-/// as equal bytes.
+/// An incremental hasher for a snapshot's bytes: its header, then the state machine's data. Members
+/// with the same state at the same index get the same digest, if the state machine serializes
+/// deterministically.
 #[derive(Clone, Debug)]
 pub struct SnapshotDigest(blake3::Hasher);
 
 impl SnapshotDigest {
-    /// A digest of no bytes yet.
+    /// Creates a hasher with no input.
     #[must_use]
     pub fn new() -> Self {
         Self(blake3::Hasher::new_derive_key("mosaik 2026 group snapshot"))
     }
 
-    /// Takes the next bytes; how they are cut does not matter.
+    /// Hashes the next bytes. Chunk boundaries do not affect the result.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }

@@ -1,6 +1,7 @@
-//! The end of a producer: every consumer gets all, also one that loses the link on the way.
+//! Closing a producer: delivers the remaining items, even to consumers that must reconnect.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::{Outgoing, Producer};
 use crate::{
@@ -8,9 +9,9 @@ use crate::{
     limits,
     streams::{
         Action, StreamKind,
-        absent::Absent,
         context::{Cx, Timer},
-        frames::{self, Subscribe, Wish},
+        disconnected_consumers::DisconnectedConsumer,
+        frames::{self, Subscribe, SubscribeRequest},
         reports::Report,
         terms::End,
     },
@@ -26,93 +27,110 @@ impl Producer {
             self.pump(subscription, cx);
             let Some(consumer) = self.consumers.get_mut(&subscription) else { continue };
             if self.config.kind == StreamKind::Lossy && consumer.stalled_since.is_some() {
-                // Until now nobody watched how long this consumer stands still.
+                // The lag timeout did not apply to this consumer before, so start it now.
                 consumer.stalled_since = Some(cx.now());
                 self.check_lag(subscription, cx);
             }
         }
-        self.close_crews(cx);
+        self.close_groups(cx);
     }
 
-    /// STR-13: ends a subscription once the consumer says that it has the last item.
-    pub(super) fn conclude(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
-        let (upto, impatient) = (self.log.next(), self.is_impatient());
+    /// STR-13: returns the time that is added to the default lag timeout while closing.
+    pub(super) fn closing_grace(&self) -> Duration {
+        let lossless = self.config.kind == StreamKind::Lossless;
+        let applies = self.closing && lossless && self.config.lag_timeout == limits::LAG_TIMEOUT;
+        if applies { limits::CLOSING_GRACE } else { Duration::ZERO }
+    }
+
+    /// STR-13: ends a subscription once the consumer has acknowledged the last item.
+    pub(super) fn finish_subscription(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
+        let (upto, disconnects) = (self.log.next(), self.disconnects_stalled());
         let Some(consumer) = self.consumers.get_mut(&subscription) else { return };
         if consumer.has_all(upto) {
             return self.end(subscription, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
         }
         if consumer.may_ask(upto) {
             let (head, body) = frames::bare(frames::ASK);
-            consumer.owe(head.len());
+            consumer.add_undrained(head.len());
             cx.write(consumer.channel, head, body);
         }
         consumer.stalled_since = Some(cx.now());
-        if impatient {
+        if disconnects {
             let at = cx.now() + self.config.lag_timeout;
             cx.set_timer(Timer::Lag(self.id, subscription), Some(at));
         }
     }
 
-    /// Ends a producer that has nobody left to serve, and hands over what nobody got.
+    /// Finishes a closed producer that has no consumers left, and returns its undelivered items.
     pub(in crate::streams) fn finish(&mut self, cx: &mut Cx<'_>) {
         self.undelivered(0, self.log.next(), cx);
-        for (subscription, absent) in self.absent.all() {
-            cx.shared.timers.cancel(&Timer::Absent(self.id, subscription));
-            cx.shared.subscribers.remove(&absent.peer, &(self.id, subscription));
+        for (subscription, disconnected) in self.disconnected.all() {
+            cx.shared.timers.cancel(&Timer::DisconnectedConsumer(self.id, subscription));
+            cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
         }
+        cx.shared.timers.cancel(&Timer::ReplayBuffer(self.id));
         cx.out.push(Action::Finished(self.id));
     }
 
-    /// STR-28: expects a consumer back whose link was lost, with what was under way on it.
-    pub(super) fn expect_back(
+    /// STR-28: starts waiting for a disconnected consumer that had items in flight.
+    pub(super) fn await_reconnect(
         &mut self,
         subscription: SubscriptionId,
         consumer: &Outgoing,
         cx: &mut Cx<'_>,
     ) {
-        let absent = Absent::new(&consumer.entry, consumer.known());
-        if !self.ending && self.absent.add(subscription, absent) {
-            cx.shared.subscribers.add(absent.peer, (self.id, subscription));
-            cx.set_timer(Timer::Absent(self.id, subscription), Some(cx.now() + limits::RETURN));
+        let disconnected = DisconnectedConsumer::new(&consumer.entry, consumer.known());
+        if !self.ending && self.disconnected.add(subscription, disconnected) {
+            cx.shared.subscribers.add(disconnected.peer, (self.id, subscription));
+            cx.set_timer(
+                Timer::DisconnectedConsumer(self.id, subscription),
+                Some(cx.now() + limits::RETURN),
+            );
         } else {
-            self.tell_missed(absent, cx);
+            self.report_missed(disconnected.peer, disconnected.first_unconfirmed, cx);
         }
     }
 
-    /// STR-28: gives up a consumer whose link was lost and that does not come back in time.
-    pub(in crate::streams) fn give_up(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
-        if let Some(absent) = self.absent.remove(subscription) {
-            cx.set_timer(Timer::Absent(self.id, subscription), None);
-            cx.shared.subscribers.remove(&absent.peer, &(self.id, subscription));
-            self.tell_missed(absent, cx);
+    /// STR-28: stops waiting for a disconnected consumer that did not reconnect in time.
+    pub(in crate::streams) fn stop_waiting(
+        &mut self,
+        subscription: SubscriptionId,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(disconnected) = self.disconnected.remove(subscription) {
+            cx.set_timer(Timer::DisconnectedConsumer(self.id, subscription), None);
+            cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
+            self.report_missed(disconnected.peer, disconnected.first_unconfirmed, cx);
         }
     }
 
-    /// Tells what an absent consumer missed. An open producer may still see it come back.
-    fn tell_missed(&self, Absent { peer, had: first, .. }: Absent, cx: &mut Cx<'_>) {
+    /// Reports the items that a disconnected consumer missed. It may still reconnect to an open
+    /// producer.
+    pub(super) fn report_missed(&self, peer: PeerId, first: u64, cx: &mut Cx<'_>) {
         if self.closing && first < self.log.next() {
             let (producer, last) = (self.id, self.log.next() - 1);
             cx.shared.reports.push(Report::Missed { producer, peer, first, last });
         }
     }
 
-    /// Gives up all absent consumers, because the node ends.
+    /// Stops waiting for all disconnected consumers, because the node is shutting down.
     pub(in crate::streams) fn end_all(&mut self, cx: &mut Cx<'_>) {
         self.ending = true;
-        for (subscription, _) in self.absent.all().collect::<Vec<_>>() {
-            self.give_up(subscription, cx);
+        for (subscription, _) in self.disconnected.all().collect::<Vec<_>>() {
+            self.stop_waiting(subscription, cx);
         }
-        self.give_up_crews(cx);
+        self.abandon_groups(cx);
     }
 
-    /// STR-28: true if a consumer of this peer lost its link on the way to the last item, and goes
-    /// on from there.
-    pub(in crate::streams) fn expects(&self, peer: &PeerId, wish: &Wish) -> bool {
-        match wish {
-            Wish::All(Subscribe { resume, .. }) => {
-                resume.is_some_and(|at| self.is_mine(at)) && self.absent.includes(peer)
+    /// STR-28: returns `true` if this request resumes a subscription that was disconnected before
+    /// the last item.
+    pub(in crate::streams) fn expects(&self, peer: &PeerId, request: &SubscribeRequest) -> bool {
+        match request {
+            SubscribeRequest::All(Subscribe { resume, .. }) => {
+                resume.is_some_and(|at| self.is_current_incarnation(at))
+                    && self.disconnected.includes(peer)
             }
-            Wish::Part(share) => self.expects_worker(share),
+            SubscribeRequest::Worker(share) => self.expects_worker(share),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A producer's part of a report.
+//! Fills inspection reports with a producer's state.
 
 use core::cmp::Reverse;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Producer {
-    /// Fills in the counts and the consumers, those first that are furthest behind.
+    /// Adds the producer's counts and its consumers to a report, the most lagging first.
     pub(in crate::streams) fn inspect(&self, now: Instant, topic: &mut Topic) {
         (topic.count, topic.bytes) = (self.offered.items, self.offered.bytes);
         let full =
@@ -19,16 +19,16 @@ impl Producer {
         let waits = full && self.config.kind == StreamKind::Lossless;
         let slowest = self.slowest().seq;
         topic.partners.extend(self.consumers.values().map(|consumer| {
-            let crew = consumer.crew.as_ref().and_then(|name| self.crews.get(name));
-            let (next, holds) = match crew {
-                Some(crew) => (crew.cursor.seq, crew.holds),
-                None => (consumer.cursor.seq, consumer.holds()),
+            let group = consumer.group.as_ref().and_then(|name| self.groups.get(name));
+            let (next, applies_backpressure) = match group {
+                Some(group) => (group.cursor.seq, group.applies_backpressure),
+                None => (consumer.cursor.seq, consumer.applies_backpressure()),
             };
             Partner {
                 peer: consumer.peer,
                 lag: self.log.next().saturating_sub(next),
                 wait_us: consumer.stalled_since.map_or(0, |at| now.since(at).as_micros() as u64),
-                holds: waits && holds && next == slowest,
+                holds: waits && applies_backpressure && next == slowest,
             }
         }));
         topic.partners.sort_by_key(|partner| Reverse((partner.holds, partner.lag)));

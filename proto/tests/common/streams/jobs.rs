@@ -1,4 +1,4 @@
-//! Frames and requests of workers, as transcripts write them.
+//! Parses and formats the frames and requests of work queues in transcripts.
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -15,7 +15,7 @@ pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
 const SHARE_TRACKED: u8 = 12;
 
-/// The abilities of `peer NAME [old] [untracked]`.
+/// Returns the capability flags for the command `peer NAME [old] [untracked]`.
 pub(super) fn abilities(args: &Args<'_>) -> Abilities {
     match (args.has("old"), args.has("untracked")) {
         (true, _) => Abilities::NONE,
@@ -24,20 +24,20 @@ pub(super) fn abilities(args: &Args<'_>) -> Abilities {
     }
 }
 
-/// `share CHANNEL STREAM CREW [window=I/B] [known=INCARNATION]`
+/// Encodes a `SHARE` payload from `share CHANNEL STREAM CREW [window=I/B] [known=INCARNATION]`.
 pub(super) fn share(args: &Args<'_>) -> Bytes {
     let window = args.key("window").map_or((2, 1_000), pair);
     let known = args.read_key::<u64>("known");
     wire::encode(&(StreamId::from(args.word(1)), window, known, args.word(2)))
 }
 
-/// `done CHANNEL DELIVERIES FIRST/LAST`, `back …`
+/// Encodes a `SETTLE` payload from `done CHANNEL DELIVERIES FIRST/LAST` or `back …`.
 pub(super) fn settle(args: &Args<'_>, done: bool) -> Bytes {
     let (first, last) = args.pair(2);
     wire::encode(&(done, args.read::<u32>(1), first, last))
 }
 
-/// `jobs CHANNEL FIRST COUNT SIZE [again=DELIVERIES]`
+/// Encodes a `JOBS` payload from `jobs CHANNEL FIRST COUNT SIZE [again=DELIVERIES]`.
 pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     let (first, count): (u64, u32) = (args.read(1), args.read(2));
     let deliveries = args.read_key("again").unwrap_or(1_u32);
@@ -45,8 +45,8 @@ pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     [&head.concat()[..], &batch(count, args.read(3))].concat()
 }
 
-/// `crew CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`,
-/// `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`
+/// Parses a work queue request: `crew CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`
+/// or `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`.
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     let consumer = ConsumerId(args.read(0));
     if verb == "track" {
@@ -75,7 +75,7 @@ pub(super) fn show_jobs(jobs: &Jobs) -> String {
     )
 }
 
-/// A frame of workers; `name` gives the name of a stream.
+/// Formats a work queue frame. `name` looks up the name of a stream.
 pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> String) -> String {
     match kind {
         SHARE => {

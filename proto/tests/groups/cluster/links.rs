@@ -5,16 +5,13 @@ use super::*;
 impl Cluster {
     pub(crate) fn link(&mut self, a: usize, b: usize) {
         let both = a != b && self.hosts[a].is_up() && self.hosts[b].is_up();
-        if !both || self.cut.contains(&pair(a, b)) || self.links.contains_key(&pair(a, b)) {
+        if !both || self.net.is_cut(a, b) || self.net.link(a, b).is_some() {
             return;
         }
         self.introduce(a, b);
-        self.next_link += 1;
-        let number = self.next_link;
-        self.links.insert(pair(a, b), number);
+        let link = self.net.connect(a, b);
         let mut binding = [0; 32];
-        binding[..8].copy_from_slice(&number.to_be_bytes());
-        let link = LinkId(number);
+        binding[..8].copy_from_slice(&link.0.to_be_bytes());
         for (at, of) in [(a, b), (b, a)] {
             let side = if at < of { Side::Dialer } else { Side::Listener };
             let path = Path { link, rtt: us(1_000), side };
@@ -24,17 +21,13 @@ impl Cluster {
     }
 
     pub(crate) fn unlink(&mut self, a: usize, b: usize) {
-        if self.links.remove(&pair(a, b)).is_none() {
-            return;
-        }
+        let Some(link) = self.net.link(a, b) else { return };
+        self.net.disconnect(link);
         for (at, of) in [(a, b), (b, a)] {
-            let mine = |end: &End, other: &End| end.0 == at && other.0 == of;
-            let lost: Vec<End> =
-                self.ends.iter().filter(|(end, other)| mine(end, other)).map(|(e, _)| *e).collect();
             self.hosts[at].paths.set(peer(of), None);
-            for end in lost {
-                self.ends.remove(&end);
-                self.wires.remove(&end);
+            for end in self.net.ends(link, at) {
+                self.net.close(end);
+                self.wires.discard(|to| to == end);
                 self.drained.remove(&end);
                 let reason = DownReason::Lost;
                 self.feed(at, Event::ChannelDown { channel: end.1, reason });
@@ -43,37 +36,28 @@ impl Cluster {
         }
     }
 
-    /// Links everybody with everybody.
+    /// Removes all partitions and connects every pair of hosts.
     pub(crate) fn heal(&mut self) {
-        self.cut.clear();
-        for a in 0..self.hosts.len() {
-            (a + 1..self.hosts.len()).for_each(|b| self.link(a, b));
-        }
+        self.net.heal_all();
+        pairs(self.hosts.len()).for_each(|(a, b)| self.link(a, b));
     }
 
     /// Cuts these hosts off from the others.
     pub(crate) fn partition(&mut self, side: &[usize]) {
-        for a in 0..self.hosts.len() {
-            for b in a + 1..self.hosts.len() {
-                if side.contains(&a) != side.contains(&b) {
-                    self.unlink(a, b);
-                    self.cut.insert((a, b));
-                }
-            }
-        }
+        self.net.split(self.hosts.len(), side).into_iter().for_each(|(a, b)| self.unlink(a, b));
     }
 
-    /// These hosts can be linked with each other.
+    /// Connects these hosts to each other.
     pub(crate) fn join(&mut self, side: &[usize]) {
         for a in side {
             for b in side {
-                self.cut.remove(&pair(*a, *b));
+                self.net.heal(*a, *b);
                 self.link(*a, *b);
             }
         }
     }
 
-    /// Linked hosts, except for those in `down`, which have not started yet.
+    /// Creates a connected cluster in which the hosts in `down` have not started yet.
     pub(crate) fn without(
         seed: u64,
         hosts: usize,
@@ -86,7 +70,7 @@ impl Cluster {
         cluster
     }
 
-    /// Isolated hosts that each lead their own lineage. The last host has the oldest.
+    /// Creates isolated hosts that have each bootstrapped their own cluster, the last host first.
     pub(crate) fn rivals(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
         let mut cluster = Self::apart(seed, hosts, config);
         cluster.crash_all(0..hosts);
@@ -94,6 +78,14 @@ impl Cluster {
             cluster.start(at);
             cluster.until("it leads alone", Duration::from_secs(10), |c| c.hosts[at].leads());
         }
+        cluster
+    }
+
+    /// Creates isolated in-memory hosts that start together and each lead their own cluster.
+    pub(crate) fn lonely(seed: u64, hosts: usize) -> Self {
+        let mut cluster = Self::apart(seed, hosts, |_| config());
+        let all_lead = |cluster: &Self| cluster.hosts.iter().all(Host::leads);
+        cluster.until("everybody leads alone", Duration::from_secs(10), all_lead);
         cluster
     }
 

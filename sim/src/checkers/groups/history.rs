@@ -1,4 +1,4 @@
-//! Questions of clients to a group, and the answers.
+//! The history of client requests to groups, for the linearizability check.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use mosaik_proto::{ids::GroupId, raft::Lineage, time::Instant};
 
 use crate::linearize::{self, Bounds, Effort, Register, RegisterOp, RegisterRet};
 
-/// Number of a question in [`History`].
+/// Identifies a request in a [`History`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked(usize);
 
@@ -20,30 +20,30 @@ struct Question {
     answer: Option<(u64, RegisterRet, Lineage)>,
 }
 
-/// The questions of all clients.
+/// The requests of all clients, with their responses.
 #[derive(Debug, Default)]
 pub struct History {
     questions: Vec<Option<Question>>,
     clients: u64,
 }
 
-/// Size of a history that was judged.
+/// The size of a history that passed the linearizability check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Judged {
-    /// Questions with an answer.
+    /// The number of requests that received a response.
     pub answered: usize,
-    /// Commands of which nobody knows whether they took effect.
+    /// The number of commands whose outcome is unknown.
     pub unknown: usize,
 }
 
 impl History {
-    /// A number for one more client.
+    /// Allocates a new client id.
     pub const fn client(&mut self) -> u64 {
         self.clients += 1;
         self.clients
     }
 
-    /// A client asks for something.
+    /// Records that a client sent a request.
     pub fn asked(
         &mut self,
         (group, key): (GroupId, u8),
@@ -56,24 +56,23 @@ impl History {
         Asked(self.questions.len() - 1)
     }
 
-    /// A question is answered, in this lineage of the group.
+    /// Records the response to a request, and the lineage that served it.
     pub fn answered(&mut self, id: Asked, at: Instant, answer: RegisterRet, of: Lineage) {
         if let Some(question) = &mut self.questions[id.0] {
             question.answer = Some((at.as_nanos(), answer, of));
         }
     }
 
-    /// The command certainly had no effect, so its question is dropped.
+    /// Removes a request that is known to have had no effect.
     pub fn refused(&mut self, id: Asked) {
         self.questions[id.0] = None;
     }
 
-    /// Checks that the answers in one lineage are those of a single copy of the registers, used by
-    /// one client at a time. Questions without an answer may have had their effect anywhere.
+    /// Checks that the responses from one lineage are linearizable. A request without a response
+    /// may have taken effect at any later time.
     ///
     /// # Errors
-    /// A history that no such order explains, with the part that shows it, or one too hard to
-    /// decide.
+    /// Fails with a counterexample if they are not, or if the search exceeds its limits.
     pub fn judge(&self, group: GroupId, lineage: Lineage) -> Result<Judged, String> {
         let mut keys: BTreeMap<u8, linearize::History<Register>> = BTreeMap::new();
         for question in self.questions.iter().flatten().filter(|one| one.group == group) {

@@ -11,7 +11,7 @@ use mosaik_proto::{
 use super::commands;
 use crate::host::Command;
 
-/// One place in the order of commands.
+/// The log entry and command found at one command index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
     entry: LogIndex,
@@ -26,21 +26,21 @@ struct History {
     places: BTreeMap<Index, Place>,
     /// Committed entries that hold commands, and their terms.
     entries: BTreeMap<LogIndex, Term>,
-    /// Place of each command.
+    /// The index at which each command id was applied.
     by_command: BTreeMap<u64, Index>,
     machines: BTreeMap<Index, Digest>,
     acknowledged: BTreeMap<u64, Index>,
-    /// Every seat that was ever listed.
+    /// Every replica that was ever listed as a voter.
     voters: BTreeSet<Seat>,
-    /// Voters by the status that knew most, which [`Self::known`] ranks: commands in force, term,
-    /// whether its member leads.
+    /// The voters according to the most up-to-date status. [`Self::known`] ranks statuses by commit
+    /// index, then term, then leadership.
     present: Vec<Seat>,
     known: (Index, Term, bool),
     /// True once a member with a store led.
     durable: bool,
 }
 
-/// All histories of all groups.
+/// The observed state of every lineage of every group.
 #[derive(Debug, Default)]
 pub(super) struct Lineages {
     all: BTreeMap<Lineage, History>,
@@ -48,7 +48,7 @@ pub(super) struct Lineages {
 }
 
 impl Lineages {
-    /// A member leads; true if that is new.
+    /// Records the leader of a term. Returns true if the term had no known leader before.
     pub(super) fn lead(
         &mut self,
         of: Lineage,
@@ -66,7 +66,7 @@ impl Lineages {
         }
     }
 
-    /// True if nobody leads in a later term.
+    /// Returns true if no later term has a leader.
     pub(super) fn leads_last(&self, of: Lineage, term: Term) -> bool {
         let last = self.all.get(&of).and_then(|history| history.leaders.last_key_value());
         last.is_none_or(|(last, _)| *last <= term)
@@ -81,16 +81,21 @@ impl Lineages {
             let place = Place { entry, term: applying.term, content };
             match history.places.insert(index, place) {
                 Some(before) if before != place => {
-                    return Err(format!("{of:?} {index}: {place:?}, elsewhere {before:?}"));
+                    return Err(format!(
+                        "{of:?} {index}: applied {place:?}, but another member applied {before:?}"
+                    ));
                 }
                 Some(_) => continue,
                 None => {}
             }
             history.entries.insert(entry, applying.term);
             let Some(bytes) = bytes else { continue };
-            let id = Command::decode(&bytes).ok_or("it is not what a client executed")?.id;
+            let id =
+                Command::decode(&bytes).ok_or("an applied command was not sent by any client")?.id;
             if let Some(before) = history.by_command.insert(id, index) {
-                return Err(format!("{of:?}: command {id} stands at {before} and at {index}"));
+                return Err(format!(
+                    "{of:?}: command {id} was applied at both {before} and {index}"
+                ));
             }
             if let Some(why) = self.rejected.get(&id) {
                 return Err(format!("{of:?} {index}: command {id} was rejected: {why}"));
@@ -101,7 +106,9 @@ impl Lineages {
 
     pub(super) fn machine(&mut self, of: Lineage, at: Index, digest: Digest) -> Result<(), String> {
         match self.all.entry(of).or_default().machines.insert(at, digest) {
-            Some(before) if before != digest => Err(format!("{of:?}: machines differ at {at}")),
+            Some(before) if before != digest => {
+                Err(format!("{of:?}: state machines diverged at {at}"))
+            }
             _ => Ok(()),
         }
     }
@@ -134,7 +141,7 @@ impl Lineages {
         if let Some(at) = here {
             return Err(format!("command {command} is rejected ({why}), but applied at {at}"));
         }
-        // A lineage that was left may have applied the command by its only voter.
+        // The sole voter of a superseded lineage may have applied the command.
         if why != Rejection::Superseded
             && let Some((of, at)) = self.find(command)
         {
@@ -149,7 +156,7 @@ impl Lineages {
         all.find_map(|(of, history)| Some((*of, *history.by_command.get(&command)?)))
     }
 
-    /// The entries of commands that are committed, with their terms, from one on.
+    /// Returns the log index and term of each committed command, starting at `from`.
     pub(super) fn entries(
         &self,
         of: Lineage,

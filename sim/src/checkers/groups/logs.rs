@@ -1,4 +1,4 @@
-//! Logs that members with stores wrote to them.
+//! Checks the Raft logs that durable members write to their stores.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,7 +13,7 @@ use mosaik_proto::{
 use super::{Part, lineages::Lineages};
 use crate::net::Process;
 
-/// An entry of a history.
+/// Identifies a log entry by lineage, index and term.
 type Entry = (Lineage, LogIndex, Term);
 
 /// A write under way.
@@ -21,21 +21,21 @@ type Entry = (Lineage, LogIndex, Term);
 struct Writing {
     ticket: Ticket,
     done: bool,
-    /// Entries in this write that end the time in which the store's own seat voted alone.
+    /// Membership changes in this write that end this replica's time as the sole voter.
     leaves: Vec<Entry>,
 }
 
-/// Content that one store was told to hold.
+/// The log that one store should contain, according to the writes submitted to it.
 #[derive(Debug, Default)]
 struct Log {
-    /// The seat that the store belongs to.
+    /// The id of the replica that owns the store.
     seat: Option<SeatId>,
     writing: VecDeque<Writing>,
     lineage: Lineage,
     /// The last entry that is only in a snapshot.
     base: LogIndex,
     entries: BTreeMap<LogIndex, Term>,
-    /// The change of voters before the log, and those in it.
+    /// The membership at the start of the log, and each later change, by log index.
     memberships: BTreeMap<LogIndex, Membership>,
 }
 
@@ -44,9 +44,9 @@ struct Log {
 pub(super) struct Logs {
     logs: BTreeMap<Part, Log>,
     entries: BTreeMap<Entry, Digest>,
-    /// Every store that was ever opened: any other seat is in memory.
+    /// The ids of all durable replicas. Any other replica is in memory.
     stores: BTreeSet<SeatId>,
-    /// Changes of voters that ended the time of a sole voter, once that voter had them on its disk.
+    /// Membership changes away from a sole voter that this voter has made durable.
     left: BTreeMap<Entry, SeatId>,
 }
 
@@ -93,7 +93,7 @@ impl Logs {
                 // RAFT-11: the sole voter could vote alone again, and lead without this entry.
                 Some(one) if self.stores.contains(&one.id) && !self.left.contains_key(&of) => {
                     return Err(format!(
-                        "{of:?} is written before {one:?} has it, which voted alone"
+                        "{of:?} was written before the sole voter {one:?} made it durable"
                     ));
                 }
                 _ => {}
@@ -138,7 +138,9 @@ impl Logs {
         for (at, term) in lineages.entries(lineage, log.base.next()) {
             if log.entries.get(&at) != Some(&term) {
                 let here = log.entries.get(&at);
-                return Err(format!("it leads, but has {here:?} at {at:?}: {term:?} is committed"));
+                return Err(format!(
+                    "the leader has {here:?} at {at:?}, but an entry of {term:?} is committed there"
+                ));
             }
         }
         Ok(())
@@ -179,18 +181,18 @@ impl Log {
         self.memberships.split_off(&from);
         for (at, term) in lineages.entries(self.lineage, from) {
             if cut.get(&at) == Some(&term) {
-                return Err(format!("{at:?} of {term:?} is cut off, but committed"));
+                return Err(format!("committed entry {at:?} of {term:?} was truncated"));
             }
         }
         Ok(())
     }
 
-    /// Checks that a change of voters may follow the one before it: majorities of the two overlap,
-    /// or it leaves a set of one voter, which is returned.
+    /// Checks that a membership change is safe: the old and new majorities overlap, or the old set
+    /// has a single voter. Returns that voter in the latter case.
     fn follows(&self, run: &Run) -> Result<Option<Seat>, String> {
         let last = self.entries.last_key_value().map_or(self.base, |(at, _)| *at);
         if run.first != last.next() {
-            return Err(format!("{:?} is written behind {last:?}", run.first));
+            return Err(format!("non-contiguous log: {:?} was appended after {last:?}", run.first));
         }
         if run.kind != Kind::Membership {
             return Ok(None);
@@ -204,10 +206,11 @@ impl Log {
             // Out of the joint set.
             (Some(_), None) if next.voters == before.voters => Ok(None),
             (None, None) if next.voters == before.voters => Ok(None),
-            // RAFT-11: in one step only from a set of one, whoever stays. Only this voter could
-            // lead before the change, and nobody can lead without the change once the voter has it.
+            // RAFT-11: a single-step change is allowed only from a set of one voter. Only that
+            // voter could lead before the change, and once it has the change, every leader must
+            // too.
             (None, None) if let Some(one) = one => Ok(Some(*one)),
-            _ => Err(format!("{next:?} follows {before:?}")),
+            _ => Err(format!("unsafe membership change to {next:?} from {before:?}")),
         }
     }
 }

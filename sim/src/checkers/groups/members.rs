@@ -1,4 +1,4 @@
-//! One member of a group: what it hands to its machine, and what it says of itself.
+//! Checks the commands that a single member applies and the status that it reports.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use mosaik_proto::{
 /// Changes of the lineage that a step will bring, in their order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Ahead {
-    /// The machine begins anew.
+    /// The state machine is reset.
     Reset,
     /// A status names the lineage.
     Lineage(Option<Lineage>),
@@ -23,13 +23,12 @@ pub(super) struct Member {
     lineage: Option<Lineage>,
     /// Changes of the lineage that are still to come in this step.
     ahead: VecDeque<Ahead>,
-    /// The last command and entry that were handed over.
+    /// The command index and log index last passed to the state machine.
     handed: (Index, LogIndex),
-    /// Value of `handed` before a snapshot that is being installed: the machine is there if that
-    /// fails.
+    /// The value of `handed` before a snapshot install, restored if the install fails.
     before: Option<(Index, LogIndex)>,
-    /// The seat that `term` and `committed` belong to: a new seat may follow the same lineage from
-    /// the beginning.
+    /// The replica that `term` and `committed` refer to. A new replica may replay the same lineage
+    /// from the start.
     seat: Option<Seat>,
     committed: Index,
     term: Term,
@@ -49,7 +48,8 @@ impl Member {
         }
     }
 
-    /// The lineage whose commands are handed over: a status names it behind them, and a reset ends it.
+    /// Returns the lineage of the commands being applied. The status that names it follows them in
+    /// the same step, unless a reset comes first.
     pub(super) fn present(&self) -> Option<Lineage> {
         match self.ahead.front() {
             Some(Ahead::Lineage(next)) => *next,
@@ -76,13 +76,13 @@ impl Member {
         (self.committed, self.term) = (Index::ZERO, Term(0));
     }
 
-    /// Commands are handed over; returns the lineage that they belong to.
+    /// Checks that a batch continues the previous one, and returns its lineage.
     pub(super) fn apply(&mut self, applying: &Applying) -> Result<Lineage, String> {
         self.turn(self.present());
         let (index, entry) = self.handed;
         if applying.first != index.next() || applying.entry <= entry {
             return Err(format!(
-                "{:?} at {:?} is handed over behind {index} at {entry:?}",
+                "{:?} at {:?} was applied out of order, after {index} at {entry:?}",
                 applying.first, applying.entry
             ));
         }
@@ -96,8 +96,7 @@ impl Member {
         self.handed = (Index(snapshot.commands), snapshot.last.index);
     }
 
-    /// The snapshot was not installed: the machine is as before (GRP-47), unless it began anew
-    /// meanwhile.
+    /// Restores the position after a failed install (GRP-47), unless a reset happened meanwhile.
     pub(super) fn install_failed(&mut self) {
         self.handed = self.before.take().unwrap_or(self.handed);
     }
@@ -117,11 +116,11 @@ impl Member {
             (self.committed, self.term) = (Index::ZERO, Term(0));
         }
         if status.term < self.term {
-            return Err(format!("its term goes back from {:?} to {:?}", self.term, status.term));
+            return Err(format!("the term decreased from {:?} to {:?}", self.term, status.term));
         }
         if status.committed < self.committed {
             let (before, after) = (self.committed, status.committed);
-            return Err(format!("what is committed goes back from {before} to {after}"));
+            return Err(format!("the commit index decreased from {before} to {after}"));
         }
         (self.term, self.committed) = (status.term, status.committed);
         Ok(())

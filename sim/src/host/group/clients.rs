@@ -1,4 +1,4 @@
-//! Clients of one part in a group: each asks for one thing after the other.
+//! The simulated clients of a group member. Each has at most one request in flight.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,9 +7,9 @@ use mosaik_proto::{rng::Rng, time::Instant};
 use super::{Command, GroupSpec, Op};
 use crate::{checkers::groups::Asked, linearize::RegisterRet};
 
-/// The next thing that a client wants.
+/// The next operation of a client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum ClientOp {
     Write(u8, Op),
     Read(u8),
 }
@@ -21,17 +21,16 @@ pub(crate) struct Waiting {
     pub(crate) key: u8,
     /// The operation that the client wants; `None` for a read.
     pub(crate) op: Option<Op>,
-    /// The question in the history.
+    /// The id of the request in the linearizability history.
     pub(crate) asked: Asked,
     /// The id of the command, if it is one.
     pub(crate) command: u64,
-    /// The answer of this node's machine when it applied the command.
+    /// Whether the command changed the register, once this node has applied it.
     pub(crate) answer: Option<bool>,
 }
 
 impl Waiting {
-    /// The answer that a client hears when its command is in force; `None` if this node has not
-    /// seen it applied.
+    /// Returns the result of a committed command, or `None` if it is not known on this node.
     pub(crate) fn heard(&self) -> Option<RegisterRet> {
         match self.op? {
             Op::Put(_) => Some(RegisterRet::Done),
@@ -40,7 +39,7 @@ impl Waiting {
     }
 }
 
-/// The clients of one part in a group.
+/// The clients of one group member.
 #[derive(Debug)]
 pub(crate) struct Clients {
     rng: Rng,
@@ -48,13 +47,13 @@ pub(crate) struct Clients {
     think: Duration,
     keys: u8,
     reads: u32,
-    /// Clients that wait for nothing, and until when each thinks.
+    /// The idle clients, each with the time of its next request.
     idle: BTreeMap<u64, Instant>,
     /// Clients that wait for a command, by its number in this group.
     pub(crate) writes: BTreeMap<u64, Waiting>,
     pub(crate) reading: BTreeMap<u64, Waiting>,
     next_read: u64,
-    /// True if the clients ask for nothing any more.
+    /// True once the clients have stopped sending requests.
     pub(crate) stopped: bool,
 }
 
@@ -74,7 +73,7 @@ impl Clients {
         }
     }
 
-    /// The clients that have thought enough; they count as busy from now on.
+    /// Returns the clients whose think time has elapsed, and marks them as busy.
     pub(crate) fn ready(&mut self, now: Instant) -> Vec<u64> {
         let ready: Vec<u64> = self
             .idle
@@ -86,9 +85,9 @@ impl Clients {
         ready
     }
 
-    /// Lets a client think, because it has its answer.
+    /// Marks a client as idle for a random think time.
     pub(crate) fn rest(&mut self, client: u64, now: Instant) {
-        // A client by hand asks when the test says so.
+        // The manual client sends requests only when a test tells it to.
         if client >= self.clients {
             return;
         }
@@ -96,13 +95,13 @@ impl Clients {
         self.idle.insert(client, now + Duration::from_nanos(thinks));
     }
 
-    /// Draws what a client wants; values are all different.
-    pub(crate) fn wish(&mut self, fresh: u64) -> Wish {
+    /// Generates a client's next operation. Writes use the unique value `fresh`.
+    pub(crate) fn next_op(&mut self, fresh: u64) -> ClientOp {
         let key = self.rng.below(u64::from(self.keys)) as u8;
         if self.rng.chance(self.reads) {
-            return Wish::Read(key);
+            return ClientOp::Read(key);
         }
-        Wish::Write(
+        ClientOp::Write(
             key,
             if self.rng.chance(250_000) {
                 // The expected value is one of the last: sometimes the right one.
@@ -131,12 +130,12 @@ impl Clients {
         self.next_read
     }
 
-    /// Draws the time until the next look at who is ready.
+    /// Returns a random delay until idle clients are polled again.
     pub(crate) fn pause(&mut self) -> Duration {
         Duration::from_micros(500 + self.rng.below(20_000))
     }
 
-    /// Clients that wait for an answer.
+    /// Returns the number of clients that are waiting for a response.
     pub(crate) fn waiting(&self) -> usize {
         self.writes.len() + self.reading.len()
     }

@@ -1,4 +1,4 @@
-//! Jobs that a group hands to its machine, one after the other.
+//! The job queue of a simulated state machine.
 
 use std::collections::VecDeque;
 
@@ -15,17 +15,17 @@ use mosaik_proto::{
 pub(crate) enum Job {
     /// Apply commands of this lineage.
     Apply(Lineage, Applying),
-    /// Tell clients how commands ended, in this lineage.
+    /// Report the outcome of commands to their clients.
     Outcome { of: Option<Lineage>, first: u64, count: u32, outcome: Outcome },
     /// Serve a read, in this lineage.
     Read(Option<Lineage>, u64),
-    /// Freeze the machine.
+    /// Take a snapshot of the state machine.
     Freeze(Box<Snapshot>, Bytes),
     /// Replace the machine by the snapshot that was fetched.
     Install { snapshot: Box<Snapshot>, bytes: u64, digest: Digest },
     /// Report the digest of the machine's state.
     Digest(LogIndex),
-    /// Begin with a new machine.
+    /// Reset the state machine to its initial state.
     Reset,
 }
 
@@ -79,7 +79,7 @@ impl Executor {
     pub(crate) fn check(&self) -> Result<(), String> {
         let (jobs, bytes) = (self.jobs.len(), self.bytes);
         if bytes > limits::APPLY_BYTES + limits::COMMANDS_BYTES as usize {
-            return Err(format!("{jobs} jobs with {bytes} B wait"));
+            return Err(format!("the apply queue exceeds its limit: {jobs} jobs, {bytes} B"));
         }
         Ok(())
     }
@@ -107,6 +107,6 @@ mod tests {
         executor.push(commands(1));
         assert!(executor.check().is_err());
         executor.pop();
-        assert_eq!(executor.check(), Ok(()), "what is done does not wait");
+        assert_eq!(executor.check(), Ok(()), "finished jobs must not count towards the limit");
     }
 }

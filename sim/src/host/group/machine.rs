@@ -1,4 +1,4 @@
-//! A machine: registers, and a record of everything that was applied to them.
+//! A test state machine: a set of registers and a record of all applied commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use mosaik_proto::{Digest, groups::Index, wire};
 /// An operation of a client on a register, besides reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Hold this value.
+    /// Writes this value.
     Put(u64),
-    /// Hold the second value if the first is held.
+    /// Compare-and-swap: writes the second value if the register holds the first.
     Cas(Option<u64>, u64),
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Command {
 type Encoded = (u64, u8, Option<Option<u64>>, u64);
 
 impl Command {
-    /// The command as bytes, with this much padding behind them.
+    /// Encodes the command, followed by `padding` extra bytes.
     pub(crate) fn encode(&self, padding: usize) -> Bytes {
         let (expected, value) = match self.op {
             Op::Put(value) => (None, value),
@@ -45,7 +45,7 @@ impl Command {
     }
 }
 
-/// A machine. Two that applied the same commands are equal to the last byte.
+/// The test state machine. Replicas that applied the same commands are byte-for-byte equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
     registers: BTreeMap<u8, u64>,
@@ -58,10 +58,10 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Applies the command at a place; `Ok` says if it changed anything.
+    /// Applies the command at index `at`. Returns whether it changed a register.
     ///
     /// # Errors
-    /// If the place is not the next, or the command was applied before.
+    /// Fails if `at` is not the next index, or if the command was already applied.
     pub(crate) fn apply(&mut self, at: Index, bytes: &[u8]) -> Result<bool, String> {
         self.step(at, bytes)?;
         let command = Command::decode(bytes).ok_or_else(|| format!("no command at {at}"))?;
@@ -82,17 +82,17 @@ impl Machine {
         })
     }
 
-    /// Counts a place that holds nothing.
+    /// Advances past an index that holds no command.
     ///
     /// # Errors
-    /// If the place is not the next.
+    /// Fails if `at` is not the next index.
     pub(crate) fn skip(&mut self, at: Index) -> Result<(), String> {
         self.step(at, b"void")
     }
 
     fn step(&mut self, at: Index, bytes: &[u8]) -> Result<(), String> {
         if at.0 != self.applied + 1 {
-            return Err(format!("{at} is applied behind {}", self.applied));
+            return Err(format!("index {at} was applied out of order, after {}", self.applied));
         }
         self.applied = at.0;
         let chain = Digest::from_bytes(self.chain).derive(at.0.to_be_bytes()).derive(bytes);

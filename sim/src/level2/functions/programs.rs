@@ -1,4 +1,4 @@
-//! The programs of the function world: handlers that do what their callers say, and players that call.
+//! The handler and caller programs of the RPC simulation.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -9,20 +9,20 @@ use mosaik_driver::{
 };
 use mosaik_proto::{Digest, ids::FunctionId, rng::Rng};
 
-use super::ledger::{Ask, Ledger, Manner, Phase, Told};
+use super::call_history::{Ask, Behaviour, Ledger, Phase, Told};
 use crate::{
     level2::{Host, Network},
     net::HostId,
     swarm::millis,
 };
 
-/// Players of each caller.
+/// The number of concurrent clients on each calling host.
 pub(super) const PLAYERS: usize = 3;
-/// The time for a call that has to be answered.
-const AMPLE: Duration = Duration::from_secs(15);
-/// Time beyond that of a call after which it must have ended. It passes in three steps, each of which begins anew when
-/// a host was frozen.
-const SLACK: Duration = Duration::from_secs(1);
+/// The timeout of a call that must succeed.
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The grace period after a call's timeout. It is awaited three times in a row, so that pausing the
+/// host cannot use it all up.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) type Work = Caller<Ask, (u64, Vec<u8>), u64>;
 
@@ -36,10 +36,10 @@ pub(super) async fn join(host: &Host) -> Network {
     let others = others.filter(|other| other.id != host.peer_id()).collect::<Vec<_>>();
     let discovery = ConfigBuilder::default().with_bootstrap(others);
     let network = host.network("level 2 functions").with_discovery(discovery).build().await;
-    network.expect("nothing runs on this host")
+    network.expect("no other node is running")
 }
 
-/// Serves the function as callers ask for it.
+/// Registers a handler that behaves as each call requests.
 pub(super) fn offer(
     host: &Host,
     network: &Network,
@@ -54,15 +54,17 @@ pub(super) fn offer(
                 host.fail(what);
             }
             host.sleep(host.pause()).await;
-            match ask.manner {
-                Manner::Answer(after) => {
+            match ask.behaviour {
+                Behaviour::Answer(after) => {
                     host.sleep(Duration::from_millis(after)).await;
                     Ok((ask.job, ask.load))
                 }
-                Manner::Fail => Err(ask.job),
-                Manner::Hang => std::future::pending().await,
-                // Without the hook, which would print it.
-                Manner::Panic => std::panic::resume_unwind(Box::new("as it was asked to")),
+                Behaviour::Fail => Err(ask.job),
+                Behaviour::Hang => std::future::pending().await,
+                // `resume_unwind` skips the panic hook, which would print the panic.
+                Behaviour::Panic => {
+                    std::panic::resume_unwind(Box::new("panic requested by the caller"))
+                }
             }
         }
     };
@@ -70,7 +72,7 @@ pub(super) fn offer(
     handler.with_max_concurrent(at_once).serve(work).expect("served once")
 }
 
-/// The program of a handler. It is withdrawn and offered anew from time to time, with room for few calls or many.
+/// Runs a handler that is periodically withdrawn and registered with a new concurrency limit.
 pub(super) async fn serve(host: Host, ledger: Arc<Ledger>) {
     let network = join(&host).await;
     let mut rng = host.rng(&format!("handler {}", ledger.number()));
@@ -107,7 +109,7 @@ pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
     network.shutdown().await;
 }
 
-/// Asks for one job after the other.
+/// Runs a client that makes one call at a time.
 async fn play(
     host: Host,
     ledger: Arc<Ledger>,
@@ -126,33 +128,33 @@ async fn play(
             demand(&host, &ledger, &mut rng, (caller, time)).await;
             continue;
         }
-        let ask = ask(&ledger, &mut rng, Manner::Answer(1));
+        let ask = ask(&ledger, &mut rng, Behaviour::Answer(1));
         let under_way = ledger.begin(ask.call);
-        let told = caller.call_with_timeout(ask.clone(), AMPLE).await;
+        let told = caller.call_with_timeout(ask.clone(), CALL_TIMEOUT).await;
         drop(under_way);
         judge(&host, &ledger, &ask, &told);
         ledger.row(&name, told.is_ok());
         if let (Phase::Well, Err(error)) = (phase, &told) {
-            return host.fail(format!("{ask} failed although all is well: {error}"));
+            return host.fail(format!("{ask} failed after recovery: {error}"));
         }
     }
 }
 
-/// Asks for a job that may fail. One with a key is asked for again while it is in doubt.
+/// Makes a call that may fail. A keyed call is retried while its outcome is unknown.
 async fn demand(
     host: &Host,
     ledger: &Arc<Ledger>,
     rng: &mut Rng,
     (caller, time): (&Arc<Work>, Duration),
 ) {
-    let manner = match rng.below(20) {
-        0 => Manner::Hang,
-        1 => Manner::Panic,
-        2 => Manner::Fail,
-        3 => Manner::Answer(rng.below(4_000)),
-        _ => Manner::Answer(rng.below(30)),
+    let behaviour = match rng.below(20) {
+        0 => Behaviour::Hang,
+        1 => Behaviour::Panic,
+        2 => Behaviour::Fail,
+        3 => Behaviour::Answer(rng.below(4_000)),
+        _ => Behaviour::Answer(rng.below(30)),
     };
-    let mut ask = ask(ledger, rng, manner);
+    let mut ask = ask(ledger, rng, behaviour);
     ask.keyed = rng.chance(400_000);
     for _ in 0..if ask.keyed { 1 + rng.below(3) } else { 1 } {
         ask.call = ledger.number();
@@ -168,9 +170,9 @@ async fn demand(
                 match impatient {
                     Some(patience) => host.sleep(patience).await,
                     None => {
-                        host.sleep(time + SLACK).await;
-                        host.sleep(SLACK).await;
-                        host.sleep(SLACK).await;
+                        host.sleep(time + GRACE_PERIOD).await;
+                        host.sleep(GRACE_PERIOD).await;
+                        host.sleep(GRACE_PERIOD).await;
                     }
                 }
             };
@@ -183,7 +185,9 @@ async fn demand(
         match told {
             Some(told) if judge(host, ledger, &ask, &told) => return,
             Some(_) => {}
-            None if impatient.is_none() => return host.fail(format!("{ask} has no end")),
+            None if impatient.is_none() => {
+                return host.fail(format!("{ask} did not complete within its timeout"));
+            }
             None => {}
         }
     }
@@ -203,9 +207,9 @@ fn judge(host: &Host, ledger: &Ledger, ask: &Ask, told: &Told) -> bool {
     })
 }
 
-/// A new job. A few are large.
-pub(super) fn ask(ledger: &Ledger, rng: &mut Rng, manner: Manner) -> Ask {
+/// Creates a request for a new job. A few requests have large payloads.
+pub(super) fn ask(ledger: &Ledger, rng: &mut Rng, behaviour: Behaviour) -> Ask {
     let size = if rng.chance(50_000) { rng.below(200_000) } else { rng.below(50) };
     let (job, call) = (ledger.number(), ledger.number());
-    Ask { job, keyed: false, call, manner, load: vec![job as u8; size as usize] }
+    Ask { job, keyed: false, call, behaviour, load: vec![job as u8; size as usize] }
 }

@@ -7,11 +7,11 @@ use mosaik_proto::{PeerId, groups::Status, rng::Rng};
 
 use super::node::{Node, Role, Shared};
 use crate::{
+    failure::Failure,
     level2::{Fault, Options, Paths, World},
     net::{self, HostId},
     scenario::generator,
     swarm::{both_ways, millis},
-    verdict::Failure,
 };
 
 /// The timeout of an operation. It is well below `dead_voter_timeout`, which must not be needed.

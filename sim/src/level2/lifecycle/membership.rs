@@ -3,7 +3,7 @@
 use mosaik_proto::{groups::ConsensusConfig, time::Instant};
 
 use super::{cluster::Cluster, node::Role};
-use crate::{level2::Fault, swarm::millis, verdict::Failure};
+use crate::{failure::Failure, level2::Fault, swarm::millis};
 
 /// Starts three voters. Any of them, the only seed included, may be late or unreachable.
 pub(super) fn bootstrap(cluster: &mut Cluster) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use mosaik_collections::{CollectionConfig, Map, MapReader};
 use mosaik_driver::{book::Books, groups::Admin};
 use mosaik_proto::limits;
 
-use super::ledger::Ledger;
+use super::write_history::Ledger;
 use crate::{
     level2::{
         Host, Network,

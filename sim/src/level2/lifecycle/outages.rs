@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use crate::{level2::Fault, net::HostId, swarm::millis, verdict::Failure};
+use crate::{failure::Failure, level2::Fault, net::HostId, swarm::millis};
 
 /// The time after a partition heals within which every voter must have written.
 const HEALING: Duration = Duration::from_secs(3);

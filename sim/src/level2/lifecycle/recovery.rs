@@ -5,7 +5,7 @@ use mosaik_driver::{backup::restore_disk, storage::Wal};
 use mosaik_proto::groups::Blocked;
 
 use super::{cluster::Cluster, node::Role};
-use crate::{net::HostId, verdict::Failure};
+use crate::{failure::Failure, net::HostId};
 
 pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
     let count = 1 + cluster.rng.below(3);

@@ -1,4 +1,4 @@
-//! The group of a seed: members, disks, machines, clients.
+//! Generates the members, disks, state machines and clients of a group from a seed.
 
 use std::time::Duration;
 
@@ -34,19 +34,14 @@ pub(super) fn timing() -> ConsensusConfig {
     }
 }
 
-/// The world of a seed, and its group.
+/// Builds the simulation for a seed, and returns it with the id of its group.
 pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (World, GroupId) {
     let mut draw = rng.fork("world");
-    let wan = draw.chance(250_000);
-    let net = net::Options {
-        window: 1 << (17 + draw.below(4)),
-        uplink: 1 << (23 + draw.below(5)),
-        ..if wan { net::Options::wan() } else { net::Options::default() }
-    };
+    let net = net::Options::random(&mut draw, 250_000).with_random_capacity(&mut draw);
     let mut world = World::new(seed, Options { net, trace });
     let members = 3 + draw.below(3) as usize;
     let observers = if swarm.observers { 1 + draw.below(2) as usize } else { 0 };
-    // Stores of the members: 0 and 1 decide for all, 2 draws for each.
+    // 0 makes all members durable, 1 none, and 2 decides for each member at random.
     let durable = draw.below(3);
     let mut timing = if draw.chance(500_000) { timing() } else { ConsensusConfig::default() };
     if draw.chance(500_000) {
@@ -58,7 +53,7 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
         _ => Founders::Anybody,
     };
     let (snapshots, slow) = (draw.chance(700_000), swarm.slow_machines);
-    // The log's size in bytes after which machines are frozen.
+    // The log size in bytes that triggers a snapshot.
     let after = [2_000, 30_000, 1_000_000][draw.below(3) as usize];
     let padding = [0, 200, 20_000][draw.below(3) as usize];
     let first = draw.below(members as u64) as usize;
@@ -66,8 +61,7 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
         let mut spec = NodeSpec::new(network());
         spec.start = Duration::from_millis(draw.below(1_500));
         if swarm.drift {
-            let drift = draw.below(401) as i32 - 200;
-            spec.clock = Clock::new(drift, draw.below(10_000) as i64 - 5_000);
+            spec.clock = Clock::random(&mut draw);
         }
         spec.bootstrap = [first, (first + 1) % members].map(HostId).to_vec();
         spec.bootstrap.retain(|host| host.0 != node);

@@ -1,5 +1,5 @@
-//! Decisions that groups leave to an operator: going on after so many voters lost their stores that
-//! nobody can be elected (GRP-17), and which of two established histories stays (GRP-14).
+//! A simulated operator who forces recovery after a permanent loss of quorum (GRP-17) and resolves
+//! split brains (GRP-14).
 
 use std::{
     cmp::Reverse,
@@ -20,19 +20,19 @@ use crate::{
 /// An operator, who looks at the status of all members from time to time and does what it calls for.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
-    /// Number of requests to members that can cost commands.
+    /// The number of operator requests that may have discarded commands.
     pub(super) asked: u64,
     rounds: usize,
-    /// The history that was named to stay.
+    /// The lineage chosen to survive a split brain.
     stays: Option<Lineage>,
-    /// The histories that were told to yield.
+    /// The lineages that were told to yield.
     go: BTreeSet<Lineage>,
-    /// The histories of which a survivor was told to go on without the rest.
+    /// The lineages in which a recovery was forced.
     recovered: BTreeSet<Lineage>,
 }
 
 impl Operator {
-    /// True if this operator decided that commands of a history may be lost.
+    /// Returns true if the operator accepted data loss in this lineage.
     pub(super) fn gave_up(&self, lineage: Lineage) -> bool {
         self.go.contains(&lineage) || self.recovered.contains(&lineage)
     }
@@ -48,8 +48,8 @@ impl Operator {
         self.rounds += 1;
     }
 
-    /// Without a majority of the voters' stores nobody can be elected, until an operator says that
-    /// they are gone (GRP-17). One survivor per history is asked, the most advanced first.
+    /// Forces the recovery of each lineage that lost its quorum (GRP-17). Each round asks one
+    /// survivor, starting with the one that has the most up-to-date log.
     fn recover(&mut self, world: &mut World, group: GroupId) {
         let mut lost: BTreeMap<Lineage, Vec<(HostId, Status, Vec<PeerId>)>> = BTreeMap::new();
         for host in world.hosts() {
@@ -76,7 +76,7 @@ impl Operator {
         }
     }
 
-    /// Ends the wait for a history that nobody leads: the member with most of it begins anew.
+    /// If no member has a leader, forces recovery on the waiting member with the longest log.
     fn begin_without_history(&mut self, world: &mut World, group: GroupId) {
         let status = |host| world.group_status(host, group);
         if self.rounds == 0
@@ -102,8 +102,8 @@ impl Operator {
         self.asked += 1;
     }
 
-    /// Has all histories but one yield, since established ones may not do so by themselves
-    /// (GRP-14). The one with the most commands in force stays.
+    /// Resolves a split brain by making all lineages yield to the one with the most acknowledged
+    /// commands. Established lineages may not yield on their own (GRP-14).
     fn end_conflicts(&mut self, world: &mut World, group: GroupId) {
         if world.checkers().groups.conflicts().is_empty() {
             return;

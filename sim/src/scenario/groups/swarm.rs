@@ -1,15 +1,17 @@
-//! Kinds of faults that a seed has, and a run of them.
+//! Selects the kinds of group faults for a seed and injects them.
 
 use std::{fmt, time::Duration};
 
 use mosaik_proto::{ids::GroupId, rng::Rng, time::Instant};
 
-use super::{config::habits, copies::Copies, counts::FaultCounts, pick, spare::may_lose};
+use super::{
+    config::habits, counts::FaultCounts, fault_tolerance::may_lose, pick, rollback::Copies,
+};
 use crate::{
     disk::{DiskError, Part},
+    failure::Failure,
     net::HostId,
     swarm::{both_ways, cut, millis, one_way, parts},
-    verdict::Failure,
     world::{DiskFault, Fault, World},
 };
 
@@ -44,35 +46,35 @@ macro_rules! kinds {
 kinds! {
     /// Packets are lost, 1 to 20 %.
     loss,
-    /// The hosts fall into two parts that hear nothing of each other.
+    /// The hosts are partitioned into two sides.
     partitions,
-    /// A host is heard but hears nothing, or the reverse.
+    /// One-way partitions: a host can send but not receive, or the reverse.
     one_way,
     /// Processes die and start again. Members in memory have lost everything.
     crashes,
     /// Processes die in the middle of a step, at a write to their store.
     writes,
-    /// Processes end in good order and start again.
+    /// Processes shut down gracefully and restart.
     departures,
     /// Members leave the group and come back.
     members,
-    /// Links break.
+    /// Connections are reset.
     resets,
-    /// Loops stand still.
+    /// Event loops are paused.
     freezes,
-    /// Clocks run up to 200 millionths too fast or slow.
+    /// Clocks drift by up to 200 ppm.
     drift,
     /// Stores are lost: they fail, are deleted, or a bit of them changes.
     stores,
     /// Disks are slow, stall, and report writes in any order.
     slow_disks,
-    /// Machines take time, and stop.
+    /// State machines are slow and sometimes pause.
     slow_machines,
-    /// Leaders are asked to hand over.
+    /// Leaders are asked to transfer leadership.
     transfers,
-    /// Members that may not vote.
+    /// The group has non-voting members.
     observers,
-    /// The hosts are apart when they start.
+    /// The hosts start out partitioned.
     apart,
     /// Disks refuse to write, once or for a while, and work again: the disk of one host, or all at
     /// once.
@@ -138,8 +140,7 @@ impl GroupSwarm {
         let now = Duration::ZERO;
         let host = pick(rng, hosts)?;
         let other = pick(rng, hosts)?;
-        // Every start counts up the number of an older copy, until it may pass for the seat that it
-        // replaced.
+        // Each restart raises a restored copy's boot number, which could hide the rollback.
         if world.has_older_copy(host, group) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Clients in the world: their questions, and the answers that they hear.
+//! Sends the requests of simulated group clients and records their results.
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
@@ -11,16 +11,16 @@ use mosaik_proto::{
 use super::super::{Task, World};
 use crate::{
     checkers::groups::Part,
-    host::{Command, Op, Waiting, Wish},
+    failure::Failure,
+    host::{ClientOp, Command, Op, Waiting},
     linearize::{RegisterOp, RegisterRet},
     net::{HostId, Process},
-    verdict::Failure,
 };
 
-/// The number of the client whose questions a test asks by hand.
+/// The client id for requests that a test makes directly.
 const BY_HAND: u64 = u64::MAX;
 
-/// The answer to a question that a test asked by hand.
+/// The result of a request that a test made directly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// A command ended.
@@ -48,9 +48,9 @@ impl World {
         for client in ready {
             let fresh = self.fresh();
             let Some(app) = self.group(process, group) else { return };
-            match app.clients.wish(fresh) {
-                Wish::Read(key) => self.read(process, group, client, (key, 0)),
-                Wish::Write(key, op) => {
+            match app.clients.next_op(fresh) {
+                ClientOp::Read(key) => self.read(process, group, client, (key, 0)),
+                ClientOp::Write(key, op) => {
                     if let Some(bytes) = self.write(process, group, client, (key, op)) {
                         item::append(&mut data, &bytes);
                         count += 1;
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// A client executes a command, if there is room for it.
+    /// Creates and records a client's command, or returns `None` if the window is full.
     fn write(
         &mut self,
         process: Process,
@@ -104,8 +104,8 @@ impl World {
         Some(Command { id: command, key, op }.encode(padding))
     }
 
-    /// Executes one command by hand, as by one more client. Returns its name, or `None` without
-    /// room; its outcome is the [`answer`](Self::answer) to that name.
+    /// Executes a command for a test. Returns its id, which [`answer`](Self::answer) takes, or
+    /// `None` if the window is full.
     pub fn execute_command(
         &mut self,
         host: HostId,
@@ -122,7 +122,7 @@ impl World {
         Some(command)
     }
 
-    /// Makes one linearizable read by hand, as by one more client. Returns its name.
+    /// Starts a linearizable read for a test. Returns its id, which [`answer`](Self::answer) takes.
     pub fn read_register(&mut self, host: HostId, group: GroupId, key: u8) -> u64 {
         let process = self.hosts[host.0].process();
         let name = self.fresh();
@@ -151,7 +151,10 @@ impl World {
         let now = self.now;
         let Some(app) = self.group(process, group) else { return };
         let Some(waiting) = app.clients.reading.remove(&read) else {
-            let what = format_args!("{}: read {read} is answered, but not asked", process.host);
+            let what = format_args!(
+                "{}: response to read {read}, which was never requested",
+                process.host
+            );
             return self.fail(Failure::safety(what));
         };
         let value = app.machine.read(waiting.key);
@@ -175,7 +178,7 @@ impl World {
         self.checkers.groups.history.refused(waiting.asked);
     }
 
-    /// Keeps the answer to a question that was asked by hand.
+    /// Stores the result if a test made the request directly.
     fn told(&mut self, waiting: &Waiting, answer: Answer) {
         if waiting.client == BY_HAND {
             self.answers.insert(waiting.command, answer);
@@ -192,7 +195,7 @@ impl World {
         let now = self.now;
         let Some(app) = self.group(process, group) else { return };
         let Some(waiting) = app.clients.writes.remove(&(first + number)) else {
-            let what = format!("{}: command {first} + {number} ends twice", process.host);
+            let what = format!("{}: command {first} + {number} completed twice", process.host);
             return self.fail(Failure::Safety(what));
         };
         app.clients.rest(waiting.client, now);

@@ -1,4 +1,4 @@
-//! Faults of disks, machines and parts in groups.
+//! Injects disk, state machine and leadership faults into groups.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// Ends all faults: disks work, machines hurry, and every part is taken again.
+    /// Ends a host's group faults: repairs disks, removes slowdowns and rejoins its groups.
     pub(in crate::world) fn calm_groups(&mut self, id: HostId) {
         let host = &mut self.hosts[id.0];
         host.dies_at_write = None;

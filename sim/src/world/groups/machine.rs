@@ -1,4 +1,4 @@
-//! Machines in the world: jobs one after the other, and snapshots.
+//! Runs the jobs of simulated state machines in order, including snapshots.
 
 use bytes::BytesMut;
 use mosaik_proto::{
@@ -12,9 +12,9 @@ use mosaik_proto::{
 use super::super::{Task, World};
 use crate::{
     disk::Task as DiskTask,
+    failure::Failure,
     host::{Command, Frozen, Job, Machine},
     net::Process,
-    verdict::Failure,
 };
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
         self.run_machine(process, group);
     }
 
-    /// Carries out jobs that wait, as far as they take no time.
+    /// Runs queued jobs until one takes simulated time.
     fn run_machine(&mut self, process: Process, group: GroupId) {
         loop {
             let now = self.now;
@@ -143,7 +143,7 @@ impl World {
         self.stage(process, group, Frozen { snapshot, bytes: bytes.freeze() });
     }
 
-    /// Takes a whole snapshot: with a store it counts once the store has it.
+    /// Stages a complete snapshot. For a durable member, it takes effect once it is stored.
     fn stage(&mut self, process: Process, group: GroupId, frozen: Frozen) {
         let Some(app) = self.group(process, group) else { return };
         let durable = app.spec.config.durable;
@@ -204,7 +204,8 @@ impl World {
                 let machine = frozen.machine();
                 let last = frozen.snapshot.last.index;
                 let Some(machine) = machine else {
-                    let what = format_args!("{}: what was installed is no machine", process.host);
+                    let what =
+                        format_args!("{}: failed to decode the installed snapshot", process.host);
                     return self.fail(Failure::safety(what));
                 };
                 let of = frozen.snapshot.lineage;

@@ -6,19 +6,18 @@ use core::mem;
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::{APPEND, Heard, SENSIBLE, Sink, put};
+use super::{APPEND, Decoded, NUMBER_MAX, Sink, put};
 use crate::{
     limits,
     raft::{Ack, Append, Kind, LogIndex, Message, Origin, Outcome, Position, Run, Term},
     wire::{self, DecodeError, HEADER_LEN, Head, header},
 };
 
-/// Runs below so many bytes are copied into one write: a write of its own costs more than that, and
-/// a leader that catches a member up on single commands has tens of thousands in one step
-/// (INV-NODE-2).
+/// Runs smaller than this many bytes are copied into a shared write. A separate write costs more,
+/// and catching a follower up can produce tens of thousands in one step (INV-NODE-2).
 pub(super) const SHARED: usize = 512;
 
-/// The head of an append: everything but its runs.
+/// The header of an append: every field except its runs.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AppendHead {
     pub(super) heard: u32,
@@ -28,7 +27,7 @@ pub(super) struct AppendHead {
     pub(super) round: u64,
 }
 
-/// The head of a run. The first begins behind `prev`, each other behind the one before it.
+/// The header of a run. The first run follows `prev`, and each later run follows the previous one.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RunHead {
     pub(super) term: Term,
@@ -41,7 +40,10 @@ pub(super) struct RunHead {
 /// Writes an append. The bytes of the runs are shared, not copied, but for small ones (GRP-08).
 pub(super) fn put_append(append: &Append, heard: u32, scratch: &mut Vec<u8>, sink: &mut impl Sink) {
     let Append { term, prev, ref runs, commit, round } = *append;
-    debug_assert!(runs.len() <= limits::APPEND_RUNS, "the receiver would refuse it");
+    debug_assert!(
+        runs.len() <= limits::APPEND_RUNS,
+        "an append has more runs than the receiver accepts"
+    );
     scratch.clear();
     scratch.extend_from_slice(&[0; 4]);
     wire::encode_into(&AppendHead { heard, term, prev, commit, round }, scratch);
@@ -97,33 +99,32 @@ pub(super) fn encode(message: &Message, into: &mut Vec<u8>) {
         Message::ReadReply { term, id, index } => {
             wire::encode_into(&(9u8, term, id, index), into);
         }
-        Message::Append(_) => unreachable!("it has a frame of its own"),
+        Message::Append(_) => unreachable!("appends are encoded as a separate frame type"),
     }
 }
 
-pub(super) fn sensible_number(number: u64) -> Result<u64, DecodeError> {
-    if number < SENSIBLE { Ok(number) } else { Err(DecodeError) }
+pub(super) fn valid_number(number: u64) -> Result<u64, DecodeError> {
+    if number < NUMBER_MAX { Ok(number) } else { Err(DecodeError) }
 }
 
-pub(super) fn sensible(index: LogIndex) -> Result<LogIndex, DecodeError> {
-    sensible_number(index.0).map(LogIndex)
+pub(super) fn is_in_range(index: LogIndex) -> Result<LogIndex, DecodeError> {
+    valid_number(index.0).map(LogIndex)
 }
 
-fn sensible_position(position: Position) -> Result<Position, DecodeError> {
-    sensible(position.index).map(|_| position)
+fn valid_position(position: Position) -> Result<Position, DecodeError> {
+    is_in_range(position.index).map(|_| position)
 }
 
-fn sensible_ack(ack: Ack) -> Result<Ack, DecodeError> {
+fn valid_ack(ack: Ack) -> Result<Ack, DecodeError> {
     match ack.outcome {
-        Outcome::Matched { received, durable } => sensible(received.max(durable))?,
-        Outcome::Conflict { at, hint } => sensible(at.max(hint.index))?,
+        Outcome::Matched { received, durable } => is_in_range(received.max(durable))?,
+        Outcome::Conflict { at, hint } => is_in_range(at.max(hint.index))?,
     };
     Ok(ack)
 }
 
-/// GRP-08: reads an append. Nothing is allocated for an announced number; runs are read until their
-/// heads end.
-pub(super) fn read_append(mut payload: Bytes) -> Result<Heard, DecodeError> {
+/// GRP-08: decodes an append. It never allocates for a count that the peer merely announces.
+pub(super) fn read_append(mut payload: Bytes) -> Result<Decoded, DecodeError> {
     if payload.len() < 4 {
         return Err(DecodeError);
     }
@@ -134,15 +135,15 @@ pub(super) fn read_append(mut payload: Bytes) -> Result<Heard, DecodeError> {
     let heads = payload.split_to(length);
     let (head, mut heads) = wire::decode_first::<AppendHead>(&heads)?;
     let AppendHead { heard, term, prev, commit, round } = head;
-    let mut next = sensible_position(prev)?.index.0 + 1;
+    let mut next = valid_position(prev)?.index.0 + 1;
     let mut runs = Vec::new();
     while !heads.is_empty() {
         let (RunHead { term, count, kind, origin, length }, rest) = wire::decode_first(heads)?;
         let length = length as usize;
-        if length > payload.len() || runs.len() >= limits::APPEND_RUNS || next >= SENSIBLE {
+        if length > payload.len() || runs.len() >= limits::APPEND_RUNS || next >= NUMBER_MAX {
             return Err(DecodeError);
         }
-        sensible_number(origin.session.max(origin.number))?;
+        valid_number(origin.session.max(origin.number))?;
         let data = payload.split_to(length);
         runs.push(Run { term, first: LogIndex(next), count, kind, origin, data });
         next += u64::from(count);
@@ -151,8 +152,8 @@ pub(super) fn read_append(mut payload: Bytes) -> Result<Heard, DecodeError> {
     if !payload.is_empty() {
         return Err(DecodeError);
     }
-    let message = Message::Append(Append { term, prev, runs, commit: sensible(commit)?, round });
-    Ok(Heard::Raft { heard, message })
+    let message = Message::Append(Append { term, prev, runs, commit: is_in_range(commit)?, round });
+    Ok(Decoded::Raft { heard, message })
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Message, DecodeError> {
@@ -160,7 +161,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Message, DecodeError> {
     Ok(match tag {
         0 => {
             let (term, last) = wire::decode(rest)?;
-            Message::PreVote { term, last: sensible_position(last)? }
+            Message::PreVote { term, last: valid_position(last)? }
         }
         1 => {
             let (term, granted) = wire::decode(rest)?;
@@ -168,20 +169,20 @@ pub(super) fn read(bytes: &[u8]) -> Result<Message, DecodeError> {
         }
         2 => {
             let (term, last, transfer) = wire::decode(rest)?;
-            Message::Vote { term, last: sensible_position(last)?, transfer }
+            Message::Vote { term, last: valid_position(last)?, transfer }
         }
         3 => {
             let (term, granted) = wire::decode(rest)?;
             Message::VoteReply { term, granted }
         }
-        4 => Message::Ack(sensible_ack(wire::decode(rest)?)?),
+        4 => Message::Ack(valid_ack(wire::decode(rest)?)?),
         5 => {
             let (term, commit) = wire::decode(rest)?;
-            Message::Commit { term, commit: sensible(commit)? }
+            Message::Commit { term, commit: is_in_range(commit)? }
         }
         6 => {
             let (term, round, base) = wire::decode(rest)?;
-            Message::Behind { term, round, base: sensible_position(base)? }
+            Message::Behind { term, round, base: valid_position(base)? }
         }
         7 => Message::Campaign { term: wire::decode(rest)? },
         8 => {
@@ -190,7 +191,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Message, DecodeError> {
         }
         9 => {
             let (term, id, index) = wire::decode(rest)?;
-            Message::ReadReply { term, id, index: sensible(index)? }
+            Message::ReadReply { term, id, index: is_in_range(index)? }
         }
         _ => return Err(DecodeError),
     })

@@ -7,12 +7,13 @@ use super::{
     *,
 };
 use crate::{
+    fixtures::seat,
     ids::PeerId,
-    raft::{Ack, Append, Kind, Origin, Outcome, Run, Seat, Voters},
+    raft::{Ack, Append, Kind, Origin, Outcome, Run, Voters},
     wire::{Frame as Cut, FrameReader},
 };
 
-/// The writes of a frame, each with its head and body.
+/// Encodes a frame, and returns the header and body of each write.
 fn writes(frame: &Frame, heard: u32) -> Vec<(Head, Bytes)> {
     let mut writes = Vec::new();
     put_frame(frame, heard, &mut Vec::new(), &mut |head, body| writes.push((head, body)));
@@ -31,8 +32,8 @@ fn cut(frame: &Frame, heard: u32) -> Cut {
     cut.expect("a whole frame")
 }
 
-/// The frame as the other end reads it.
-fn travelled(frame: &Frame, heard: u32) -> Heard {
+/// Encodes a frame and decodes it as the receiver would.
+fn round_trip(frame: &Frame, heard: u32) -> Decoded {
     let Cut { kind, payload } = cut(frame, heard);
     read(kind, &payload).expect("what was written can be read")
 }
@@ -41,17 +42,13 @@ fn said(message: Message) -> Frame {
     Frame::Raft { lineage: Lineage([0; 16]), seat: SeatId([0; 16]), message }
 }
 
-fn seat(n: u8) -> Seat {
-    Seat { peer: PeerId::from_bytes([n; 32]), id: SeatId([n; 16]) }
-}
-
 fn position() -> impl Strategy<Value = Position> {
-    (any::<u64>(), 0..SENSIBLE)
+    (any::<u64>(), 0..NUMBER_MAX)
         .prop_map(|(term, index)| Position { term: Term(term), index: LogIndex(index) })
 }
 
 fn index() -> impl Strategy<Value = LogIndex> {
-    (0..SENSIBLE).prop_map(LogIndex)
+    (0..NUMBER_MAX).prop_map(LogIndex)
 }
 
 fn term() -> impl Strategy<Value = Term> {
@@ -77,7 +74,7 @@ fn append() -> impl Strategy<Value = Append> {
         Just(Kind::Commands),
         Just(Kind::Control)
     ];
-    let origin = (0..SENSIBLE, 0..SENSIBLE);
+    let origin = (0..NUMBER_MAX, 0..NUMBER_MAX);
     let run = (term(), 1..u32::MAX, kind, origin, body(200));
     let runs = proptest::collection::vec(run, 0..6);
     (term(), position(), runs, index(), any::<u64>()).prop_map(
@@ -131,19 +128,19 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn why() -> impl Strategy<Value = Why> {
+fn why() -> impl Strategy<Value = RefusalReason> {
     proptest::sample::select(vec![
-        Why::NotLeader,
-        Why::Gap,
-        Why::NoSession,
-        Why::Founders,
-        Why::LogFull,
-        Why::ReadOnly,
+        RefusalReason::NotLeader,
+        RefusalReason::Gap,
+        RefusalReason::NoSession,
+        RefusalReason::Founders,
+        RefusalReason::LogFull,
+        RefusalReason::ReadOnly,
     ])
 }
 
 fn plain() -> impl Strategy<Value = Frame> {
-    let number = || 0..SENSIBLE;
+    let number = || 0..NUMBER_MAX;
     prop_oneof![
         (lineage(), index(), digest()).prop_map(|(lineage, at, digest)| Frame::Digest {
             lineage,
@@ -180,26 +177,26 @@ fn plain() -> impl Strategy<Value = Frame> {
 
 proptest! {
     #[test]
-    fn grp_08_what_raft_says_survives_the_wire(message in message(), heard in any::<u32>()) {
-        let there = travelled(&said(message.clone()), heard);
-        prop_assert_eq!(there, Heard::Raft { heard, message });
+    fn grp_08_raft_messages_round_trip(message in message(), heard in any::<u32>()) {
+        let there = round_trip(&said(message.clone()), heard);
+        prop_assert_eq!(there, Decoded::Raft { heard, message });
     }
 
     #[test]
-    fn grp_08_what_members_say_survives_the_wire(frame in plain()) {
-        prop_assert_eq!(travelled(&frame, 0), Heard::Frame(frame));
+    fn grp_08_member_frames_round_trip(frame in plain()) {
+        prop_assert_eq!(round_trip(&frame, 0), Decoded::Frame(frame));
     }
 
-    /// Frames of peers never make us panic, whatever is in them.
+    /// Decoding arbitrary bytes never panics.
     #[test]
-    fn grp_08_noise_is_refused(kind in any::<u8>(), noise in body(400)) {
+    fn grp_08_random_bytes_are_rejected(kind in any::<u8>(), noise in body(400)) {
         let _ = read(kind, &noise);
         let _ = read_open(&noise);
     }
 
-    /// Frames with one wrong byte never make us panic either.
+    /// Decoding a frame with one corrupt byte never panics.
     #[test]
-    fn grp_08_a_changed_byte_is_no_panic(
+    fn grp_08_a_corrupt_byte_does_not_panic(
         message in message(),
         at in any::<proptest::sample::Index>(),
         to in any::<u8>(),
@@ -223,7 +220,8 @@ fn append_of(runs: Vec<Run>) -> Append {
     Append { term: Term(3), prev, runs, commit: LogIndex(7_000_000), round: 1 << 30 }
 }
 
-/// The most frequent frames need no memory of their own: a heartbeat is one write, a run is two.
+/// The most frequent frames are encoded without allocating: a heartbeat is one write, and a run is
+/// two.
 #[test]
 fn grp_08_entries_are_sent_without_a_copy() {
     let data = Bytes::from(vec![7; 64 * 1024]);
@@ -256,15 +254,15 @@ fn grp_08_entries_arrive_without_a_copy() {
     let data = Bytes::from(vec![7; 5_000]);
     let runs = vec![run(1, data.clone()), run(901, data)];
     let Cut { kind, payload } = cut(&said(Message::Append(append_of(runs))), 3);
-    let Ok(Heard::Raft { message: Message::Append(append), .. }) = read(kind, &payload) else {
+    let Ok(Decoded::Raft { message: Message::Append(append), .. }) = read(kind, &payload) else {
         panic!("an append")
     };
     let within = payload.as_ptr_range();
     assert!(append.runs.iter().all(|run| within.contains(&run.data.as_ptr())));
 }
 
-/// A member is caught up on single commands by the tens of thousands in one step, which has
-/// `limits::HOPS`.
+/// Catching a member up can send tens of thousands of small runs in one step, so they share writes
+/// to stay within `limits::HOPS`.
 #[test]
 fn grp_08_small_runs_share_writes() {
     let small = |n: u64| run(1 + n * 900, Bytes::from(vec![n as u8; 20]));
@@ -274,18 +272,18 @@ fn grp_08_small_runs_share_writes() {
     runs.extend((0..1_000).map(small));
     let append = said(Message::Append(append_of(runs.clone())));
     let sent = writes(&append, 3);
-    assert_eq!(sent.len(), 4, "heads, small ones, the large one, small ones");
+    assert_eq!(sent.len(), 4, "headers, small runs, the large run, small runs");
     assert_eq!(sent[2].1.as_ptr(), large.data.as_ptr());
     let Cut { kind, payload } = cut(&append, 3);
-    let Ok(Heard::Raft { message: Message::Append(read), .. }) = read(kind, &payload) else {
+    let Ok(Decoded::Raft { message: Message::Append(read), .. }) = read(kind, &payload) else {
         panic!("an append")
     };
     assert!(read.runs.iter().map(|run| &run.data).eq(runs.iter().map(|run| &run.data)));
 }
 
-/// Heads that say more than there is, or less, or too much.
+/// Appends whose headers do not match their payload, or exceed the limits, are refused.
 #[test]
-fn grp_08_an_append_is_exactly_what_its_heads_say() {
+fn grp_08_an_append_must_match_its_headers() {
     let whole = append_of(vec![run(1, Bytes::from_static(&[7; 10]))]);
     let payload = cut(&said(Message::Append(whole)), 3).payload;
     assert!(read(APPEND, &payload).is_ok());
@@ -299,7 +297,7 @@ fn grp_08_an_append_is_exactly_what_its_heads_say() {
 }
 
 #[test]
-fn grp_08_no_more_runs_than_an_honest_leader_sends() {
+fn grp_08_too_many_runs_are_rejected() {
     let small = Bytes::from_static(&[0, 0]);
     let runs = |many: usize| (0..many as u64).map(|n| run(1 + n * 900, small.clone())).collect();
     let most = append_of(runs(limits::APPEND_RUNS));
@@ -318,26 +316,19 @@ fn grp_08_no_more_runs_than_an_honest_leader_sends() {
     assert!(read(APPEND, &payload.into()).is_err());
 }
 
-/// Places that would overflow a sum are no places.
+/// Indexes that could overflow local arithmetic are refused.
 #[test]
-fn grp_08_places_are_sensible() {
+fn grp_08_out_of_range_indexes_are_rejected() {
     let last = Position { term: Term(1), index: LogIndex(u64::MAX) };
+    let ack = |outcome| Message::Ack(Ack { term: Term(1), round: 1, outcome });
     for message in [
         Message::Vote { term: Term(1), last, transfer: false },
         Message::PreVote { term: Term(1), last },
         Message::Commit { term: Term(1), commit: last.index },
         Message::Behind { term: Term(1), round: 1, base: last },
         Message::ReadReply { term: Term(1), id: 1, index: last.index },
-        Message::Ack(Ack {
-            term: Term(1),
-            round: 1,
-            outcome: Outcome::Matched { received: last.index, durable: LogIndex(0) },
-        }),
-        Message::Ack(Ack {
-            term: Term(1),
-            round: 1,
-            outcome: Outcome::Conflict { at: LogIndex(0), hint: last },
-        }),
+        ack(Outcome::Matched { received: last.index, durable: LogIndex(0) }),
+        ack(Outcome::Conflict { at: LogIndex(0), hint: last }),
         Message::Append(Append { prev: last, ..append_of(Vec::new()) }),
         Message::Append(Append { commit: last.index, ..append_of(Vec::new()) }),
     ] {
@@ -351,26 +342,16 @@ fn grp_08_places_are_sensible() {
         assert!(read(kind, &payload).is_err(), "{origin:?}");
     }
     let (lineage, attempt, most) = (Lineage([1; 16]), 0, u64::MAX);
+    let commands = |session, number| {
+        let data = Bytes::new();
+        Frame::Commands { lineage, session, number, count: 1, attempt, data }
+    };
     for frame in [
         Frame::Taken { lineage, number: most, attempt, index: None },
         Frame::Taken { lineage, number: 0, attempt, index: Some(Index(most)) },
-        Frame::Refused { lineage, number: most, attempt, why: Why::Gap },
-        Frame::Commands {
-            lineage,
-            session: most,
-            number: 0,
-            count: 1,
-            attempt,
-            data: Bytes::new(),
-        },
-        Frame::Commands {
-            lineage,
-            session: 0,
-            number: most,
-            count: 1,
-            attempt,
-            data: Bytes::new(),
-        },
+        Frame::Refused { lineage, number: most, attempt, why: RefusalReason::Gap },
+        commands(most, 0),
+        commands(0, most),
         Frame::FetchChunk { last: LogIndex(1), digest: Digest::zero(), chunk: most },
         Frame::Digest { lineage, at: LogIndex(most), digest: Digest::zero() },
     ] {
@@ -384,31 +365,31 @@ fn grp_08_places_are_sensible() {
 fn grp_08_the_largest_frames_fit() {
     let voters = || Voters::new((0..limits::VOTERS as u8).map(seat));
     let membership = crate::raft::Membership { leaving: Some(voters()), voters: voters() };
-    let last = Position { term: Term(u64::MAX), index: LogIndex(SENSIBLE - 1) };
+    let last = Position { term: Term(u64::MAX), index: LogIndex(NUMBER_MAX - 1) };
     let snapshot =
-        Snapshot { lineage: Lineage([255; 16]), last, membership, commands: SENSIBLE - 1 };
+        Snapshot { lineage: Lineage([255; 16]), last, membership, commands: NUMBER_MAX - 1 };
     let digest = Digest::from_bytes([255; 32]);
     let manifest =
         Manifest { snapshot, term: Term(u64::MAX), head: u32::MAX, bytes: u64::MAX, digest };
-    travelled(&Frame::Manifest(Some(Box::new(manifest))), 0);
+    round_trip(&Frame::Manifest(Some(Box::new(manifest))), 0);
     let data = Bytes::from(vec![1; limits::SNAPSHOT_CHUNK]);
-    travelled(&Frame::Chunk { chunk: SENSIBLE - 1, data }, 0);
+    round_trip(&Frame::Chunk { chunk: NUMBER_MAX - 1, data }, 0);
     let entry = Bytes::from(vec![1; LARGEST_ENTRY]);
-    let (session, number, count) = (SENSIBLE - 1, SENSIBLE - 1, u32::MAX);
+    let (session, number, count) = (NUMBER_MAX - 1, NUMBER_MAX - 1, u32::MAX);
     let (lineage, attempt) = (Lineage([255; 16]), u64::MAX);
     let data = entry.clone();
-    travelled(&Frame::Commands { lineage, session, number, count, attempt, data }, 0);
-    travelled(&Frame::OpenSession { lineage, nonce: u64::MAX, attempt }, 0);
-    travelled(&Frame::Taken { lineage, number, attempt, index: Some(Index(SENSIBLE - 1)) }, 0);
-    let origin = Origin { session: SENSIBLE - 1, number: SENSIBLE - 1 };
-    let (term, first) = (Term(u64::MAX), LogIndex(SENSIBLE / 2 + 1));
+    round_trip(&Frame::Commands { lineage, session, number, count, attempt, data }, 0);
+    round_trip(&Frame::OpenSession { lineage, nonce: u64::MAX, attempt }, 0);
+    round_trip(&Frame::Taken { lineage, number, attempt, index: Some(Index(NUMBER_MAX - 1)) }, 0);
+    let origin = Origin { session: NUMBER_MAX - 1, number: NUMBER_MAX - 1 };
+    let (term, first) = (Term(u64::MAX), LogIndex(NUMBER_MAX / 2 + 1));
     let run = Run { term, first, count: 1, kind: Kind::Commands, origin, data: entry };
-    let prev = Position { term, index: LogIndex(SENSIBLE / 2) };
-    let commit = LogIndex(SENSIBLE - 1);
+    let prev = Position { term, index: LogIndex(NUMBER_MAX / 2) };
+    let commit = LogIndex(NUMBER_MAX - 1);
     let append = Append { term, prev, runs: vec![run], commit, round: u64::MAX };
-    travelled(&said(Message::Append(append)), u32::MAX);
-    let outcome = Outcome::Conflict { at: LogIndex(SENSIBLE - 1), hint: last };
-    travelled(&said(Message::Ack(Ack { term, round: u64::MAX, outcome })), u32::MAX);
+    round_trip(&said(Message::Append(append)), u32::MAX);
+    let outcome = Outcome::Conflict { at: LogIndex(NUMBER_MAX - 1), hint: last };
+    round_trip(&said(Message::Ack(Ack { term, round: u64::MAX, outcome })), u32::MAX);
     let sealed = [&[1; PROOF][..], &wire::encode(&largest_announcement())].concat();
     assert!(sealed.len() <= limit(Class::Bond, true, ANNOUNCE).unwrap_or(0) as usize);
     let open = Open { group: digest, class: Class::Snapshot, serial: u64::MAX };
@@ -423,7 +404,7 @@ fn largest_announcement() -> Announcement {
     Announcement {
         lineage: Some(Lineage([255; 16])),
         seat: SeatId([255; 16]),
-        life: Life { boot: u64::MAX, start: u64::MAX },
+        life: BootId { boot: u64::MAX, start: u64::MAX },
         can_vote: true,
         holds: true,
         leads: true,
@@ -438,9 +419,9 @@ fn largest_announcement() -> Announcement {
 
 /// A channel takes the frames of its class and direction, and no others.
 #[test]
-fn grp_08_kinds_have_their_channels() {
+fn grp_08_frame_kinds_are_valid_only_on_their_channels() {
     for class in [Class::Bond, Class::Commands, Class::Snapshot] {
-        assert!(limit(class, true, OPEN).is_none(), "a channel begins once");
+        assert!(limit(class, true, OPEN).is_none(), "OPEN is valid only as the first frame");
         let kinds = |accepted| (0..=u8::MAX).filter(move |k| limit(class, accepted, *k).is_some());
         let both = kinds(true).filter(|kind| limit(class, false, *kind).is_some()).count();
         assert_eq!(both > 0, class == Class::Bond, "only bonds have frames for both ends");

@@ -1,12 +1,12 @@
-//! How the log ends this node's commands: what was applied, what the table of sessions knows, and what a
-//! lost session or lineage leaves open.
+//! Resolves the outcomes of this node's commands from applied entries, snapshots, and lost sessions
+//! or clusters.
 
 use super::{Client, Session};
 use crate::{
     core::Outbox,
     groups::{
         Index, Outcome, Output, Rejection,
-        commands::{batch::Batch, places::Place, sessions::Sessions},
+        commands::{batch::Batch, sequence_ranges::SequenceRange, sessions::Sessions},
     },
     ids::PeerId,
     raft::LogIndex,
@@ -19,29 +19,31 @@ impl Client {
             && matches!(self.session, Session::Opening { nonce: ours, .. } if ours == nonce)
         {
             self.session = Session::Open { id, next: 0, unresolved: 0 };
-            self.way.waiting = None;
+            self.progress.waiting = None;
         }
     }
 
-    /// GRP-35: ends commands whose numbers are applied here, or used up without commands.
+    /// GRP-35: resolves the commands whose sequence numbers were applied locally or consumed by a
+    /// no-op.
     pub(in crate::groups::commands) fn on_applied(
         &mut self,
-        place: Place,
+        place: SequenceRange,
         out: &mut Outbox<Output>,
     ) {
         match &mut self.session {
             Session::Open { unresolved, .. } => *unresolved = place.end(),
-            // The leader was ahead of this member when it said that the session is over.
+            // The leader had applied more than this member when it reported that the session
+            // expired.
             Session::Ending(_) => {}
             Session::None | Session::Opening { .. } => return,
         }
         self.resolve(place, |index| Outcome::Committed { index }, out);
     }
 
-    /// Ends the commands that `place` covers, the first that are unresolved.
+    /// Resolves the oldest pending commands, which the applied range covers.
     fn resolve(
         &mut self,
-        place: Place,
+        place: SequenceRange,
         outcome: impl Fn(Index) -> Outcome,
         out: &mut Outbox<Output>,
     ) {
@@ -53,49 +55,49 @@ impl Client {
             let whole = u64::from(batch.count) <= left;
             let rest = if whole { None } else { batch.split(left as u32) };
             left -= u64::from(batch.count);
-            if !batch.told {
+            if !batch.reported {
                 let end = place.index.map(|index| outcome(Index(index.0 + done)));
-                self.tell(&mut batch, end.unwrap_or(Outcome::Unknown), out);
+                self.report(&mut batch, end.unwrap_or(Outcome::Unknown), out);
             }
             done += u64::from(batch.count);
             match rest {
                 Some(rest) => self.batches.push_front(rest),
                 None => {
-                    self.way.sent = self.way.sent.saturating_sub(1);
-                    self.way.taken = self.way.taken.saturating_sub(1);
+                    self.progress.sent = self.progress.sent.saturating_sub(1);
+                    self.progress.taken = self.progress.taken.saturating_sub(1);
                 }
             }
         }
-        if self.way.taken == self.way.sent {
-            self.way.waiting = None;
+        if self.progress.taken == self.progress.sent {
+            self.progress.waiting = None;
         }
     }
 
-    /// Gives up our session, which the table dropped: commands of it were found to be void. None
-    /// that is unresolved was or will be applied, so they go on in a new session (GRP-31).
+    /// Handles the expiry of this node's session. No unresolved command was or will be applied, so
+    /// they are resent in a new session (GRP-31).
     pub(in crate::groups::commands) fn on_session_over(&mut self) {
-        self.begin_again();
+        self.resend_all();
         self.session = Session::None;
         self.batches.retain_mut(|batch| {
             batch.number = None;
-            batch.doubt = false;
-            !batch.told
+            batch.may_be_appended = false;
+            !batch.reported
         });
     }
 
-    /// Looks whether the session is over by the table as it is at `at`.
+    /// Ends the session if the session table at index `at` no longer contains it.
     pub(in crate::groups::commands) fn check_session(&mut self, sessions: &Sessions, at: LogIndex) {
         if self.session().is_some_and(|id| sessions.next(id, at).is_none()) {
             self.on_session_over();
         }
     }
 
-    /// True if the leader said that the session is over.
+    /// Returns `true` if the leader has reported that the session expired.
     pub(in crate::groups::commands) const fn is_ending(&self) -> bool {
         matches!(self.session, Session::Ending(_))
     }
 
-    /// Notes that the table is that of a snapshot up to `at`, which resolves what it holds.
+    /// Resolves the commands that an installed snapshot up to `at` covers, using its session table.
     pub(in crate::groups::commands) fn on_installed(
         &mut self,
         sessions: &Sessions,
@@ -121,10 +123,10 @@ impl Client {
         while let Some(Batch { number: Some(number), .. }) = self.batches.front()
             && *number < next
         {
-            // Numbers older than the table remembers were committed, but nobody knows where.
+            // Commands older than the table remembers were committed, but at unknown indexes.
             let number = *number;
-            let lost = Place { number, count: 1, index: None };
-            let mut place = sessions.place(id, number).unwrap_or(lost);
+            let lost = SequenceRange { number, count: 1, index: None };
+            let mut place = sessions.range(id, number).unwrap_or(lost);
             place.count = place.count.min(next - number);
             self.resolve(place, |index| Outcome::Committed { index }, out);
         }
@@ -133,24 +135,25 @@ impl Client {
         }
     }
 
-    /// Gives up our session. What was sent in it ends as `sent`; the others go on in a new one.
+    /// Abandons the session. Commands sent in it get the outcome `sent`, and the others continue in
+    /// a new session.
     fn drop_session(&mut self, sent: Outcome, out: &mut Outbox<Output>) {
-        self.begin_again();
+        self.resend_all();
         self.session = Session::None;
         let batches = core::mem::take(&mut self.batches);
         for mut batch in batches {
-            if batch.doubt && !batch.told {
-                self.tell(&mut batch, sent, out);
+            if batch.may_be_appended && !batch.reported {
+                self.report(&mut batch, sent, out);
             }
-            if !batch.told {
+            if !batch.reported {
                 batch.number = None;
                 self.batches.push_back(batch);
             }
         }
     }
 
-    /// GRP-37: ends what may be in the log of the lineage that this member leaves: as unknown, or
-    /// as `superseded`, if nothing uncommitted in it can live on anywhere.
+    /// GRP-37: resolves the commands that may be in the log of the cluster that this member leaves.
+    /// They are unknown, or `superseded` if no uncommitted entry can survive.
     pub(in crate::groups::commands) fn on_lineage_left(
         &mut self,
         superseded: bool,
@@ -160,23 +163,27 @@ impl Client {
             if superseded { Outcome::Rejected(Rejection::Superseded) } else { Outcome::Unknown };
         self.drop_session(sent, out);
         self.leader = None;
-        self.way.retry_at = None;
-        self.obstacle = Rejection::Offline;
+        self.progress.retry_at = None;
+        self.timeout_rejection = Rejection::Offline;
     }
 
-    /// Ends everything, because this member applies nothing more. New commands are rejected.
+    /// Resolves all pending commands and rejects new ones, because this member has stopped applying
+    /// entries.
     pub(in crate::groups::commands) fn close(
         &mut self,
         rejection: Rejection,
         out: &mut Outbox<Output>,
     ) {
         self.refuse(Some(rejection));
-        self.begin_again();
+        self.resend_all();
         for mut batch in core::mem::take(&mut self.batches) {
-            if !batch.told {
-                let outcome =
-                    if batch.doubt { Outcome::Unknown } else { Outcome::Rejected(rejection) };
-                self.tell(&mut batch, outcome, out);
+            if !batch.reported {
+                let outcome = if batch.may_be_appended {
+                    Outcome::Unknown
+                } else {
+                    Outcome::Rejected(rejection)
+                };
+                self.report(&mut batch, outcome, out);
             }
         }
         self.session = Session::None;

@@ -1,10 +1,10 @@
-//! This node's commands, one by one.
+//! Unit tests of the command client.
 
 use alloc::vec::Vec;
 
 use super::*;
 use crate::{
-    groups::commands::{places::Place, sessions::Sessions},
+    groups::commands::{sequence_ranges::SequenceRange, sessions::Sessions},
     raft::LogIndex,
     streams::item,
 };
@@ -26,7 +26,7 @@ fn client() -> Client {
 fn open() -> (Client, Outbox<Output>) {
     let (mut client, mut out) = (client(), Outbox::new());
     execute(&mut client, 0, 1, &mut out);
-    assert_eq!(client.next(at(0)), Some(Ask::Open { nonce: 1, attempt: 1 }));
+    assert_eq!(client.next(at(0)), Some(Request::Open { nonce: 1, attempt: 1 }));
     assert_eq!(client.next(at(0)), None);
     client.on_opened(3, &ME, 1);
     (client, out)
@@ -37,12 +37,12 @@ fn execute(client: &mut Client, first: u64, count: u32, out: &mut Outbox<Output>
     client.execute(first, count, data.into(), at(0), out);
 }
 
-/// The questions to the leader: number, count, whether it skips.
+/// Returns the pending requests to the leader: number, count, and whether it is a no-op.
 fn asked(client: &mut Client, now: Instant) -> Vec<(u64, u32, bool)> {
     core::iter::from_fn(|| client.next(now))
         .map(|ask| match ask {
-            Ask::Commands { number, count, data, .. } => (number, count, data.is_empty()),
-            Ask::Open { .. } => panic!("a session is open"),
+            Request::Commands { number, count, data, .. } => (number, count, data.is_empty()),
+            Request::Open { .. } => panic!("a session is open"),
         })
         .collect()
 }
@@ -57,7 +57,7 @@ fn outcomes(out: &mut Outbox<Output>) -> Vec<(u64, u32, Outcome)> {
 }
 
 fn applied(client: &mut Client, number: u64, count: u64, index: u64, out: &mut Outbox<Output>) {
-    client.on_applied(Place { number, count, index: Some(Index(index)) }, out);
+    client.on_applied(SequenceRange { number, count, index: Some(Index(index)) }, out);
 }
 
 const fn committed(index: u64) -> Outcome {
@@ -65,11 +65,11 @@ const fn committed(index: u64) -> Outcome {
 }
 
 #[test]
-fn execute_confirms_the_command_not_a_place() {
-    // GRP-35: the leader had it at place 9 and was lost; another command stands there now.
+fn the_outcome_follows_the_command_and_not_its_first_index() {
+    // GRP-35: the lost leader had the command at index 9, which now holds a different one.
     let (mut client, mut out) = open();
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false)]);
-    client.on_taken(client.way.attempt, 0, Some(Index(9)), at(1), &mut out);
+    client.on_taken(client.progress.attempt, 0, Some(Index(9)), at(1), &mut out);
     client.on_leader(Some((ME, Term(2))));
     assert_eq!(outcomes(&mut out), []);
     assert_eq!(asked(&mut client, at(2)), [(0, 1, false)], "it is sent again");
@@ -78,8 +78,9 @@ fn execute_confirms_the_command_not_a_place() {
 }
 
 #[test]
-fn a_timeout_is_no_leave_to_apply_twice() {
-    // GRP-33, GRP-36: the command's number is kept, and used up without it if nobody has it.
+fn a_timed_out_command_is_not_applied_twice() {
+    // GRP-33, GRP-36: the command keeps its number, which a no-op consumes if no member has the
+    // command.
     let (mut client, mut out) = open();
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false)]);
     client.on_timeout(at(30_000), &mut out);
@@ -89,11 +90,15 @@ fn a_timeout_is_no_leave_to_apply_twice() {
     assert_eq!(asked(&mut client, at(30_000)), [(0, 1, true), (1, 2, false)]);
     applied(&mut client, 0, 1, 5, &mut out);
     applied(&mut client, 1, 2, 6, &mut out);
-    assert_eq!(outcomes(&mut out), [(1, 2, committed(6))], "the late one has its outcome");
+    assert_eq!(
+        outcomes(&mut out),
+        [(1, 2, committed(6))],
+        "the timed-out command already has an outcome"
+    );
 }
 
 #[test]
-fn grp_36_what_was_never_sent_is_rejected() {
+fn grp_36_unsent_commands_are_rejected() {
     let (mut client, mut out) = open();
     client.on_leader(None);
     client.on_timeout(at(29_999), &mut out);
@@ -104,65 +109,65 @@ fn grp_36_what_was_never_sent_is_rejected() {
 }
 
 #[test]
-fn what_the_leader_cannot_take_is_told() {
+fn refusals_of_the_leader_are_reported() {
     // GRP-36: a full log; the number that was given is used up by nothing.
     let (mut client, mut out) = open();
     execute(&mut client, 1, 2, &mut out);
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false), (1, 2, false)]);
-    client.on_taken(client.way.attempt, 0, Some(Index(1)), at(0), &mut out);
-    client.on_refused(client.way.attempt, 1, Why::LogFull, at(0), &mut out);
+    client.on_taken(client.progress.attempt, 0, Some(Index(1)), at(0), &mut out);
+    client.on_refused(client.progress.attempt, 1, RefusalReason::LogFull, at(0), &mut out);
     assert_eq!(outcomes(&mut out), [(1, 2, Outcome::Rejected(Rejection::LogFull))]);
     execute(&mut client, 3, 1, &mut out);
     assert_eq!(asked(&mut client, at(0)), [], "not at once");
     assert_eq!(asked(&mut client, at(50)), [(1, 2, true), (3, 1, false)]);
-    client.on_refused(client.way.attempt, 1, Why::Founders, at(50), &mut out);
+    client.on_refused(client.progress.attempt, 1, RefusalReason::Founders, at(50), &mut out);
     client.on_timeout(at(30_000), &mut out);
     let ends = [(0, 1, Outcome::Unknown), (3, 1, Outcome::Rejected(Rejection::Founders))];
     assert_eq!(outcomes(&mut out), ends);
 }
 
 #[test]
-fn grp_36_what_an_earlier_leader_may_have_is_not_rejected() {
+fn grp_36_commands_sent_to_an_earlier_leader_are_not_rejected() {
     let (mut client, mut out) = open();
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false)]);
     client.on_leader(Some((ME, Term(2))));
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false)]);
-    client.on_refused(client.way.attempt, 0, Why::LogFull, at(0), &mut out);
+    client.on_refused(client.progress.attempt, 0, RefusalReason::LogFull, at(0), &mut out);
     assert_eq!(outcomes(&mut out), [], "the first leader's entry may still be committed");
     applied(&mut client, 0, 1, 5, &mut out);
     assert_eq!(outcomes(&mut out), [(0, 1, committed(5))]);
 }
 
 #[test]
-fn grp_34_no_word_in_time_is_asked_for_again() {
+fn grp_34_an_unanswered_request_is_resent() {
     let (mut client, mut out) = open();
     assert_eq!(asked(&mut client, at(0)), [(0, 1, false)]);
-    let first = client.way.attempt;
+    let first = client.progress.attempt;
     client.on_progress(at(1_500));
     client.on_timeout(at(2_000), &mut out);
     assert_eq!(asked(&mut client, at(2_000)), [], "bytes were still moving");
     client.on_timeout(at(3_500), &mut out);
     assert_eq!(asked(&mut client, at(3_500)), [(0, 1, false)]);
-    client.on_refused(first, 0, Why::LogFull, at(3_501), &mut out);
+    client.on_refused(first, 0, RefusalReason::LogFull, at(3_501), &mut out);
     assert_eq!(outcomes(&mut out), [], "an answer to the earlier attempt");
 }
 
 #[test]
-fn grp_34_a_late_refusal_says_nothing_of_what_was_sent_since() {
+fn grp_34_a_late_refusal_does_not_affect_later_attempts() {
     let (mut client, mut out) = open();
     execute(&mut client, 1, 1, &mut out);
     assert_eq!(asked(&mut client, at(0)).len(), 2);
-    let first = client.way.attempt;
-    client.on_refused(first, 0, Why::NotLeader, at(0), &mut out);
+    let first = client.progress.attempt;
+    client.on_refused(first, 0, RefusalReason::NotLeader, at(0), &mut out);
     assert_eq!(asked(&mut client, at(50)), [(0, 1, false), (1, 1, false)]);
-    client.on_refused(first, 1, Why::LogFull, at(50), &mut out);
+    client.on_refused(first, 1, RefusalReason::LogFull, at(50), &mut out);
     assert_eq!(outcomes(&mut out), [], "the leader may well have taken it now");
-    client.on_refused(client.way.attempt, 1, Why::LogFull, at(50), &mut out);
+    client.on_refused(client.progress.attempt, 1, RefusalReason::LogFull, at(50), &mut out);
     assert_eq!(outcomes(&mut out), [(1, 1, Outcome::Rejected(Rejection::LogFull))]);
 }
 
 #[test]
-fn grp_37_a_lost_lineage_takes_what_it_may_have() {
+fn grp_37_leaving_a_lineage_resolves_the_commands_sent_to_it() {
     for (superseded, end) in
         [(false, Outcome::Unknown), (true, Outcome::Rejected(Rejection::Superseded))]
     {
@@ -172,11 +177,15 @@ fn grp_37_a_lost_lineage_takes_what_it_may_have() {
         client.on_lineage_left(superseded, &mut out);
         assert_eq!(outcomes(&mut out), [(0, 1, end)]);
         client.on_leader(Some((LEADER, Term(1))));
-        assert!(matches!(client.next(at(0)), Some(Ask::Open { nonce: 2, .. })));
+        assert!(matches!(client.next(at(0)), Some(Request::Open { nonce: 2, .. })));
         client.on_opened(3, &ME, 1);
-        assert_eq!(client.next(at(0)), None, "that was another one");
+        assert_eq!(client.next(at(0)), None, "the response belongs to an earlier session request");
         client.on_opened(8, &ME, 2);
-        assert_eq!(asked(&mut client, at(0)), [(0, 1, false)], "the second, as the first");
+        assert_eq!(
+            asked(&mut client, at(0)),
+            [(0, 1, false)],
+            "the second command gets the new session's first number"
+        );
     }
 }
 
@@ -195,7 +204,7 @@ fn grp_39_the_window_opens_as_commands_end() {
     let quarter = limits::COMMANDS_IN_FLIGHT as u32 / 4;
     execute(&mut client, 0, quarter - 1, &mut out);
     execute(&mut client, u64::from(quarter) - 1, 1, &mut out);
-    assert!(matches!(client.next(at(0)), Some(Ask::Open { .. })));
+    assert!(matches!(client.next(at(0)), Some(Request::Open { .. })));
     client.on_opened(3, &ME, 1);
     assert_eq!(asked(&mut client, at(0)).len(), 2);
     applied(&mut client, 0, u64::from(quarter) - 1, 1, &mut out);
@@ -207,10 +216,10 @@ fn grp_39_the_window_opens_as_commands_end() {
 }
 
 #[test]
-fn grp_39_numbers_under_way_are_bounded() {
+fn grp_39_sequence_numbers_in_flight_are_bounded() {
     let (mut client, mut out) = open();
     assert_eq!(asked(&mut client, at(0)).len(), 1);
-    // A command was given up and its number is not used up yet: the host may execute as many again.
+    // A timed-out command's number is not consumed yet, but it no longer counts against the window.
     client.on_timeout(at(30_000), &mut out);
     let all = limits::COMMANDS_IN_FLIGHT as u32;
     execute(&mut client, 1, all, &mut out);
@@ -235,7 +244,7 @@ fn grp_35_a_snapshot_resolves_what_it_covers() {
     assert_eq!(outcomes(&mut out), ends);
     applied(&mut client, 3, 2, 8, &mut out);
     assert_eq!(outcomes(&mut out), [(3, 1, committed(8)), (4, 1, committed(9))]);
-    // A table that does not know the session any more says nothing about what was sent.
+    // If the table no longer has the session, the outcome of sent commands is unknown.
     execute(&mut client, 5, 1, &mut out);
     assert_eq!(asked(&mut client, at(0)).len(), 1);
     execute(&mut client, 6, 1, &mut out);
@@ -244,7 +253,7 @@ fn grp_35_a_snapshot_resolves_what_it_covers() {
 }
 
 #[test]
-fn grp_39_what_is_too_much_for_a_frame_goes_in_several() {
+fn grp_39_a_large_batch_is_split_into_several_frames() {
     let (mut client, mut out) = open();
     let large = limits::APPEND_BYTES / 2;
     let mut data = Vec::new();
@@ -264,7 +273,7 @@ fn grp_39_what_is_too_much_for_a_frame_goes_in_several() {
 }
 
 #[test]
-fn what_is_closed_stays_closed() {
+fn a_closed_client_stays_closed() {
     let (mut client, mut out) = open();
     execute(&mut client, 1, 2, &mut out);
     assert_eq!(client.next(at(0)).map(|_| ()), Some(()), "the first is sent");

@@ -1,4 +1,4 @@
-//! A member from whom a snapshot is fetched.
+//! The state of one member that a snapshot is fetched from.
 
 use alloc::collections::VecDeque;
 
@@ -11,37 +11,45 @@ use crate::{
     time::Instant,
 };
 
-/// A question that was not answered yet.
+/// An outstanding request for a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Asked {
-    /// The attempt that the question belongs to.
+pub(super) struct PendingChunk {
+    /// The fetch attempt that the request belongs to.
     pub(super) attempt: u64,
     pub(super) chunk: u64,
 }
 
-/// A member as a source of a snapshot, from the first question to the end of its channel.
+/// A member that a snapshot is fetched from, until its channel closes.
 #[derive(Debug)]
 pub(super) struct Source {
     /// The snapshot that the member offers.
     pub(super) offer: Option<Manifest>,
     pub(super) asked_manifest: bool,
-    /// Chunks that the member was asked for, in the order of the answers.
-    asked: VecDeque<Asked>,
-    /// When the member said something last, or was asked something while it owed nothing.
+    /// The number of chunks that may be requested from the member at once.
+    pub(super) max_pending: usize,
+    /// The outstanding chunk requests, in the order of their responses.
+    asked: VecDeque<PendingChunk>,
+    /// When the member last responded, or was sent a request while idle.
     heard: Instant,
 }
 
 impl Source {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { offer: None, asked_manifest: false, asked: VecDeque::new(), heard: now }
+        Self {
+            offer: None,
+            asked_manifest: false,
+            max_pending: limits::FETCH_ASKS,
+            asked: VecDeque::new(),
+            heard: now,
+        }
     }
 
-    /// The moment at which the member has been silent for too long.
+    /// Returns when the member times out, if it has outstanding requests.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.owes().then(|| self.heard + limits::FETCH_SILENCE)
+        self.has_pending().then(|| self.heard + limits::FETCH_SILENCE)
     }
 
-    fn owes(&self) -> bool {
+    fn has_pending(&self) -> bool {
         self.asked_manifest || !self.asked.is_empty()
     }
 
@@ -53,7 +61,7 @@ impl Source {
         if self.asked_manifest {
             return;
         }
-        if !self.owes() {
+        if !self.has_pending() {
             self.heard = now;
         }
         self.asked_manifest = true;
@@ -62,34 +70,34 @@ impl Source {
 
     /// True if the member may be asked for one more chunk.
     pub(super) fn has_room(&self) -> bool {
-        self.asked.len() < limits::FETCH_ASKS
+        self.asked.len() < self.max_pending
     }
 
-    /// The number of chunks that the member owes.
+    /// Returns the number of outstanding chunk requests.
     pub(super) fn load(&self) -> usize {
         self.asked.len()
     }
 
     pub(super) fn ask(&mut self, chunk: u64, attempt: u64, now: Instant) {
-        if !self.owes() {
+        if !self.has_pending() {
             self.heard = now;
         }
-        self.asked.push_back(Asked { attempt, chunk });
+        self.asked.push_back(PendingChunk { attempt, chunk });
     }
 
-    /// Notes an answer. Returns the question that it belongs to.
-    pub(super) fn answer(&mut self, now: Instant) -> Option<Asked> {
+    /// Records a response, and returns the request that it answers.
+    pub(super) fn answer(&mut self, now: Instant) -> Option<PendingChunk> {
         self.heard = now;
         self.asked.pop_front()
     }
 
-    /// The chunks of this attempt that the member owes.
+    /// Returns the chunks of this attempt that are still outstanding.
     pub(super) fn chunks_of(&self, attempt: u64) -> impl Iterator<Item = u64> + '_ {
         self.asked.iter().filter(move |asked| asked.attempt == attempt).map(|asked| asked.chunk)
     }
 
-    /// True if nothing is lost by forgetting the member.
-    pub(super) fn is_of_no_use(&self) -> bool {
-        self.offer.is_none() && !self.owes()
+    /// Returns `true` if the member offers no snapshot and has no outstanding requests.
+    pub(super) fn is_unused(&self) -> bool {
+        self.offer.is_none() && !self.has_pending()
     }
 }

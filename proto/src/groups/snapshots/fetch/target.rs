@@ -4,23 +4,27 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::{Effect, Fetched, source::Source};
 use crate::{
+    budget::{Budget, Reservation},
     core::Outbox,
-    groups::{Output, bonds::frames::Manifest, snapshots::head},
+    groups::{Output, bonds::frames::Manifest, snapshots::header},
     ids::PeerId,
     limits,
+    meter::Meter,
     raft::LogIndex,
+    time::Instant,
 };
 
 const CHUNK: u64 = limits::SNAPSHOT_CHUNK as u64;
-/// Chunks that are asked for, or arrived out of order, or wait for the host.
+/// The default window in chunks, and the most chunks that wait for the host.
 const WINDOW: u64 = (limits::FETCH_WINDOW / limits::SNAPSHOT_CHUNK) as u64;
 
-/// The record of members as sources of a snapshot.
+/// Tracks which sources were used, and which sent corrupt data.
 #[derive(Debug, Default)]
 pub(super) struct Trust {
     /// Members that sent chunks.
@@ -29,28 +33,35 @@ pub(super) struct Trust {
     pub(super) bad: BTreeSet<PeerId>,
     /// True if one member is asked at a time, because one sent wrong bytes.
     pub(super) alone: bool,
-    /// The only member to ask then.
+    /// The single source to use while `alone` is set.
     pub(super) only: Option<PeerId>,
 }
 
-/// A snapshot, and how far it is. Chunks pass these in turn: `kept <= delivered <= next <= kept + WINDOW`.
+/// The progress of the snapshot being fetched. The chunk counters satisfy `kept <= delivered <=
+/// next <= kept + window`.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) manifest: Manifest,
     chunks: u64,
     /// The first chunk that was never asked for.
     next: u64,
-    /// Chunks that were asked for in vain.
+    /// Chunks that must be requested again.
     again: BTreeSet<u64>,
-    /// Chunks that arrived before others that come first.
+    /// Chunks that arrived out of order.
     early: BTreeMap<u64, Bytes>,
     /// The first chunk that was not handed to the host.
     delivered: u64,
-    /// The first chunk that the host did not take over.
+    /// The first chunk that the host has not stored yet.
     kept: u64,
-    /// The chunk that a second member was asked for, because everything waits for it.
+    /// The number of chunks that may be requested but not yet stored by the host (WIN-09).
+    window: u64,
+    /// Measures the rate at which the host stores chunks.
+    meter: Meter,
+    /// The part of the window beyond the default.
+    reservation: Option<Reservation>,
+    /// The chunk that was also requested from a second source, because it blocks progress.
     hedged: Option<u64>,
-    /// This core's part, as far as it arrived; when it is whole, its end becomes `sessions`.
+    /// The snapshot's header as received so far. When it is complete, `sessions` is taken from it.
     head: Vec<u8>,
     sessions: Bytes,
     pub(super) trust: Trust,
@@ -68,6 +79,9 @@ impl Target {
             early: BTreeMap::new(),
             delivered: 0,
             kept: 0,
+            window: WINDOW,
+            meter: Meter::default(),
+            reservation: None,
             hedged: None,
             head: Vec::new(),
             sessions: Bytes::new(),
@@ -81,7 +95,8 @@ impl Target {
         self.manifest.snapshot.last.index
     }
 
-    /// GRP-42: true for the same bytes, of the same history up to the same entry.
+    /// GRP-42: returns `true` if the manifest describes the same snapshot: same cluster, index and
+    /// bytes.
     pub(super) fn is(&self, manifest: &Manifest) -> bool {
         let Manifest { snapshot, bytes, digest, head, term: _ } = &self.manifest;
         *snapshot == manifest.snapshot
@@ -92,7 +107,7 @@ impl Target {
         !self.trust.bad.contains(&peer) && (!self.trust.alone || self.trust.only == Some(peer))
     }
 
-    /// True if that member has the snapshot.
+    /// Returns `true` if `source` offers this snapshot.
     pub(super) fn is_held_by(&self, source: &Source) -> bool {
         source.offer.as_ref().is_some_and(|offer| self.is(offer))
     }
@@ -102,12 +117,14 @@ impl Target {
         if let Some(chunk) = self.again.pop_first() {
             return Some(chunk);
         }
-        if self.next < self.chunks.min(self.kept + WINDOW) {
+        if self.next < self.chunks.min(self.kept + self.window) {
             self.next += 1;
             return Some(self.next - 1);
         }
         // One slow member must not hold up the others.
-        let waited_for = self.delivered < self.next && self.hedged != Some(self.delivered);
+        let waited_for = self.delivered < self.next
+            && self.is_wanted(self.delivered)
+            && self.hedged != Some(self.delivered);
         if idle && waited_for {
             self.hedged = Some(self.delivered);
             return self.hedged;
@@ -115,7 +132,7 @@ impl Target {
         None
     }
 
-    /// Has chunks asked for again that will not come.
+    /// Schedules chunks to be requested again, because their source was lost.
     pub(super) fn lose(&mut self, chunks: impl IntoIterator<Item = u64>) {
         for chunk in chunks {
             if self.is_wanted(chunk) {
@@ -133,7 +150,7 @@ impl Target {
         data.len() as u64 == (self.manifest.bytes - chunk * CHUNK).min(CHUNK)
     }
 
-    /// Takes a chunk, and hands the host all that are next in order.
+    /// Accepts a received chunk, and passes all chunks that are now in order to the host.
     pub(super) fn take(&mut self, from: PeerId, chunk: u64, data: Bytes, out: &mut Outbox<Effect>) {
         if !self.is_wanted(chunk) {
             return;
@@ -141,7 +158,14 @@ impl Target {
         self.trust.used.insert(from);
         self.again.remove(&chunk);
         self.early.insert(chunk, data);
-        while let Some(data) = self.early.remove(&self.delivered) {
+        self.deliver(out);
+    }
+
+    /// Passes the next in-order chunks to the host, as far as it has room.
+    fn deliver(&mut self, out: &mut Outbox<Effect>) {
+        while self.delivered < self.kept + WINDOW
+            && let Some(data) = self.early.remove(&self.delivered)
+        {
             let missing = self.manifest.head as usize - self.head.len();
             self.head.extend_from_slice(&data[..missing.min(data.len())]);
             self.delivered += 1;
@@ -149,9 +173,23 @@ impl Target {
         }
     }
 
-    /// Notes that the host took one chunk over.
-    pub(super) fn keep(&mut self) {
+    /// Records that the host has stored one chunk.
+    pub(super) fn keep(&mut self, out: &mut Outbox<Effect>) {
         self.kept = (self.kept + 1).min(self.delivered);
+        self.deliver(out);
+    }
+
+    /// Resizes the window after the host stored a chunk, and returns its size in chunks.
+    pub(super) fn tune(&mut self, rtt: Option<Duration>, budget: &Budget, now: Instant) -> usize {
+        let needed = self.meter.window(CHUNK, rtt, now).min(limits::FETCH_ASKS_MAX as u64 * CHUNK);
+        self.reservation = self.reservation.take().or_else(|| budget.reserve());
+        if let Some(reservation) = &mut self.reservation {
+            let growth = reservation.allowance(needed.saturating_sub(WINDOW * CHUNK), 0);
+            self.window = WINDOW + growth / CHUNK;
+            let unkept = self.window.max(self.next - self.kept).min(self.chunks - self.kept);
+            reservation.set(unkept.saturating_sub(WINDOW) * CHUNK);
+        }
+        self.window as usize
     }
 
     /// True if the host has all chunks.
@@ -159,10 +197,11 @@ impl Target {
         self.delivered == self.chunks
     }
 
-    /// GRP-42: true if the snapshot's own head says what the leader said of it.
-    pub(super) fn open_head(&mut self) -> bool {
+    /// GRP-42: decodes the snapshot's header, and returns `true` if it matches the leader's
+    /// manifest.
+    pub(super) fn decode_header(&mut self) -> bool {
         let head = Bytes::from(core::mem::take(&mut self.head));
-        let Some((snapshot, sessions)) = head::decode(&head) else { return false };
+        let Some((snapshot, sessions)) = header::decode(&head) else { return false };
         self.sessions = sessions;
         snapshot == self.manifest.snapshot
     }

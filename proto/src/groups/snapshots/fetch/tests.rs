@@ -1,363 +1,331 @@
-//! Fetching a snapshot, with all that may go wrong.
+//! Tests of snapshot fetching under failures.
 
-mod world;
+mod harness;
 
 use alloc::collections::VecDeque;
 
 use proptest::prelude::*;
 
-use self::world::{CHUNK, Image, LINEAGE, World, base, peer};
+use self::harness::{CHUNK, Harness, LINEAGE, TestSnapshot, base};
 use super::*;
-use crate::raft::Term;
+use crate::{fixtures::peer, raft::Term};
 
-/// GRP-43: a newcomer to a group whose log was compacted gets the snapshot from all who hold it.
+/// GRP-43: a new member of a group with a compacted log fetches the snapshot from all members that
+/// have it.
 #[test]
-fn grp_43_all_who_hold_it_serve() {
-    let image = Image::new(100, 40, 1);
-    let mut world = World::new(1);
-    (1..=4).for_each(|name| world.add(name, &image));
-    let fetched = world.fetch_from(1, 90, 3).unwrap();
+fn grp_43_all_members_with_the_snapshot_serve_it() {
+    let image = TestSnapshot::new(100, 40, 1);
+    let mut harness = Harness::serving(1, &[&image; 4]);
+    let fetched = harness.fetch_from(1, 90, 3).unwrap();
     assert_eq!(
         (fetched.manifest.snapshot, &fetched.sessions[..]),
         (image.snapshot, &b"the sessions"[..])
     );
-    assert_eq!(world.content(), image.bytes);
-    assert!(!world.fetch.is_busy());
+    assert_eq!(harness.content(), image.bytes);
+    assert!(!harness.fetch.is_busy());
 }
 
 /// GRP-42: chunks come only from members that hold what the leader named, by its digest.
 #[test]
-fn grp_42_two_histories_are_not_mixed() {
-    let (image, other) = (Image::new(100, 20, 1), Image::new(100, 20, 2));
+fn grp_42_two_snapshots_are_not_mixed() {
+    let (image, other) = (TestSnapshot::new(100, 20, 1), TestSnapshot::new(100, 20, 2));
     for seed in 0..20 {
-        let mut world = World::new(seed);
-        world.add(1, &image);
-        world.add(2, &other);
-        world.add(3, &image);
-        world.fetch_from(3, 90, 3).unwrap();
-        assert_eq!(world.content(), image.bytes);
-        assert_eq!(world.begun, 1);
-        assert!(world.servers[&peer(2)].snapshots.held().is_some());
+        let mut harness = Harness::serving(seed, &[&image, &other, &image]);
+        harness.fetch_from(3, 90, 3).unwrap();
+        assert_eq!(harness.content(), image.bytes);
+        assert_eq!(harness.begun, 1);
+        assert!(harness.servers[&peer(2)].snapshots.held().is_some());
     }
 }
 
-/// GRP-42: only the leader names what is fetched, and it must hold what the log does not.
+/// GRP-42: only the leader names the snapshot, and it must cover the missing entries.
 #[test]
-fn grp_42_the_leader_names_it() {
-    let (old, new) = (Image::new(100, 5, 1), Image::new(200, 5, 2));
-    let mut world = World::new(1);
-    world.add(1, &old);
-    world.add(2, &new);
-    world.need(1, 150);
-    world.run();
-    assert_eq!(world.begun, 0, "the leader's is too old, the other is not the leader");
-    world.fetch_from(2, 150, 2).unwrap();
-    assert_eq!(world.content(), new.bytes);
+fn grp_42_the_leader_chooses_the_snapshot() {
+    let (old, new) = (TestSnapshot::new(100, 5, 1), TestSnapshot::new(200, 5, 2));
+    let mut harness = Harness::serving(1, &[&old, &new]);
+    harness.need(1, 150);
+    harness.run();
+    assert_eq!(harness.begun, 0, "the leader's is too old, the other is not the leader");
+    harness.fetch_from(2, 150, 2).unwrap();
+    assert_eq!(harness.content(), new.bytes);
 }
 
-/// GRP-45: a member sends wrong bytes: nothing of it stays, and the leader's are taken.
+/// GRP-45: corrupt data from a member is discarded and fetched again from the leader.
 #[test]
 fn grp_45_wrong_bytes_are_fetched_again_from_the_leader() {
-    let image = Image::new(100, 30, 1);
+    let image = TestSnapshot::new(100, 30, 1);
     for seed in 0..10 {
-        let mut world = World::new(seed);
-        (1..=3).for_each(|name| world.add(name, &image));
-        world.servers.get_mut(&peer(2)).unwrap().image = Image::new(100, 30, 9);
-        let fetched = world.fetch_from(3, 90, 10).unwrap();
-        assert_eq!(world.content(), image.bytes);
+        let mut harness = Harness::serving(seed, &[&image; 3]);
+        harness.server(2).image = TestSnapshot::new(100, 30, 9);
+        let fetched = harness.fetch_from(3, 90, 10).unwrap();
+        assert_eq!(harness.content(), image.bytes);
         assert_eq!(fetched.manifest.digest, image.digest);
-        assert_eq!(world.begun, 2);
+        assert_eq!(harness.begun, 2);
     }
 }
 
-/// GRP-45: the only source sends wrong bytes: it is named, and asked again only after a while.
+/// GRP-45: a sole source that sends corrupt data is reported as faulty, and retried only after a
+/// delay.
 #[test]
-fn grp_45_who_alone_sent_wrong_bytes_is_faulty() {
-    let image = Image::new(100, 3, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.servers.get_mut(&peer(1)).unwrap().image = Image::new(100, 3, 9);
-    assert!(world.fetch_from(1, 90, 4).is_none());
-    assert_eq!(world.faulty, [peer(1)]);
-    let asked = world.asked;
-    assert!(world.fetch_from(1, 90, 3).is_none());
-    assert_eq!(world.asked, asked, "it rests");
+fn grp_45_a_sole_source_of_corrupt_data_is_faulty() {
+    let image = TestSnapshot::new(100, 3, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.server(1).image = TestSnapshot::new(100, 3, 9);
+    assert!(harness.fetch_from(1, 90, 4).is_none());
+    assert_eq!(harness.faulty, [peer(1)]);
+    let asked = harness.asked;
+    assert!(harness.fetch_from(1, 90, 3).is_none());
+    assert_eq!(harness.asked, asked, "the fetch is backing off");
     // Another member that holds it helps out, once the first has been tried.
-    world.servers.get_mut(&peer(1)).unwrap().image = image.clone();
-    world.wait(5);
-    world.fetch_from(1, 90, 3).unwrap();
+    harness.server(1).image = image;
+    harness.wait(5);
+    harness.fetch_from(1, 90, 3).unwrap();
 }
 
-/// GRP-45: the leader sent wrong bytes, and the other holder dies: nobody waits for it for ever.
+/// GRP-45: the fetch restarts if the leader sent corrupt data and the only other source dies.
 #[test]
-fn grp_45_when_all_that_are_left_were_wrong_it_begins_again() {
-    let image = Image::new(100, 30, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.servers.get_mut(&peer(1)).unwrap().image = Image::new(100, 30, 9);
-    world.add(2, &image);
+fn grp_45_the_fetch_restarts_when_only_corrupt_sources_remain() {
+    let image = TestSnapshot::new(100, 30, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.server(1).image = TestSnapshot::new(100, 30, 9);
+    harness.add(2, &image);
     // Two members serve; then the leader alone, wrong again; then the other, silent.
-    while world.faulty.is_empty() {
-        assert!(world.fetch_from(1, 90, 1).is_none());
+    while harness.faulty.is_empty() {
+        assert!(harness.fetch_from(1, 90, 1).is_none());
     }
-    assert_eq!(world.faulty, [peer(1)]);
-    world.servers.get_mut(&peer(2)).unwrap().mute = true;
-    world.servers.get_mut(&peer(1)).unwrap().image = image.clone();
-    world.fetch_from(1, 90, 60).unwrap();
-    assert_eq!(world.content(), image.bytes);
+    assert_eq!(harness.faulty, [peer(1)]);
+    harness.server(2).silent = true;
+    harness.server(1).image = image.clone();
+    harness.fetch_from(1, 90, 60).unwrap();
+    assert_eq!(harness.content(), image.bytes);
 }
 
 /// GRP-45: a chunk of a wrong size is known at once.
 #[test]
 fn grp_45_a_chunk_of_another_size_is_refused_at_once() {
-    let image = Image::new(100, 30, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.add(2, &image);
-    let short = Image::new(100, 1, 1);
-    world.servers.get_mut(&peer(2)).unwrap().image.bytes =
+    let image = TestSnapshot::new(100, 30, 1);
+    let mut harness = Harness::serving(1, &[&image, &image]);
+    let short = TestSnapshot::new(100, 1, 1);
+    harness.server(2).image.bytes =
         short.bytes.iter().copied().cycle().take(30 * CHUNK - 100).collect::<Bytes>();
-    let server = world.servers.get_mut(&peer(2)).unwrap();
+    let server = harness.server(2);
     server.image.bytes = server.image.bytes.slice(..29 * CHUNK + 7);
-    // Chunk 29 of member 2 is short now; whoever gets it, the result is right.
-    world.fetch_from(1, 90, 10).unwrap();
-    assert_eq!(world.content(), image.bytes);
+    // Chunk 29 of member 2 is now too short. The result is correct whichever member is asked for
+    // it.
+    harness.fetch_from(1, 90, 10).unwrap();
+    assert_eq!(harness.content(), image.bytes);
 }
 
-/// The source dies in the middle: the others go on, nothing is fetched twice from the start.
+/// If a source dies during the fetch, the others continue without restarting it.
 #[test]
 fn a_source_that_dies_is_replaced() {
-    let image = Image::new(100, 40, 1);
+    let image = TestSnapshot::new(100, 40, 1);
     for steps in [3, 10, 30, 60, 100] {
-        let mut world = World::new(steps);
-        (1..=3).for_each(|name| world.add(name, &image));
-        world.need(1, 90);
-        (0..steps).for_each(|_| assert!(world.step()));
-        world.drop_server(1);
-        world.run();
-        if world.begun == 0 {
-            world.need(2, 90);
-            world.run();
+        let mut harness = Harness::serving(steps, &[&image; 3]);
+        harness.need(1, 90);
+        (0..steps).for_each(|_| assert!(harness.step()));
+        harness.drop_server(1);
+        harness.run();
+        if harness.begun == 0 {
+            harness.need(2, 90);
+            harness.run();
         }
-        assert_eq!(world.begun, 1);
-        world.installs().unwrap();
-        assert_eq!(world.content(), image.bytes);
+        assert_eq!(harness.begun, 1);
+        harness.installs().unwrap();
+        assert_eq!(harness.content(), image.bytes);
     }
 }
 
-/// All sources die; when the next leader has it, what is there already is not fetched again.
+/// Received chunks are kept when all sources die, and are not fetched again from the next leader.
 #[test]
-fn what_is_there_is_kept_until_somebody_has_the_rest() {
-    let image = Image::new(100, 40, 1);
-    let mut world = World::new(5);
-    world.add(1, &image);
-    world.need(1, 90);
-    while world.got.len() < 20 {
-        assert!(world.step());
-    }
-    world.drop_server(1);
-    world.run();
-    world.wait(60);
-    world.add(2, &image);
-    let asked = world.asked;
-    world.fetch_from(2, 90, 2).unwrap();
-    assert_eq!((world.begun, world.cancelled), (1, 0));
-    assert!(world.asked - asked <= 20, "{}", world.asked - asked);
-    assert_eq!(world.content(), image.bytes);
+fn received_chunks_are_kept_while_there_is_no_source() {
+    let image = TestSnapshot::new(100, 40, 1);
+    let mut harness = Harness::serving(5, &[&image]);
+    harness.need(1, 90);
+    harness.step_until(|harness| harness.got.len() >= 20);
+    harness.drop_server(1);
+    harness.run();
+    harness.wait(60);
+    harness.add(2, &image);
+    let asked = harness.asked;
+    harness.fetch_from(2, 90, 2).unwrap();
+    assert_eq!((harness.begun, harness.cancelled), (1, 0));
+    assert!(harness.asked - asked <= 20, "{}", harness.asked - asked);
+    assert_eq!(harness.content(), image.bytes);
 }
 
-/// Nobody has the snapshot any more: the leader names another.
+/// The leader names a new snapshot when no member has the old one any more.
 #[test]
-fn what_nobody_has_any_more_is_given_up() {
-    let (old, new) = (Image::new(100, 40, 1), Image::new(200, 3, 2));
-    let mut world = World::new(5);
-    world.add(1, &old);
-    world.need(1, 90);
-    while world.got.len() < 20 {
-        assert!(world.step());
-    }
-    let server = world.servers.get_mut(&peer(1)).unwrap();
+fn a_snapshot_without_sources_is_abandoned() {
+    let (old, new) = (TestSnapshot::new(100, 40, 1), TestSnapshot::new(200, 3, 2));
+    let mut harness = Harness::serving(5, &[&old]);
+    harness.need(1, 90);
+    harness.step_until(|harness| harness.got.len() >= 20);
+    let server = harness.server(1);
     server.snapshots = new.held_by();
     (server.image, server.reads) = (new.clone(), VecDeque::new());
-    world.reopen(peer(1));
-    world.act(|fetch, now, out| fetch.lost(peer(1), now, out));
-    world.fetch_from(1, 90, 3).unwrap();
-    assert_eq!(world.content(), new.bytes);
+    harness.reopen(peer(1));
+    harness.act(|fetch, now, out| fetch.lost(peer(1), now, out));
+    harness.fetch_from(1, 90, 3).unwrap();
+    assert_eq!(harness.content(), new.bytes);
 }
 
-/// Late answers are told from answers to later questions, though they look alike.
+/// Late responses are not mistaken for responses to later requests.
 #[test]
-fn a_late_answer_is_not_taken_for_another() {
-    let (old, new) = (Image::new(100, 40, 1), Image::new(200, 40, 2));
+fn a_late_response_does_not_match_a_later_request() {
+    let (old, new) = (TestSnapshot::new(100, 40, 1), TestSnapshot::new(200, 40, 2));
     for steps in [8, 20, 40] {
-        let mut world = World::new(steps);
-        world.add(1, &old);
-        world.need(1, 90);
-        while world.got.len() < steps as usize / 2 {
-            assert!(world.step());
-        }
-        // Questions and answers about the old one are under way when a new one is named.
-        let server = world.servers.get_mut(&peer(1)).unwrap();
+        let mut harness = Harness::serving(steps, &[&old]);
+        harness.need(1, 90);
+        harness.step_until(|harness| harness.got.len() >= steps as usize / 2);
+        // Requests for the old snapshot are still in flight when a new one is named.
+        let server = harness.server(1);
         let held = new.held_by().held().cloned().unwrap();
         server.snapshots.installed(held);
         server.image = new.clone();
-        world.fetch_from(1, 150, 3).unwrap();
-        assert_eq!(world.content(), new.bytes);
-        assert_eq!(world.begun, 2, "at the first go");
+        harness.fetch_from(1, 150, 3).unwrap();
+        assert_eq!(harness.content(), new.bytes);
+        assert_eq!(harness.begun, 2, "the new snapshot is fetched in one attempt");
     }
 }
 
-/// Chunks that a member owes of an old snapshot are not taken for parts of the new one either.
+/// Outstanding chunks of an old snapshot are not mistaken for chunks of the new one.
 #[test]
-fn what_is_owed_of_an_old_snapshot_is_no_part_of_the_new_one() {
-    let (old, new) = (Image::new(100, 40, 1), Image::new(200, 40, 2));
-    let mut world = World::new(1);
-    world.add(1, &old);
-    world.need(1, 90);
-    while world.servers[&peer(1)].answers.is_empty() || world.got.is_empty() {
-        assert!(world.step());
-    }
+fn late_chunks_of_an_old_snapshot_are_ignored() {
+    let (old, new) = (TestSnapshot::new(100, 40, 1), TestSnapshot::new(200, 40, 2));
+    let mut harness = Harness::serving(1, &[&old]);
+    harness.need(1, 90);
+    harness.step_until(|it| !it.servers[&peer(1)].answers.is_empty() && !it.got.is_empty());
     // Another member leads, and names another snapshot, before the first has answered.
-    world.servers.get_mut(&peer(1)).unwrap().mute = true;
-    world.add(2, &new);
-    while world.begun < 2 {
-        world.need(2, 150);
+    harness.server(1).silent = true;
+    harness.add(2, &new);
+    while harness.begun < 2 {
+        harness.need(2, 150);
         (0..40).for_each(|_| {
-            world.step();
+            harness.step();
         });
     }
-    world.servers.get_mut(&peer(1)).unwrap().mute = false;
-    world.fetch_from(2, 150, 3).unwrap();
-    assert_eq!((world.content(), world.begun), (new.bytes.to_vec(), 2));
+    harness.server(1).silent = false;
+    harness.fetch_from(2, 150, 3).unwrap();
+    assert_eq!((harness.content(), harness.begun), (new.bytes.to_vec(), 2));
 }
 
-/// GRP-44: however slow a member is, it is waited for while bytes of it come.
+/// GRP-44: a slow source does not time out while its bytes keep arriving.
 #[test]
-fn grp_44_silence_counts_and_not_duration() {
-    let image = Image::new(100, 20, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.need(1, 90);
-    while world.asked < 16 {
-        assert!(world.step());
-    }
-    world.servers.get_mut(&peer(1)).unwrap().mute = true;
-    world.run();
+fn grp_44_only_a_silent_source_times_out() {
+    let image = TestSnapshot::new(100, 20, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.need(1, 90);
+    harness.step_until(|harness| harness.asked >= 16);
+    harness.server(1).silent = true;
+    harness.run();
     for _ in 0..1000 {
-        world.wait(4);
-        world.act(|fetch, now, _| fetch.heard(peer(1), now));
+        harness.wait(4);
+        harness.act(|fetch, now, _| fetch.heard(peer(1), now));
     }
-    assert!(world.hung_up.is_empty());
-    world.wait(6);
-    assert_eq!(world.hung_up, [peer(1)]);
-    assert_eq!(world.fetch.deadline(), None, "nobody is waited for");
-    world.servers.get_mut(&peer(1)).unwrap().mute = false;
-    world.fetch_from(1, 90, 2).unwrap();
-    assert_eq!((world.content(), world.begun), (image.bytes.to_vec(), 1));
+    assert!(harness.hung_up.is_empty());
+    harness.wait(6);
+    assert_eq!(harness.hung_up, [peer(1)]);
+    assert_eq!(harness.fetch.deadline(), None, "no request is outstanding");
+    harness.server(1).silent = false;
+    harness.fetch_from(1, 90, 2).unwrap();
+    assert_eq!((harness.content(), harness.begun), (image.bytes.to_vec(), 1));
 }
 
-/// GRP-44: a member that says nothing does not hold up those who speak.
+/// GRP-44: an unresponsive source does not block the others.
 #[test]
-fn grp_44_a_mute_member_holds_nobody_up() {
-    let image = Image::new(100, 40, 1);
-    let mut world = World::new(1);
-    (1..=3).for_each(|name| world.add(name, &image));
-    world.need(1, 90);
-    while world.asked < 30 {
-        assert!(world.step());
-    }
-    world.servers.get_mut(&peer(2)).unwrap().mute = true;
-    world.run();
-    world.wait(6);
-    world.run();
-    assert_eq!(world.hung_up, [peer(2)]);
-    world.installs().unwrap();
-    assert_eq!(world.content(), image.bytes);
+fn grp_44_an_unresponsive_source_does_not_block_the_others() {
+    let image = TestSnapshot::new(100, 40, 1);
+    let mut harness = Harness::serving(1, &[&image; 3]);
+    harness.need(1, 90);
+    harness.step_until(|harness| harness.asked >= 30);
+    harness.server(2).silent = true;
+    harness.run();
+    harness.wait(6);
+    harness.run();
+    assert_eq!(harness.hung_up, [peer(2)]);
+    harness.installs().unwrap();
+    assert_eq!(harness.content(), image.bytes);
 }
 
-/// GRP-43: what is asked for, or waits for the host, is bounded.
+/// GRP-43: the chunks that are requested or waiting for the host are bounded.
 #[test]
 fn grp_43_a_slow_host_is_not_overrun() {
-    let image = Image::new(100, 60, 1);
-    let mut world = World::new(1);
-    (1..=4).for_each(|name| world.add(name, &image));
-    world.need(1, 90);
+    let image = TestSnapshot::new(100, 60, 1);
+    let mut harness = Harness::serving(1, &[&image; 4]);
+    harness.need(1, 90);
     let window = limits::FETCH_WINDOW / CHUNK;
     for _ in 0..10_000 {
         // The host takes nothing over.
-        let unkept = core::mem::take(&mut world.unkept);
-        let stepped = world.step();
-        world.unkept += unkept;
+        let unkept = core::mem::take(&mut harness.unkept);
+        let stepped = harness.step();
+        harness.unkept += unkept;
         if !stepped {
             break;
         }
     }
     // Some chunks are asked of two members.
-    assert!(world.got.len() == window && world.asked < 2 * window, "{}", world.asked);
-    world.run();
-    world.installs().unwrap();
+    assert!(harness.got.len() == window && harness.asked < 2 * window, "{}", harness.asked);
+    harness.run();
+    harness.installs().unwrap();
 }
 
 /// GRP-47: a snapshot that the log has passed is not installed.
 #[test]
-fn grp_47_what_the_log_has_passed_is_not_needed() {
-    let image = Image::new(100, 10, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.need(1, 90);
-    (0..15).for_each(|_| assert!(world.step()));
-    world.act(|fetch, _, out| fetch.passed(LogIndex(99), out));
-    assert_eq!(world.cancelled, 0);
-    world.act(|fetch, _, out| fetch.passed(LogIndex(100), out));
-    assert_eq!((world.cancelled, world.fetch.is_busy()), (1, false));
-    world.run();
-    assert!(world.install.is_none());
+fn grp_47_an_outdated_snapshot_is_not_installed() {
+    let image = TestSnapshot::new(100, 10, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.need(1, 90);
+    (0..15).for_each(|_| assert!(harness.step()));
+    harness.act(|fetch, _, out| fetch.passed(LogIndex(99), out));
+    assert_eq!(harness.cancelled, 0);
+    harness.act(|fetch, _, out| fetch.passed(LogIndex(100), out));
+    assert_eq!((harness.cancelled, harness.fetch.is_busy()), (1, false));
+    harness.run();
+    assert!(harness.install.is_none());
 }
 
 /// GRP-47: Raft is told the term in which the sender answered.
 #[test]
-fn grp_47_the_term_is_that_of_the_answer() {
-    let image = Image::new(100, 2, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.need(1, 90);
-    world.servers.get_mut(&peer(1)).unwrap().term = Term(9);
-    world.run();
-    assert_eq!(world.installs().unwrap().manifest.term, Term(9));
+fn grp_47_the_term_comes_from_the_response() {
+    let image = TestSnapshot::new(100, 2, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.need(1, 90);
+    harness.server(1).term = Term(9);
+    harness.run();
+    assert_eq!(harness.installs().unwrap().manifest.term, Term(9));
 }
 
 /// The leader's description of a snapshot and the snapshot's own head must agree.
 #[test]
-fn grp_42_a_snapshot_says_itself_what_it_covers() {
-    let mut lie = Image::new(100, 2, 1);
+fn grp_42_the_header_must_match_the_manifest() {
+    let mut lie = TestSnapshot::new(100, 2, 1);
     lie.snapshot.last.index = LogIndex(120);
-    let mut world = World::new(1);
-    world.add(1, &lie);
-    assert!(world.fetch_from(1, 110, 5).is_none());
-    assert_eq!(world.faulty, [peer(1)]);
-    assert!(world.install.is_none());
+    let mut harness = Harness::serving(1, &[&lie]);
+    assert!(harness.fetch_from(1, 110, 5).is_none());
+    assert_eq!(harness.faulty, [peer(1)]);
+    assert!(harness.install.is_none());
 }
 
 /// The host cannot keep the snapshot: it is tried again, but not at once.
 #[test]
-fn a_host_that_refuses_is_left_alone_for_a_while() {
-    let image = Image::new(100, 2, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
-    world.need(1, 90);
-    world.run();
-    let (last, _) = world.install.take().unwrap();
+fn a_failed_installation_is_retried_after_a_delay() {
+    let image = TestSnapshot::new(100, 2, 1);
+    let mut harness = Harness::serving(1, &[&image]);
+    harness.need(1, 90);
+    harness.run();
+    let (last, _) = harness.install.take().unwrap();
     let why = InstallFault::Refused("full".into());
-    world.act(|fetch, now, out| fetch.on_install_failed(last, &why, now, out));
-    assert!(world.fetch_from(1, 90, 9).is_none());
-    world.wait(1);
-    world.fetch_from(1, 90, 2).unwrap();
+    harness.act(|fetch, now, out| fetch.on_install_failed(last, &why, now, out));
+    assert!(harness.fetch_from(1, 90, 9).is_none());
+    harness.wait(1);
+    harness.fetch_from(1, 90, 2).unwrap();
 }
 
-/// Answers that nobody asked for, and frames that no member sends, are violations.
+/// Unsolicited responses and malformed frames are protocol violations.
 #[test]
-fn nonsense_is_a_violation() {
-    let image = Image::new(100, 2, 1);
+fn invalid_responses_are_violations() {
+    let image = TestSnapshot::new(100, 2, 1);
     let mut fetch = Fetch::default();
     let (now, mut out) = (Instant::ZERO, Outbox::new());
     let mut violations = |act: &mut dyn FnMut(&mut Fetch, &mut Outbox<Effect>)| {
@@ -380,73 +348,71 @@ fn nonsense_is_a_violation() {
     let say = &mut |f: &mut Fetch, out: &mut Outbox<Effect>| {
         f.on_manifest(peer(1), Some(manifest.clone()), LINEAGE, now, out);
     };
-    assert_eq!(violations(say), 1, "a head longer than all of it");
+    assert_eq!(violations(say), 1, "the header is longer than the snapshot");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Members come, go, fall silent and send wrong bytes: only the snapshot that the leader named
-    /// is installed, and it is once a member that has it stays.
+    /// While members join, leave, stall and send corrupt data, only the snapshot that the leader
+    /// chose is installed. The fetch completes once a member that has it stays.
     #[test]
-    fn grp_43_whatever_happens_the_right_bytes_are_installed(
+    fn grp_43_the_right_snapshot_is_installed_under_random_faults(
         seed in any::<u64>(),
         chunks in 1usize..40,
         events in proptest::collection::vec((0u8..6, 0usize..40), 0..12),
     ) {
-        let (image, wrong) = (Image::new(100, chunks, 1), Image::new(100, chunks, 9));
-        let mut world = World::new(seed);
-        (1..=4).for_each(|name| world.add(name, &image));
+        let (image, wrong) = (TestSnapshot::new(100, chunks, 1), TestSnapshot::new(100, chunks, 9));
+        let mut harness = Harness::serving(seed, &[&image; 4]);
         let mut fetched = None;
         for (what, steps) in events {
-            world.need(1, 90);
-            (0..steps).for_each(|_| { world.step(); });
+            harness.need(1, 90);
+            (0..steps).for_each(|_| { harness.step(); });
             if fetched.is_none() {
-                fetched = world.installs();
+                fetched = harness.installs();
             }
             if fetched.is_some() {
                 break;
             }
-            let name = 1 + world.rng.below(4) as u8;
+            let name = 1 + harness.rng.below(4) as u8;
             match what {
-                0 => world.drop_server(name),
-                1 if !world.servers.contains_key(&peer(name)) => world.add(name, &image),
-                2 | 3 => if let Some(server) = world.servers.get_mut(&peer(name)) {
-                    server.mute = what == 2;
+                0 => harness.drop_server(name),
+                1 if !harness.servers.contains_key(&peer(name)) => harness.add(name, &image),
+                2 | 3 => if let Some(server) = harness.servers.get_mut(&peer(name)) {
+                    server.silent = what == 2;
                 },
-                4 => if let Some(server) = world.servers.get_mut(&peer(name)) {
+                4 => if let Some(server) = harness.servers.get_mut(&peer(name)) {
                     server.image = wrong.clone();
                 },
-                _ => world.wait(3),
+                _ => harness.wait(3),
             }
         }
         // From now on the leader is well.
-        world.drop_server(1);
-        world.add(1, &image);
-        let fetched = fetched.or_else(|| world.fetch_from(1, 90, 100)).expect("it arrives");
+        harness.drop_server(1);
+        harness.add(1, &image);
+        let fetched = fetched.or_else(|| harness.fetch_from(1, 90, 100)).expect("it arrives");
         prop_assert_eq!(fetched.manifest.digest, image.digest);
-        prop_assert!(world.content() == image.bytes);
+        prop_assert!(harness.content() == image.bytes);
     }
 }
 
-/// GRP-59: a refused snapshot may be taken when something was mended: it is fetched again, less and
-/// less often, and the reason stays known until then.
+/// GRP-59: a snapshot that failed to install is refetched with backoff, and the reason stays
+/// visible meanwhile.
 #[test]
-fn grp_59_what_is_refused_is_fetched_less_and_less_often() {
-    let image = Image::new(100, 3, 1);
-    let mut world = World::new(1);
-    world.add(1, &image);
+fn grp_59_failed_installations_back_off() {
+    let image = TestSnapshot::new(100, 3, 1);
+    let mut harness = Harness::serving(1, &[&image]);
     let mut pause = limits::FETCH_SILENCE;
     for _ in 0..4 {
-        let now = world.now;
-        world.fetch.on_fetch_failed("no room", now, &mut Outbox::new());
-        assert_eq!(world.fetch.refused(), Some("no room"));
+        let now = harness.now;
+        harness.fetch.on_fetch_failed("no room", now, &mut Outbox::new());
+        assert_eq!(harness.fetch.refused(), Some("no room"));
         let mut out = Outbox::new();
-        world.fetch.need(peer(1), base(90), [].into_iter(), now + pause - pause / 9, &mut out);
-        assert!(out.is_empty(), "it rests");
-        world.now = now + pause;
+        harness.fetch.need(peer(1), base(90), [].into_iter(), now + pause - pause / 9, &mut out);
+        assert!(out.is_empty(), "the fetch is backing off");
+        harness.now = now + pause;
         pause *= 2;
     }
-    world.fetch_from(1, 90, 3).unwrap();
-    assert_eq!(world.fetch.refused(), None);
+    harness.fetch_from(1, 90, 3).unwrap();
+    assert_eq!(harness.fetch.refused(), None);
 }

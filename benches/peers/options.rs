@@ -1,0 +1,135 @@
+//! Command-line options, and the links and workloads that run by default.
+
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum as _};
+use mosaik::{network::CongestionControl, proto::limits::MEMORY_BUDGET};
+
+use crate::{link::Link, systems::System, workloads::Workload};
+
+/// The default links, each with filters that select its workloads.
+const PLAN: [(&str, &[&str]); 8] = [
+    ("lan", &["pubsub", "roundtrip", "calls", "commits", "catch-up"]),
+    ("20/0/1000", &["1KiB/1:1", "commits"]),
+    ("80/0/1000", &["1KiB/1:1", "32B/1:1", "catch-up", "stalled"]),
+    ("80/0.1/1000", &["1KiB/1:1"]),
+    ("40/1/100", &["1KiB/1:1"]),
+    ("20/0/100", &["roundtrip", "calls", "cubic"]),
+    ("20/0/20", &["fairness", "leader"]),
+    ("same-host", &["1:1", "roundtrip", "groups"]),
+];
+
+/// Benchmarks of mosaik and other systems between two hosts.
+#[derive(Clone, Parser)]
+pub(crate) struct Options {
+    /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
+    /// roundtrip, calls, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
+    /// groups/{memory,fsync}
+    pub(crate) workloads: Vec<String>,
+    /// Links to use: `lan`, `same-host`, or RTT_MS/LOSS_PERCENT/MBIT such as 80/0.1/1000
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) link: Vec<Link>,
+    /// Systems to measure [default: all]
+    #[arg(long, value_delimiter = ',')]
+    system: Vec<System>,
+    /// Runs of each workload; the median is reported [default: 3, or 1 on links with delay]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: Option<u16>,
+    /// Length of each measurement [default: 0.5, or 2 on links with delay; 10 for fairness, cubic
+    /// and stalled; 30 for leader]
+    #[arg(long, value_parser = seconds)]
+    seconds: Option<Duration>,
+    /// Seconds of load before each measurement [default: 0.2, or 25 round trips and at least 1 on
+    /// links with delay]
+    #[arg(long, value_parser = seconds)]
+    warm_up: Option<Duration>,
+    /// Congestion controller of mosaik: adaptive, cubic or bbr [default: the library's default]
+    #[arg(long, value_parser = congestion_control)]
+    congestion: Option<CongestionControl>,
+    /// Memory budget of each mosaik node, in MiB
+    #[arg(long, default_value_t = (MEMORY_BUDGET >> 20) as u32)]
+    pub(crate) memory_budget: u32,
+    /// Passed by cargo
+    #[arg(long, hide = true)]
+    bench: bool,
+    /// Runs one end of a measurement: ROLE LINK WORKLOAD SYSTEM ADDRESS
+    #[arg(long, hide = true, num_args = 5)]
+    pub(crate) agent: Vec<String>,
+}
+
+impl Options {
+    /// Returns the links to run, each with its workloads.
+    pub(crate) fn plan(&self) -> Vec<(Link, Vec<Workload>)> {
+        let defaults = PLAN.map(|(link, names)| (link.parse::<Link>().expect("valid"), names));
+        let links = match &self.link[..] {
+            [] => defaults.map(|(link, _)| link).to_vec(),
+            links => links.to_vec(),
+        };
+        let select = |link: Link| {
+            let planned = defaults.iter().find(|(other, _)| *other == link);
+            let planned = planned.map_or(&["1KiB/1:1"][..], |(_, names)| names);
+            let wanted = |workload: &Workload| {
+                let name = format!("peers/{workload}");
+                let named = self.workloads.iter().any(|word| name.contains(word));
+                let default = planned.iter().any(|word| name.contains(word));
+                match (self.workloads.is_empty(), self.link.is_empty()) {
+                    (true, _) => default,
+                    (false, true) => named && default,
+                    (false, false) => named,
+                }
+            };
+            let possible = Workload::all().filter(|workload| workload.runs_on(link));
+            (link, Vec::from_iter(possible.filter(wanted)))
+        };
+        links.into_iter().map(select).filter(|(_, workloads)| !workloads.is_empty()).collect()
+    }
+
+    /// Returns the selected systems, with mosaik first.
+    pub(crate) fn systems(&self) -> Vec<System> {
+        let selected = |system: &System| self.system.is_empty() || self.system.contains(system);
+        System::value_variants().iter().copied().filter(selected).collect()
+    }
+
+    /// Returns the congestion controller that mosaik uses.
+    pub(crate) fn congestion_control(&self) -> CongestionControl {
+        self.congestion.unwrap_or_default()
+    }
+
+    pub(crate) fn rounds(&self, link: Link) -> usize {
+        self.rounds.map_or(if link.shape().is_some() { 1 } else { 3 }, usize::from)
+    }
+
+    pub(crate) fn time(&self, link: Link, workload: Workload) -> Duration {
+        self.seconds.unwrap_or(Duration::from_millis(match workload {
+            Workload::Leader => 30_000,
+            Workload::Fairness | Workload::Cubic | Workload::Stalled { .. } => 10_000,
+            _ if link.shape().is_some() => 2_000,
+            _ => 500,
+        }))
+    }
+
+    pub(crate) fn warm_up(&self, link: Link) -> Duration {
+        self.warm_up.unwrap_or(match link.shape() {
+            Some(shape) => (shape.rtt * 25).max(Duration::from_secs(1)),
+            None => Duration::from_millis(200),
+        })
+    }
+
+    /// Returns the time after which a measurement counts as hung.
+    pub(crate) fn timeout(&self, link: Link, workload: Workload) -> Duration {
+        (self.time(link, workload) + self.warm_up(link)) * 3 + Duration::from_secs(60)
+    }
+}
+
+fn congestion_control(name: &str) -> anyhow::Result<CongestionControl> {
+    match name {
+        "adaptive" => Ok(CongestionControl::Adaptive),
+        "cubic" => Ok(CongestionControl::Cubic),
+        "bbr" => Ok(CongestionControl::Bbr),
+        _ => anyhow::bail!("expected adaptive, cubic or bbr"),
+    }
+}
+
+fn seconds(text: &str) -> anyhow::Result<Duration> {
+    Ok(Duration::try_from_secs_f64(text.parse()?)?)
+}

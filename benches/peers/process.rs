@@ -1,0 +1,76 @@
+//! Child processes that never outlive the benchmark.
+
+use std::{
+    io::{self, BufRead as _, BufReader, Write as _},
+    os::unix::process::CommandExt as _,
+    process::{Child, Command, Stdio},
+    sync::mpsc::{self, Receiver, RecvTimeoutError},
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Result, bail};
+
+use crate::link::check;
+
+/// The prefix of the line with which an agent reports a failure.
+pub(crate) const ERROR: &str = "error: ";
+
+/// A child process that is killed on drop, or when the thread that started it exits.
+pub(crate) struct Process(Child);
+
+impl Process {
+    pub(crate) fn start(command: &mut Command) -> io::Result<Self> {
+        // SAFETY: the closure makes one system call, without pointers, and does not allocate.
+        unsafe { command.pre_exec(|| check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))) };
+        command.spawn().map(Self)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The parent's handle to the server or client process of a measurement.
+pub(crate) struct Agent {
+    process: Process,
+    lines: Receiver<String>,
+    timeout: Duration,
+}
+
+impl Agent {
+    pub(crate) fn start(mut command: Command, timeout: Duration) -> Result<Self> {
+        let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let output = BufReader::new(process.0.stdout.take().expect("stdout is piped"));
+        let (sender, lines) = mpsc::channel();
+        thread::spawn(move || {
+            output.lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
+        });
+        Ok(Self { process, lines, timeout })
+    }
+
+    /// Waits for the next line that the process prints.
+    pub(crate) fn read_line(&mut self) -> Result<String> {
+        match self.lines.recv_timeout(self.timeout) {
+            Ok(line) if line.starts_with(ERROR) => bail!("{}", &line[ERROR.len()..]),
+            Ok(line) => Ok(line),
+            Err(RecvTimeoutError::Timeout) => bail!("no result within {:?}", self.timeout),
+            Err(RecvTimeoutError::Disconnected) => bail!("exited: {}", self.process.0.wait()?),
+        }
+    }
+
+    /// Returns the failure that the process has reported, if any.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.lines.try_iter().find_map(|line| line.strip_prefix(ERROR).map(str::to_owned))
+    }
+
+    /// Tells the server that the client is done, and returns the server's figures.
+    pub(crate) fn finish(&mut self) -> Result<String> {
+        // If the server has exited, reading reports why.
+        let _ = writeln!(self.process.0.stdin.as_mut().expect("stdin is piped"));
+        self.read_line()
+    }
+}

@@ -1,0 +1,35 @@
+//! A TLS certificate and free ports for the servers of other systems.
+
+use std::{
+    fs,
+    net::{SocketAddr, TcpListener},
+};
+
+use anyhow::Result;
+
+use crate::agent::{End, Role};
+
+/// The server's self-signed certificate, in the working directory that both ends share. Clients use
+/// it as their only root.
+pub(super) const CERTIFICATE: &str = "certificate.pem";
+/// The private key of [`CERTIFICATE`].
+pub(super) const KEY: &str = "key.pem";
+
+/// Writes a certificate for the IP addresses of both hosts.
+pub(super) fn write_certificate(end: &End) -> Result<()> {
+    let addresses = [Role::Server, Role::Client].map(|role| end.link.ip(role).to_string());
+    let certified = rcgen::generate_simple_self_signed(addresses)?;
+    fs::write(CERTIFICATE, certified.cert.pem())?;
+    Ok(fs::write(KEY, certified.signing_key.serialize_pem())?)
+}
+
+/// Returns distinct addresses of this host that are not in use.
+pub(super) fn free_addresses<const N: usize>(end: &End) -> Result<[SocketAddr; N]> {
+    let (mut addresses, mut reserved) = ([end.any_port(); N], Vec::new());
+    for address in &mut addresses {
+        let listener = TcpListener::bind(*address)?;
+        *address = listener.local_addr()?;
+        reserved.push(listener);
+    }
+    Ok(addresses)
+}

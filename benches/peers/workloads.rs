@@ -1,0 +1,157 @@
+//! The workloads, and the systems and links that each can run on.
+
+mod contention;
+mod groups;
+mod messaging;
+mod storage;
+
+use std::fmt;
+
+use anyhow::Result;
+
+#[cfg(feature = "peers")]
+use crate::systems::{etcd::Etcd, iroh::Iroh, nats::Nats, tonic::Tonic, zenoh::Zenoh};
+use crate::{
+    agent::End,
+    link::Link,
+    systems::{
+        Messaging, Store, System,
+        mosaik::{Mosaik, MosaikMap},
+    },
+};
+
+/// The load that one measurement applies. Each process has tokio's default number of workers.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Workload {
+    /// One publisher sends items of `size` bytes as fast as it can. Measures the items per second
+    /// at each subscriber. The subscribers share a process, but not a node or connection.
+    PubSub { size: usize, subscribers: usize },
+    /// Latency of an item that the server publishes back, idle and beside a bulk stream.
+    RoundTrip,
+    /// Latency of a call, idle and beside a bulk stream, and the rate of 64 concurrent callers.
+    Calls,
+    /// Durable writes per second to three replicas. The leader is on the client's host and both
+    /// followers are on the server's, so every commit crosses the link.
+    Commits,
+    /// The time that a new reader needs to fetch 20,000 values of 1 KiB.
+    CatchUp,
+    /// Eight streams saturate one connection. Measures each one's share and counts disconnects.
+    Fairness,
+    /// Counts the elections in a group whose leader also saturates the link with eight streams.
+    Leader,
+    /// A stream and a TCP CUBIC flow compete for the link. Measures the share of each.
+    Cubic,
+    /// Peak memory when the consumers of 100 streams stop reading. They run on `nodes` nodes.
+    Stalled { nodes: usize },
+    /// Commits per second of a three-member Raft group in one process, with commands of 16 bytes.
+    Groups { fsync: bool },
+}
+
+impl Workload {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let sizes =
+            |subscribers| [32, 1 << 10, 64 << 10].map(|size| Self::PubSub { size, subscribers });
+        [1, 4].into_iter().flat_map(sizes).chain([
+            Self::RoundTrip,
+            Self::Calls,
+            Self::Commits,
+            Self::CatchUp,
+            Self::Fairness,
+            Self::Leader,
+            Self::Cubic,
+            Self::Stalled { nodes: 1 },
+            Self::Stalled { nodes: contention::STALLED },
+            Self::Groups { fsync: false },
+            Self::Groups { fsync: true },
+        ])
+    }
+
+    pub(crate) fn runs_on(self, link: Link) -> bool {
+        match self {
+            Self::Groups { .. } => link == Link::SameHost,
+            Self::Cubic => link.shape().is_some(),
+            _ => true,
+        }
+    }
+
+    #[cfg(feature = "peers")]
+    pub(crate) fn supports(self, system: System) -> bool {
+        let messages = matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls);
+        match system {
+            System::Mosaik => true,
+            // In `cubic`, zenoh shows how the kernel's default TCP shares the link.
+            System::Zenoh => messages || self == Self::Cubic,
+            System::ZenohTls | System::Nats | System::NatsTls | System::Iroh => messages,
+            System::Tonic => self == Self::Calls,
+            System::Etcd | System::EtcdTls => matches!(self, Self::Commits | Self::CatchUp),
+            System::Openraft => matches!(self, Self::Groups { .. }),
+        }
+    }
+
+    #[cfg(not(feature = "peers"))]
+    pub(crate) fn supports(self, _: System) -> bool {
+        true
+    }
+
+    /// Runs one end of the workload. Returns only if it fails.
+    pub(crate) async fn run(self, end: &End) -> Result<()> {
+        match (self, end.system) {
+            (Self::Fairness, _) => contention::fairness(end).await,
+            (Self::Leader, _) => contention::leader(end).await,
+            (Self::Stalled { nodes }, _) => contention::stalled(end, nodes).await,
+            (Self::Groups { fsync }, _) => groups::run(end, fsync).await,
+            (Self::Commits | Self::CatchUp, System::Mosaik) => self.store::<MosaikMap>(end).await,
+            (_, System::Mosaik) => self.message::<Mosaik>(end).await,
+            #[cfg(feature = "peers")]
+            (_, system) => match system {
+                System::Zenoh | System::ZenohTls => self.message::<Zenoh>(end).await,
+                System::Nats | System::NatsTls => self.message::<Nats>(end).await,
+                System::Iroh => self.message::<Iroh>(end).await,
+                System::Tonic => self.message::<Tonic>(end).await,
+                _ => self.store::<Etcd>(end).await,
+            },
+        }
+    }
+
+    async fn message<S: Messaging>(self, end: &End) -> Result<()> {
+        match self {
+            Self::PubSub { size, subscribers } => {
+                messaging::pubsub::<S>(end, size, subscribers).await
+            }
+            Self::RoundTrip => messaging::round_trip::<S>(end).await,
+            Self::Calls => messaging::calls::<S>(end).await,
+            _ => messaging::beside_cubic::<S>(end).await,
+        }
+    }
+
+    async fn store<S: Store>(self, end: &End) -> Result<()> {
+        match self {
+            Self::Commits => storage::commits::<S>(end).await,
+            _ => storage::catch_up::<S>(end).await,
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::PubSub { size: size @ ..1024, subscribers } => {
+                return write!(f, "pubsub/{size}B/1:{subscribers}");
+            }
+            Self::PubSub { size, subscribers } => {
+                return write!(f, "pubsub/{}KiB/1:{subscribers}", size >> 10);
+            }
+            Self::RoundTrip => "roundtrip",
+            Self::Calls => "calls",
+            Self::Commits => "commits",
+            Self::CatchUp => "catch-up",
+            Self::Fairness => "fairness",
+            Self::Leader => "leader",
+            Self::Cubic => "cubic",
+            Self::Stalled { nodes: 1 } => "stalled/streams",
+            Self::Stalled { .. } => "stalled/nodes",
+            Self::Groups { fsync: false } => "groups/memory",
+            Self::Groups { fsync: true } => "groups/fsync",
+        })
+    }
+}

@@ -1,0 +1,123 @@
+//! Three members of mosaik's Raft core, connected by a queue.
+
+use std::collections::VecDeque;
+
+use bytes::{BufMut as _, BytesMut};
+use mosaik_proto::{
+    Core as _, Outbox, PeerId,
+    raft::{
+        Action, Config, Event, Kind, LogIndex, Message, Origin, Raft, Role, Seat, SeatId, Stored,
+    },
+    rng::Rng,
+    streams::item,
+    time::Instant,
+};
+
+use crate::{rows::COMPACT_EVERY, steps::Case};
+
+pub(crate) struct Cluster {
+    members: Vec<Raft>,
+    seats: Vec<Seat>,
+    inbox: VecDeque<(usize, usize, Message)>,
+    out: Outbox<Action>,
+    outstanding: usize,
+    payload: usize,
+    batch: BytesMut,
+    committed: u64,
+    compacted: u64,
+    messages: u64,
+}
+
+impl Cluster {
+    /// Elects a leader, which proposes `outstanding` commands of `payload` bytes in each step.
+    pub(crate) fn new(outstanding: usize, payload: usize) -> Self {
+        let seats: Vec<Seat> = (0..3)
+            .map(|n| Seat { peer: PeerId::from_bytes([n + 1; 32]), id: SeatId([n; 16]) })
+            .collect();
+        let now = Instant::from_millis(1);
+        let rng = Rng::new([7; 32]);
+        let found = Raft::found(Config::new(seats[0]), rng.clone(), now);
+        let empty =
+            |seat: &Seat| Raft::new(Config::new(*seat), Stored::default(), rng.fork("m"), now);
+        let members = std::iter::once(found).chain(seats[1..].iter().map(empty)).collect();
+        let mut group = Self {
+            members,
+            seats: seats.clone(),
+            inbox: VecDeque::new(),
+            out: Outbox::new(),
+            outstanding,
+            payload,
+            batch: BytesMut::new(),
+            committed: 0,
+            compacted: 0,
+            messages: 0,
+        };
+        group.handle(0, Event::Timeout);
+        for at in 0..3 {
+            for other in (0..3).filter(|other| *other != at) {
+                group.handle(at, Event::Linked { seat: seats[other], can_vote: true });
+            }
+        }
+        group.deliver();
+        group.step();
+        assert_eq!(group.members[0].role(), Role::Leader);
+        assert_eq!(group.members[0].membership().voters.len(), 3);
+        assert!(!group.members[0].membership().is_joint());
+        group
+    }
+
+    fn handle(&mut self, at: usize, event: Event) {
+        self.members[at].handle(Instant::from_millis(1), event, &mut self.out);
+        let seats = &self.seats;
+        for action in self.out.drain() {
+            match action {
+                Action::Send { to, message } => {
+                    let to = seats
+                        .iter()
+                        .position(|seat| *seat == to)
+                        .expect("the recipient is a member");
+                    self.inbox.push_back((at, to, message));
+                }
+                Action::Apply(run) if at == 0 => self.committed += run.commands(),
+                _ => {}
+            }
+        }
+    }
+
+    fn deliver(&mut self) {
+        while let Some((from, to, message)) = self.inbox.pop_front() {
+            self.messages += u64::from(!matches!(message, Message::Commit { .. }));
+            let from = self.seats[from];
+            self.handle(to, Event::Message { from, message });
+        }
+    }
+}
+
+impl Case for Cluster {
+    fn step(&mut self) {
+        let before = self.committed;
+        self.batch.reserve(self.outstanding * (item::SHORT + self.payload));
+        for n in 0..self.outstanding {
+            let length = item::short(self.payload).expect("the length fits a short prefix");
+            self.batch.put_slice(&length);
+            self.batch.put_bytes(n as u8, self.payload);
+        }
+        let (count, data) = (self.outstanding as u32, self.batch.split().freeze());
+        let (kind, origin, asker) = (Kind::Commands, Origin::default(), None);
+        self.handle(0, Event::Propose { kind, count, origin, data, asker });
+        self.deliver();
+        if self.committed - self.compacted >= COMPACT_EVERY {
+            self.compacted = self.committed;
+            for at in 0..3 {
+                let commit = LogIndex(self.members[at].commit().0);
+                self.handle(at, Event::Compact(commit));
+            }
+        }
+        assert_eq!(self.committed - before, self.outstanding as u64);
+    }
+
+    /// Commit notifications are not counted.
+    fn messages(&self) -> Option<u64> {
+        Some(self.messages)
+    }
+}

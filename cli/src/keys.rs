@@ -1,0 +1,110 @@
+//! `mosaik secret` and `mosaik key`: generate network secrets and node keys, and print a node's id.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::Subcommand;
+use mosaik::{Digest, PeerId, SecretKey};
+
+use crate::{
+    input,
+    process::{Fallible, Outcome},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum SecretCommand {
+    /// Generates a random 256-bit network secret
+    Generate {
+        /// The file to create, readable only by its owner [default: standard output]
+        file: Option<PathBuf>,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Generates the private key of a node, and prints the node's id
+    Generate {
+        /// The file to create, readable only by its owner; DIR/key prepares a data directory
+        file: PathBuf,
+    },
+    /// Prints the id of a node
+    Id {
+        /// The node's private key file or data directory
+        path: PathBuf,
+    },
+}
+
+pub(crate) fn secret(command: &SecretCommand) -> Outcome {
+    let SecretCommand::Generate { file } = command;
+    let secret = hex::encode(Digest::random().as_bytes());
+    match file.as_deref().filter(|file| *file != Path::new("-")) {
+        Some(file) => create_private(file, &format!("{secret}\n"))?,
+        None => outln!("{secret}"),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(crate) fn key(command: &KeyCommand) -> Outcome {
+    let id = match command {
+        KeyCommand::Generate { file } if is_public(file) || file == Path::new("-") => {
+            let name = file.display();
+            return Err(format!("{name}: expected a file name that does not end in .pub").into());
+        }
+        KeyCommand::Generate { file } => {
+            let key = SecretKey::generate();
+            create_private(file, &format!("{key}\n"))?;
+            key.public()
+        }
+        KeyCommand::Id { path } => id(path)?,
+    };
+    outln!("{id}");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads a node's id from its data directory, its private key or its `key.pub`.
+fn id(path: &Path) -> Fallible<PeerId> {
+    let file = if path.is_dir() {
+        let found =
+            ["key.pub", "key"].map(|name| path.join(name)).into_iter().find(|it| it.exists());
+        found.ok_or_else(|| format!("{}: the directory has no node key", path.display()))?
+    } else {
+        path.to_owned()
+    };
+    let failed = |error: &dyn std::error::Error| format!("{}: {error}", file.display());
+    // `node_key` would create a missing file.
+    fs::metadata(&file).map_err(|error| failed(&error))?;
+    if !is_public(&file) {
+        return Ok(input::node_key(&file)?.public());
+    }
+    Ok(String::from_utf8_lossy(&input::read(&file)?).parse().map_err(|error| failed(&error))?)
+}
+
+fn is_public(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "pub")
+}
+
+/// Creates a file that only its owner can read, and any missing directories. Fails if it exists.
+fn create_private(file: &Path, text: &str) -> Result<(), String> {
+    let (mut options, mut directories) = (OpenOptions::new(), fs::DirBuilder::new());
+    options.write(true).create_new(true);
+    directories.recursive(true);
+    #[cfg(unix)]
+    {
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        std::os::unix::fs::DirBuilderExt::mode(&mut directories, 0o700);
+    }
+    let failed = |error: io::Error| format!("{}: {error}", file.display());
+    file.parent().map_or(Ok(()), |parent| directories.create(parent)).map_err(failed)?;
+    let mut created = options.open(file).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => {
+            format!("{} already exists and was not changed; choose another name", file.display())
+        }
+        _ => failed(error),
+    })?;
+    let written = created.write_all(text.as_bytes()).and_then(|()| created.sync_all());
+    written.inspect_err(|_| _ = fs::remove_file(file)).map_err(failed)
+}

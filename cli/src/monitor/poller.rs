@@ -1,0 +1,253 @@
+//! Polls the nodes of one network for reports, on any async runtime.
+//!
+//! The polling rate is bounded regardless of the size of the network: some nodes are polled
+//! continuously, and the others in rotation.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use mosaik::{
+    Cbor, CloseCode, PeerId,
+    driver::Network,
+    functions::{Caller, caller::CallError},
+    futures::{StreamExt, stream::FuturesUnordered},
+    inspect::{self, Report, Request},
+    proto::time::{Instant, Now},
+};
+
+use super::reports::{NetworkReports, NodeRecord};
+
+/// The interval between requests to a node, and between checks of the catalog.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long to wait for a response, plus two round trips, before a node counts as unresponsive.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(800);
+/// The response deadline when a connection may have to be opened first, or the report is large.
+const SLOW_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout after which a request is abandoned.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before polling a node again after it refused a request.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// The maximum number of nodes that are polled continuously.
+const MAX_CONTINUOUS_POLLS: usize = 40;
+/// The maximum number of other nodes that are polled concurrently.
+const MAX_CONCURRENT_POLLS: usize = 128;
+/// How many already polled nodes of the rotation are polled again in each interval.
+const REPOLLS_PER_INTERVAL: usize = 3;
+/// The number of topics to request from a node per interval. A node with more sends full reports
+/// less often.
+const TOPICS_PER_POLL: usize = 100;
+
+type Reports = Caller<Cbor<Request>, Cbor<Report>>;
+
+/// The monitoring client for one network.
+pub(super) struct Poller {
+    pub(super) network: Network,
+    clock: Box<dyn Fn() -> Now + Send + Sync>,
+    survey: Mutex<NetworkReports>,
+}
+
+/// Tracks which nodes are being polled, and when each was last polled.
+#[derive(Default)]
+struct Schedule {
+    followed: BTreeSet<PeerId>,
+    visiting: BTreeSet<PeerId>,
+    visited: BTreeMap<PeerId, Instant>,
+}
+
+impl Poller {
+    pub(super) fn new(
+        network: &Network,
+        label: Option<String>,
+        clock: impl Fn() -> Now + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let survey =
+            Mutex::new(NetworkReports::new(*network.network_id(), label, network.local().id()));
+        Arc::new(Self { network: network.clone(), clock: Box::new(clock), survey })
+    }
+
+    /// Returns a copy of the data collected so far.
+    pub(super) fn survey(&self) -> NetworkReports {
+        NetworkReports { now: self.now(), ..self.lock().clone() }
+    }
+
+    /// Polls nodes until the client's own node shuts down.
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut schedule, mut asking) = (Schedule::default(), FuturesUnordered::new());
+        while let Some(own) = self.network.inspect().await {
+            let pause = {
+                let mut survey = self.lock();
+                survey.own = Arc::new(own);
+                survey.update(&self.network.discovery().catalog(), self.now());
+                let next = schedule.next(&survey, self.now());
+                asking.extend(next.into_iter().map(|(peer, stay)| self.visit(peer, stay)));
+                if survey.nodes.is_empty() { POLL_INTERVAL / 5 } else { POLL_INTERVAL }
+            };
+            let mut pause = pin!(self.network.local().sleep(pause));
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = &mut pause => break,
+                    Some(peer) = asking.next() => schedule.done(&peer),
+                }
+            }
+        }
+    }
+
+    /// Polls a node until its rates are known or, if `stay` is set, until it leaves.
+    async fn visit(&self, peer: PeerId, stay: bool) -> PeerId {
+        let reports = self.network.functions().caller().with_function_id(inspect::FUNCTION);
+        let reports = reports.require(move |it| it.id() == peer).with_call_timeout(TIMEOUT).build();
+        let mut refused_until = Instant::ZERO;
+        for round in 0_usize.. {
+            let seen =
+                self.with(&peer, |node| (node.gives_reports(), node.topics.len(), node.is_known()));
+            let Some((open, topics, known)) = seen else { break };
+            let every = 1 + topics / TOPICS_PER_POLL;
+            let full = !known || round.is_multiple_of(every);
+            let asks = open && refused_until <= self.now();
+            let asked = self.now();
+            self.with(&peer, |node| {
+                let slow = round == 0 || asks && (node.refusal.is_some() || full && every > 1);
+                let timeout = if slow { SLOW_RESPONSE_TIMEOUT } else { RESPONSE_TIMEOUT };
+                node.due.get_or_insert_with(|| asked + timeout + 2 * node.rtt.unwrap_or_default());
+            });
+            if !asks {
+                self.ping(peer).await;
+            } else if let Err(refusal) = self.request_report(&reports, peer, full).await {
+                refused_until = self.now() + REFUSED_RETRY_DELAY;
+                self.answered(&peer, |node| node.close(Some(refusal)));
+            }
+            let more = |node: &mut NodeRecord| {
+                stay || node.report.is_some() && node.due.is_none() && !node.is_known()
+            };
+            if self.with(&peer, more) != Some(true)
+                || !self.network.local().sleep(POLL_INTERVAL).await
+            {
+                break;
+            }
+        }
+        peer
+    }
+
+    /// Requests one report. Fails with the reason if the node refuses it or it cannot be decoded.
+    async fn request_report(
+        &self,
+        reports: &Reports,
+        peer: PeerId,
+        full: bool,
+    ) -> Result<(), String> {
+        let asked = (self.clock)().wall.0;
+        match reports.call(Cbor(if full { Request::FULL } else { Request::BRIEF })).await {
+            Ok(Cbor(report)) => {
+                // The node read its clock between request and response, so only an offset outside
+                // that interval is skew.
+                let nearest = report.wall_ms.max(asked).min((self.clock)().wall.0);
+                let ahead = report.wall_ms.wrapping_sub(nearest).cast_signed();
+                self.answered(&peer, |node| {
+                    node.clock_ms = Some(ahead);
+                    node.take(report, full);
+                });
+                Ok(())
+            }
+            Err(CallError::Rejected(why)) => match why.error_code {
+                CloseCode::FUNCTION_NOT_FOUND => Ok(()),
+                CloseCode::FUNCTION_NOT_ALLOWED => {
+                    Err("this client is not allowed to inspect the node".into())
+                }
+                _ => Err(why.to_string().replace("refused by the peer: ", "")),
+            },
+            Err(CallError::Decode(_)) => {
+                Err("cannot decode the node's report; upgrade the CLI".into())
+            }
+            // The request stays outstanding, so the node will be shown as unresponsive.
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Checks that a node without reports is alive, using a catalog sync, which every version
+    /// supports.
+    async fn ping(&self, peer: PeerId) {
+        if self.network.discovery().sync_with(peer).await.is_err() {
+            return;
+        }
+        let link = self.lock().own.links.iter().find(|link| link.peer == peer).copied();
+        self.answered(&peer, |node| {
+            node.clock_ms = link.and_then(|link| link.clock_ms);
+            if !node.gives_reports() {
+                node.close(None);
+            }
+        });
+        // A sync transfers the whole catalog, so large networks are pinged less often.
+        let pauses = self.lock().nodes.len() / (2 * MAX_CONTINUOUS_POLLS);
+        self.network.local().sleep(POLL_INTERVAL * 4 * pauses as u32).await;
+    }
+
+    fn answered(&self, peer: &PeerId, change: impl FnOnce(&mut NodeRecord)) {
+        let (now, rtt) = (self.now(), self.network.discovery().catalog().rtt(peer));
+        self.with(peer, |node| {
+            node.answered(now, rtt);
+            change(node);
+        });
+    }
+
+    /// Runs `act` on the record of a node, unless the node has left.
+    fn with<T>(&self, peer: &PeerId, act: impl FnOnce(&mut NodeRecord) -> T) -> Option<T> {
+        self.lock().nodes.get_mut(peer).filter(|node| node.gone.is_none()).map(act)
+    }
+
+    fn now(&self) -> Instant {
+        (self.clock)().mono
+    }
+
+    fn lock(&self) -> MutexGuard<'_, NetworkReports> {
+        self.survey.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Schedule {
+    /// Returns the nodes to start polling now, each with whether to poll it continuously.
+    fn next(&mut self, survey: &NetworkReports, now: Instant) -> Vec<(PeerId, bool)> {
+        self.visited.retain(|peer, _| survey.nodes.contains_key(peer));
+        let idle = survey.nodes.iter().filter(|(peer, node)| {
+            node.gone.is_none() && !self.followed.contains(peer) && !self.visiting.contains(peer)
+        });
+        // Nodes that report go first, and among them members of groups, whose loss matters most.
+        let ranked = idle.map(|(peer, node)| {
+            (
+                !node.gives_reports(),
+                self.visited.get(peer).copied(),
+                node.entry.groups().is_empty(),
+                *peer,
+            )
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_unstable();
+        let (mut next, mut revisits) = (Vec::new(), 0);
+        for (private, visited, _, peer) in ranked {
+            let stay = self.followed.len() < MAX_CONTINUOUS_POLLS;
+            if stay {
+                self.followed.insert(peer);
+            } else if !private
+                && self.visiting.len() < MAX_CONCURRENT_POLLS
+                && revisits < REPOLLS_PER_INTERVAL
+            {
+                revisits += usize::from(visited.is_some());
+                self.visiting.insert(peer);
+                self.visited.insert(peer, now);
+            } else {
+                break;
+            }
+            next.push((peer, stay));
+        }
+        next
+    }
+
+    fn done(&mut self, peer: &PeerId) {
+        self.followed.remove(peer);
+        self.visiting.remove(peer);
+    }
+}

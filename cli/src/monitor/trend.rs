@@ -1,0 +1,130 @@
+//! Derives rates and persistent conditions from successive reports of a stream, function or group.
+
+use std::collections::VecDeque;
+
+use mosaik::inspect::Topic;
+
+/// Milliseconds over which rates are averaged.
+const WINDOW_MS: u64 = 2_900;
+/// How long a condition must last to count as a problem. This hides startups and elections.
+pub(crate) const MIN_PROBLEM_MS: u64 = 1_900;
+/// Milliseconds for which a failure counts as recent.
+const RECENT_MS: u64 = 30_000;
+
+/// The recent history of one topic on one node. All times use that node's monotonic clock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trend {
+    samples: VecDeque<Sample>,
+    /// The time since which the count has not changed.
+    idle: Option<u64>,
+    /// The time since which there has been a backlog and no progress.
+    stuck: Option<u64>,
+    /// The time since which no peer has been connected.
+    alone: Option<u64>,
+    /// The time since which the group member has been blocked.
+    blocked: Option<u64>,
+    /// The time at which the failure count last increased.
+    failed: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: u64,
+    count: u64,
+    bytes: u64,
+    failed: u64,
+}
+
+impl Trend {
+    /// Adds a sample: the topic as it was reported at time `at`.
+    pub(super) fn add(&mut self, at: u64, topic: &Topic) {
+        let Topic { count, bytes, failed, .. } = *topic;
+        // The node restarted, or the topic was reopened.
+        if self.samples.back().is_some_and(|last| last.at > at || last.count > count) {
+            *self = Self::default();
+        }
+        let last = self.samples.back().copied();
+        let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(at));
+        let moved = last.is_some_and(|last| last.count < count);
+        let blocked = topic.membership.as_ref().is_some_and(|member| member.blocked.is_some());
+        self.idle = since(self.idle.filter(|_| !moved), true);
+        self.stuck = since(self.stuck.filter(|_| !moved), topic.backlog > 0);
+        self.alone = since(self.alone, topic.partners.is_empty());
+        self.blocked = since(self.blocked, blocked);
+        if failed > last.map_or(0, |last| last.failed) {
+            self.failed = Some(at);
+        }
+        if last.is_none_or(|last| last.at < at) {
+            self.samples.push_back(Sample { at, count, bytes, failed });
+        }
+        while self.samples.get(1).is_some_and(|second| at - second.at >= WINDOW_MS) {
+            self.samples.pop_front();
+        }
+    }
+
+    /// Returns the count and the bytes per second, or `None` until there are two samples.
+    pub(crate) fn rates(&self) -> Option<(f64, f64)> {
+        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        let rate = |more: u64| more as f64 * 1e3 / (last.at - first.at) as f64;
+        let bytes = last.bytes.saturating_sub(first.bytes);
+        (first.at < last.at).then(|| (rate(last.count - first.count), rate(bytes)))
+    }
+
+    /// Returns how long a backlog has made no progress, if that is at least [`MIN_PROBLEM_MS`].
+    pub(crate) fn stuck_ms(&self) -> Option<u64> {
+        self.age(self.stuck).filter(|age| *age >= MIN_PROBLEM_MS)
+    }
+
+    /// Returns how long the count has not changed, if that is at least [`MIN_PROBLEM_MS`].
+    pub(crate) fn idle_ms(&self) -> Option<u64> {
+        self.age(self.idle).filter(|age| *age >= MIN_PROBLEM_MS)
+    }
+
+    /// Returns true once the topic has been observed for at least [`MIN_PROBLEM_MS`].
+    pub(crate) fn is_settled(&self) -> bool {
+        self.age(self.samples.front().map(|first| first.at)) >= Some(MIN_PROBLEM_MS)
+    }
+
+    pub(crate) fn stays_alone(&self) -> bool {
+        self.age(self.alone) >= Some(MIN_PROBLEM_MS)
+    }
+
+    pub(crate) fn stays_blocked(&self) -> bool {
+        self.age(self.blocked) >= Some(MIN_PROBLEM_MS)
+    }
+
+    pub(crate) fn failed_recently(&self) -> bool {
+        self.age(self.failed).is_some_and(|age| age < RECENT_MS)
+    }
+
+    fn age(&self, since: Option<u64>) -> Option<u64> {
+        Some(self.samples.back()?.at - since?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mosaik::inspect::Role;
+
+    use super::*;
+
+    #[test]
+    fn rates_use_recent_samples_and_reset_on_restart() {
+        let (mut trend, mut topic) =
+            (Trend::default(), Topic::new(Role::Consumer, "t".into(), "u8"));
+        topic.backlog = 5;
+        for second in 0..10 {
+            topic.count += if second < 5 { 1_000 } else { 10 };
+            trend.add(second * 1_000, &topic);
+        }
+        assert_eq!(
+            (trend.rates(), trend.stuck_ms()),
+            (Some((10.0, 0.0)), None),
+            "a slow consumer does not count as stuck"
+        );
+        trend.add(12_000, &topic);
+        assert_eq!((trend.rates(), trend.stuck_ms()), (Some((0.0, 0.0)), Some(3_000)));
+        trend.add(100, &topic);
+        assert_eq!((trend.rates(), trend.stuck_ms()), (None, None));
+    }
+}

@@ -1,0 +1,76 @@
+//! Merges the reports of all nodes into one overview, and diagnoses problems. The field names are
+//! the keys in the JSON output of `mosaik top`.
+
+mod diagnosis;
+mod network_index;
+mod node;
+mod problem;
+mod topic_summary;
+
+use serde::Serialize;
+
+use self::network_index::NetworkIndex;
+pub(crate) use self::{
+    network_index::Kind,
+    node::Node,
+    problem::Problem,
+    topic_summary::{Part, TopicSummary},
+};
+use crate::monitor::NetworkReports;
+
+/// A snapshot of all monitored networks.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Overview {
+    pub(crate) networks: Vec<String>,
+    pub(crate) troubles: Vec<Problem>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) streams: Vec<TopicSummary>,
+    pub(crate) groups: Vec<TopicSummary>,
+    pub(crate) collections: Vec<TopicSummary>,
+    pub(crate) calls: Vec<TopicSummary>,
+}
+
+impl Overview {
+    pub(crate) fn of(surveys: &[NetworkReports]) -> Self {
+        let mut indexes: Vec<_> = surveys.iter().map(NetworkIndex::of).collect();
+        indexes.sort_by(|a, b| a.network.cmp(&b.network));
+        let mut overview = Self::default();
+        for index in &indexes {
+            overview.networks.push(index.network.clone());
+            overview.nodes.extend(index.nodes.values().map(|node| Node::of(index, node)));
+            overview.troubles.extend(diagnosis::of_nodes(index, &indexes));
+            for (key, ends) in &index.topics {
+                let mut subject = TopicSummary::of(index, key.kind, ends);
+                let troubles = diagnosis::of_topic(index, &indexes, key, &subject);
+                subject.set_state(troubles.iter().map(|trouble| trouble.cause).min());
+                overview.troubles.extend(troubles);
+                overview.topics_mut(key.kind).push(subject);
+            }
+        }
+        // Rows with problems sort first, so that they are visible in a small terminal.
+        overview.troubles.sort_by(|a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));
+        overview.nodes.sort_unstable_by(|a, b| a.order().cmp(&b.order()));
+        for kind in Kind::ALL {
+            overview.topics_mut(kind).sort_by(|a, b| a.order().cmp(&b.order()));
+        }
+        overview
+    }
+
+    pub(crate) fn topics(&self, kind: Kind) -> &[TopicSummary] {
+        match kind {
+            Kind::Stream => &self.streams,
+            Kind::Group => &self.groups,
+            Kind::Collection => &self.collections,
+            Kind::Function => &self.calls,
+        }
+    }
+
+    const fn topics_mut(&mut self, kind: Kind) -> &mut Vec<TopicSummary> {
+        match kind {
+            Kind::Stream => &mut self.streams,
+            Kind::Group => &mut self.groups,
+            Kind::Collection => &mut self.collections,
+            Kind::Function => &mut self.calls,
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Indexes the reports of one network by topic, and gives nodes and topics their display names.
+//!
+//! A topic is a stream, function, group or collection.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use mosaik::{
+    Digest, GroupKey, PeerId,
+    inspect::{self, Role, Topic},
+};
+use serde::Serialize;
+
+use crate::{
+    format,
+    monitor::{NetworkReports, NodeRecord, State, Trend},
+};
+
+/// The nodes and topics of one network, with their display names.
+pub(super) struct NetworkIndex<'a> {
+    pub(super) survey: &'a NetworkReports,
+    pub(super) network: String,
+    pub(super) nodes: BTreeMap<PeerId, NamedNode<'a>>,
+    pub(super) topics: BTreeMap<Key<'a>, Participants<'a>>,
+    /// Known names, indexed by the id that each one hashes to.
+    labels: BTreeMap<Digest, &'a str>,
+    /// Known names, indexed by the public fingerprint of the group key derived from each one.
+    secrets: BTreeMap<[u8; 11], &'a str>,
+}
+
+/// A node with a display name that is unique in its network.
+pub(super) struct NamedNode<'a> {
+    pub(super) peer: PeerId,
+    pub(super) name: String,
+    pub(super) state: State,
+    pub(super) seen: &'a NodeRecord,
+}
+
+/// The kind of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Kind {
+    Stream,
+    Group,
+    Collection,
+    Function,
+}
+
+/// Identifies the same topic across the reports of different nodes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key<'a> {
+    pub(super) kind: Kind,
+    identity: Identity<'a>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Identity<'a> {
+    /// The item type of a stream without an explicit id, whose id can differ between programs.
+    Type(&'a str),
+    Id(Digest),
+}
+
+/// All nodes that take part in one topic.
+pub(super) struct Participants<'a> {
+    pub(super) id: Digest,
+    pub(super) reported: Vec<Participant<'a>>,
+    /// Nodes that advertise the topic in their peer record but do not provide reports.
+    pub(super) unreported: Vec<PeerId>,
+}
+
+/// One node's role and statistics in a topic.
+pub(super) struct Participant<'a> {
+    pub(super) peer: PeerId,
+    /// False if the node has stopped responding and this is from its last report.
+    pub(super) live: bool,
+    pub(super) topic: &'a Topic,
+    pub(super) trend: &'a Trend,
+}
+
+impl<'a> NetworkIndex<'a> {
+    pub(super) fn of(survey: &'a NetworkReports) -> Self {
+        let reports = survey.nodes.values().filter_map(|node| node.report.as_deref());
+        let mut texts = survey.labels.iter().map(String::as_str).collect::<BTreeSet<_>>();
+        // A network is often named after the program, which is also the default node name.
+        let first = reports.clone().next().map(|report| report.name.as_str());
+        texts.extend(first.filter(|name| Digest::hash(name.as_bytes()) == survey.network));
+        texts.extend(reports.flat_map(|report| &report.labels).map(String::as_str));
+        let mut index = Self {
+            survey,
+            network: String::new(),
+            nodes: named(survey),
+            topics: BTreeMap::new(),
+            labels: texts.iter().map(|text| (Digest::hash(text.as_bytes()), *text)).collect(),
+            secrets: texts
+                .iter()
+                .map(|text| (GroupKey::from_secret(*text).trace(), *text))
+                .collect(),
+        };
+        index.network = index.label_or_id(&survey.network);
+        index.add_reported();
+        index.add_unreported();
+        index
+    }
+
+    /// Returns the name of a node, or a prefix of its id if the node is unknown.
+    pub(super) fn name(&self, peer: &PeerId) -> String {
+        self.nodes.get(peer).map_or_else(|| format::short(peer), |node| node.name.clone())
+    }
+
+    pub(super) fn state(&self, peer: &PeerId) -> Option<State> {
+        self.nodes.get(peer).map(|node| node.state)
+    }
+
+    pub(super) fn is_present(&self, peer: &PeerId) -> bool {
+        self.state(peer).is_some_and(State::is_present)
+    }
+
+    /// Returns the name that `id` was derived from, or a prefix of the id if that is unknown.
+    pub(super) fn label_or_id(&self, id: &Digest) -> String {
+        self.labels.get(id).map_or_else(|| format!("#{}", format::short(id)), |it| (*it).to_owned())
+    }
+
+    /// Returns a topic's declared name or label. Without one, returns its type, plus a short id if
+    /// the type does not identify it.
+    pub(super) fn title(&self, participants: &Participants<'_>) -> String {
+        let Some(Participant { topic, .. }) = participants.typical() else {
+            return self.label_or_id(&participants.id);
+        };
+        let secret = topic.membership.as_ref().and_then(|member| self.secrets.get(&member.key));
+        let declared =
+            participants.reported.iter().find_map(|participant| participant.topic.name.as_deref());
+        match declared.or_else(|| secret.or_else(|| self.labels.get(&topic.id)).copied()) {
+            Some(label) => label.to_owned(),
+            None if topic.typed => topic.type_name.clone(),
+            None => format!("{}#{}", topic.type_name, format::short(topic.id)),
+        }
+    }
+
+    fn add_reported(&mut self) {
+        for node in self.nodes.values().filter(|node| node.state != State::Left) {
+            for (topic, trend) in node.seen.topics.values() {
+                let Some(kind) = Kind::of(topic.role) else { continue };
+                let identity = if topic.typed {
+                    Identity::Type(&topic.type_name)
+                } else {
+                    Identity::Id(topic.id)
+                };
+                let participants = self
+                    .topics
+                    .entry(Key { kind, identity })
+                    .or_insert_with(|| Participants::new(topic.id));
+                participants.reported.push(Participant {
+                    peer: node.peer,
+                    live: node.state == State::Up,
+                    topic,
+                    trend,
+                });
+            }
+        }
+    }
+
+    /// Adds the topics that nodes without reports advertise in their peer records.
+    fn add_unreported(&mut self) {
+        let typed = self.topics.iter().filter_map(|(key, participants)| match key.identity {
+            Identity::Type(name) => Some((name, participants.id)),
+            Identity::Id(_) => None,
+        });
+        let typed: Vec<_> = typed.collect();
+        for node in
+            self.nodes.values().filter(|it| matches!(it.state, State::Private | State::Refuses))
+        {
+            let entry = &node.seen.entry;
+            let marks: BTreeMap<_, _> = entry.stream_types().collect();
+            let streams = entry.streams().iter().map(|id| {
+                let has_name = |name| marks.get(id).is_some_and(|mark| mark.is_named(name));
+                let known = typed.iter().find(|(name, known)| known == id || has_name(name));
+                (
+                    Kind::Stream,
+                    known.map_or(Identity::Id(*id), |(name, _)| Identity::Type(name)),
+                    id,
+                )
+            });
+            let functions = entry.functions().iter().filter(|id| **id != inspect::FUNCTION);
+            let functions = functions.map(|id| (Kind::Function, Identity::Id(*id), id));
+            for (kind, identity, id) in streams.chain(functions) {
+                let participants = self
+                    .topics
+                    .entry(Key { kind, identity })
+                    .or_insert_with(|| Participants::new(*id));
+                participants.unreported.push(node.peer);
+            }
+            // A peer record lists each group under two ids, so only groups that a report mentions
+            // count.
+            for (id, kind) in
+                entry.groups().iter().flat_map(|id| [(id, Kind::Group), (id, Kind::Collection)])
+            {
+                let key = Key { kind, identity: Identity::Id(*id) };
+                self.topics
+                    .entry(key)
+                    .and_modify(|participants| participants.unreported.push(node.peer));
+            }
+        }
+    }
+}
+
+fn named(survey: &NetworkReports) -> BTreeMap<PeerId, NamedNode<'_>> {
+    let mut uses = HashMap::<&str, usize>::with_capacity(survey.nodes.len());
+    survey.nodes.values().for_each(|node| *uses.entry(&node.name).or_default() += 1);
+    let nodes = survey.nodes.iter().map(|(peer, seen)| {
+        let name = match seen.name.as_str() {
+            "" => format::short(peer),
+            name if uses[name] > 1 => format!("{name}#{}", format::short(peer)),
+            name => name.to_owned(),
+        };
+        (*peer, NamedNode { peer: *peer, name, state: survey.state(peer, seen), seen })
+    });
+    nodes.collect()
+}
+
+impl<'a> Participants<'a> {
+    const fn new(id: Digest) -> Self {
+        Self { id, reported: Vec::new(), unreported: Vec::new() }
+    }
+
+    /// Returns the participant whose type is displayed for the topic, preferring a provider.
+    pub(super) fn typical(&self) -> Option<&Participant<'a>> {
+        self.reported
+            .iter()
+            .find(|participant| !participant.is_user())
+            .or_else(|| self.reported.first())
+    }
+
+    /// Returns the participants whose reports are current.
+    pub(super) fn live(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
+        self.reported.iter().filter(|participant| participant.live)
+    }
+
+    /// The nodes that produce the stream, serve the function, or are in the group.
+    pub(super) fn providers(&self) -> impl Iterator<Item = PeerId> {
+        let reported = self
+            .live()
+            .filter(|participant| !participant.is_user())
+            .map(|participant| participant.peer);
+        reported.chain(self.unreported.iter().copied())
+    }
+}
+
+impl Participant<'_> {
+    /// True for a consumer or a caller.
+    pub(super) const fn is_user(&self) -> bool {
+        matches!(self.topic.role, Role::Consumer | Role::Caller)
+    }
+}
+
+impl Kind {
+    pub(crate) const ALL: [Self; 4] = [Self::Stream, Self::Group, Self::Collection, Self::Function];
+
+    const fn of(role: Role) -> Option<Self> {
+        Some(match role {
+            Role::Producer | Role::Consumer => Self::Stream,
+            Role::Handler | Role::Caller => Self::Function,
+            Role::Member => Self::Group,
+            Role::Replica | Role::Eventual => Self::Collection,
+            _ => return None,
+        })
+    }
+
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Stream => "stream",
+            Self::Group => "group",
+            Self::Collection => "collection",
+            Self::Function => "function",
+        }
+    }
+}

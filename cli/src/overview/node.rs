@@ -1,0 +1,114 @@
+//! The status of one node, as `mosaik top` and `mosaik why` show it.
+
+use std::sync::Arc;
+
+use mosaik::{PeerId, discovery::PeerEntry, inspect::Report};
+use serde::{Serialize, Serializer};
+
+use super::network_index::{NamedNode, NetworkIndex};
+use crate::{format, monitor::State};
+
+/// The status of a node. Fields that the node does not report are `None`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Node {
+    pub(crate) network: String,
+    pub(crate) name: String,
+    pub(crate) id: PeerId,
+    pub(crate) state: State,
+    /// The round-trip time from this client to the node.
+    pub(crate) rtt_ms: Option<f64>,
+    /// How far the node's wall clock is ahead of this client's.
+    pub(crate) clock_ms: Option<i64>,
+    pub(crate) version: Option<String>,
+    pub(crate) uptime_ms: Option<u64>,
+    /// The number of peers in the node's catalog.
+    pub(crate) peers: Option<u64>,
+    /// The reachability in the node's peer record: `direct`, `nat` or `closed`.
+    pub(crate) reach: &'static str,
+    pub(crate) reachability: Option<String>,
+    pub(crate) tags: Vec<String>,
+    #[serde(rename = "addresses", serialize_with = "addresses")]
+    pub(crate) entry: PeerEntry,
+    #[serde(rename = "links", serialize_with = "links")]
+    pub(crate) report: Option<Arc<Report>>,
+}
+
+impl Node {
+    pub(super) fn of(
+        index: &NetworkIndex<'_>,
+        &NamedNode { peer, ref name, state, seen }: &NamedNode<'_>,
+    ) -> Self {
+        let current = seen.report.as_ref().filter(|_| state == State::Up);
+        Self {
+            network: index.network.clone(),
+            name: name.clone(),
+            id: peer,
+            state,
+            rtt_ms: seen.rtt.filter(|_| state.is_present()).map(|rtt| rtt.as_micros() as f64 / 1e3),
+            clock_ms: seen.clock_ms.filter(|_| state.is_present()),
+            version: seen.report.as_ref().map(|report| report.version.clone()),
+            uptime_ms: current.map(|report| report.uptime_ms),
+            peers: current.map(|report| report.known),
+            reach: match seen.entry.access() {
+                access if access.closed => "closed",
+                access if access.nat => "nat",
+                _ => "direct",
+            },
+            reachability: current.map(|report| report.reachability.clone()),
+            tags: seen.entry.tags().iter().map(|tag| index.label_or_id(tag)).collect(),
+            entry: seen.entry.clone(),
+            report: current.cloned(),
+        }
+    }
+
+    pub(super) fn order(&self) -> impl Ord {
+        (self.state, &self.network, &self.name)
+    }
+
+    /// Returns true if `text` is the node's name, its id, or a prefix of its id.
+    pub(crate) fn matches_name(&self, text: &str) -> bool {
+        let names = [self.name.as_str(), self.name.split('#').next().unwrap_or_default()];
+        names.iter().any(|name| name.eq_ignore_ascii_case(&text.replace(' ', "_")))
+            || text.split('@').next().is_some_and(|id| id.parse() == Ok(self.id))
+            || text.len() >= 4 && self.id.to_string().starts_with(&text.to_lowercase())
+    }
+
+    /// Describes the node in lines of text. `others` is used to look up the names of its peers.
+    pub(crate) fn describe(&self, others: &[Self]) -> Vec<String> {
+        let mut lines = vec![
+            format!("node {} in the network {}: {}", self.name, self.network, self.state.word()),
+            format!("  id {}", self.id),
+        ];
+        lines.extend(self.entry.address().addrs.iter().map(|addr| format!("  address {addr}")));
+        lines.extend(self.tags.iter().map(|tag| format!("  tag {tag}")));
+        let Some(report) = &self.report else { return lines };
+        let (up, known) =
+            (format::millis(report.uptime_ms as f64), format::count(report.known as usize, "peer"));
+        lines.push(format!("  mosaik {}, up for {up}, knows {known}", report.version));
+        lines.push(format!("  reachability: {}", report.reachability));
+        if report.omitted > 0 {
+            lines.push(format!(
+                "  {} more streams, functions or groups are omitted from its report",
+                report.omitted
+            ));
+        }
+        let name = |peer: PeerId| {
+            let node = others.iter().find(|other| other.id == peer);
+            node.map_or_else(|| format::short(peer), |node| node.name.clone())
+        };
+        lines.extend(report.links.iter().map(|link| {
+            let relayed = link.relay.map(|relay| format!(", relayed by {}", name(relay)));
+            let (peer, rtt) = (name(link.peer), format::millis(link.rtt_us as f64 / 1e3));
+            format!("  connected to {peer}, round trip {rtt}{}", relayed.unwrap_or_default())
+        }));
+        lines
+    }
+}
+
+fn addresses<S: Serializer>(entry: &PeerEntry, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(&entry.address().addrs)
+}
+
+fn links<S: Serializer>(report: &Option<Arc<Report>>, serializer: S) -> Result<S::Ok, S::Error> {
+    report.as_ref().map(|report| &report.links).serialize(serializer)
+}

@@ -1,0 +1,123 @@
+//! A diagnosed problem, with the affected nodes and advice on how to fix it.
+
+use mosaik::{Digest, PeerId, inspect::Cause};
+use serde::Serialize;
+
+const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in a program, \
+                             --secret-file for this tool, or MOSAIK_SECRET for either.";
+
+/// A problem that `mosaik top` and `mosaik why` display.
+#[derive(Debug, Serialize)]
+pub(crate) struct Problem {
+    pub(crate) cause: Cause,
+    pub(crate) network: String,
+    /// The id of the affected stream, function or group, or `None` if whole nodes are affected.
+    pub(crate) subject: Option<Digest>,
+    pub(crate) nodes: Vec<PeerId>,
+    pub(crate) text: String,
+    pub(crate) advice: String,
+}
+
+impl Problem {
+    pub(super) fn new(network: &str, cause: Cause, nodes: Vec<PeerId>, text: String) -> Self {
+        let advice = title_and_advice(cause).1.to_owned();
+        Self { cause, network: network.to_owned(), subject: None, nodes, text, advice }
+    }
+
+    /// Returns a one-line description of the problem.
+    pub(crate) fn headline(&self) -> String {
+        let title = match self.cause {
+            Cause::TwoHistories => "split brain",
+            Cause::OtherType | Cause::Undecodable => "type mismatch",
+            Cause::Version => "version mismatch",
+            Cause::Rule => "requirement not met",
+            Cause::Unreachable => "unreachable",
+            Cause::Busy => "limit reached",
+            Cause::Nobody => "no provider",
+            cause => title(cause),
+        };
+        format!("{title}: {}", self.text)
+    }
+
+    /// Returns the headline and a line of advice.
+    pub(crate) fn describe(&self) -> [String; 2] {
+        [self.headline(), format!("  {}", self.advice)]
+    }
+}
+
+/// Returns the short title of a cause. It appears in the STATE column, which scripts match.
+pub(super) const fn title(cause: Cause) -> &'static str {
+    title_and_advice(cause).0
+}
+
+/// Returns the title of a cause and the advice for it.
+const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
+    match cause {
+        Cause::TwoHistories => (
+            "two histories",
+            "Both clusters keep their writes. Once they are connected, run `mosaik yield DATA_DIR` \
+             on the leader of the cluster to discard. See docs/operations/runbook.md.",
+        ),
+        Cause::Disk => (
+            "disk fault",
+            "Free disk space or repair the disk. The member then resumes automatically.",
+        ),
+        Cause::NoQuorum => (
+            "no quorum",
+            "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
+             member. See docs/operations/runbook.md.",
+        ),
+        Cause::VoterMissing => (
+            "voter missing",
+            "Start the missing voter. If it is permanently lost, run `mosaik remove-member DATA_DIR PEER` on \
+             another member.",
+        ),
+        Cause::Silent => {
+            ("no answer", "The process has crashed or hangs, or the network path to it is down.")
+        }
+        Cause::Blocked => (
+            "blocked",
+            "Writes and strongly consistent reads on these members wait until this is resolved.",
+        ),
+        Cause::StuckConsumer => (
+            "stuck consumer",
+            "The application is not calling `next()` or not acknowledging jobs. Find out what blocks it, or drop the consumer if it is unused.",
+        ),
+        Cause::OtherType | Cause::Undecodable => (
+            "another type",
+            "Build both programs with the same type, or use `Cbor` and a stream id for types that change.",
+        ),
+        Cause::WrongNetwork => (
+            "wrong network",
+            "Use the same network name on both nodes; names are sensitive to case and spaces.",
+        ),
+        Cause::Secret => ("secret mismatch", SECRET_ADVICE),
+        Cause::Version => ("another version", "Update the older of the two programs."),
+        Cause::Denied => (
+            "denied key",
+            "Check `admission().deny` and `with_admission` on the node that refuses the connection.",
+        ),
+        Cause::Ticket => (
+            "no valid ticket",
+            "Give the refused node a ticket that the other accepts; `mosaik ticket verify` shows why a ticket is rejected.",
+        ),
+        Cause::Rule => (
+            "another rule",
+            "If this is not intended, compare the `require` predicate of the refusing node with the tags of the other node.",
+        ),
+        Cause::Clock => (
+            "wrong clock",
+            "Synchronize that host's clock, for example with NTP. Each node checks ticket expiry against its own clock.",
+        ),
+        Cause::Unreachable => (
+            "out of reach",
+            "Allow UDP between the two nodes, or run `mosaik node` as a relay on a host that both can reach.",
+        ),
+        Cause::Busy => ("at a limit", "Raise that limit, or add nodes that share the work."),
+        Cause::Nobody => (
+            "nobody there",
+            "Start the missing node, and give both nodes a seed with `with_bootstrap`.",
+        ),
+        _ => ("refused", "See that node's log for details."),
+    }
+}

@@ -1,0 +1,121 @@
+//! Downloads the four parts of collateral from Intel's PCS or from a PCCS (API version 4).
+
+use std::{net::IpAddr, sync::Arc, thread, time::Duration};
+
+use ureq::{Agent, Error, http::Uri, tls::TlsConfig};
+
+use crate::process::Fallible;
+
+/// Intel's Provisioning Certification Service.
+pub(super) const INTEL: &str = "https://api.trustedservices.intel.com";
+/// The CRL of Intel's root CA, which a PCCS serves itself but the PCS does not.
+const INTEL_ROOT_CRL: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
+
+/// The timeout for one request.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The delays before repeating a request that may succeed later.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// The size limit for a response body.
+const BODY_BYTES: u64 = 1 << 20;
+
+/// The collateral to fetch, and its source.
+pub(super) struct Request<'a> {
+    pub(super) url: &'a str,
+    pub(super) fmspc: [u8; 6],
+    pub(super) ca: &'a str,
+    pub(super) early: bool,
+    pub(super) insecure: bool,
+}
+
+impl Request<'_> {
+    /// Returns the four responses, each with its headers.
+    pub(super) fn send(&self) -> Fallible<Vec<Vec<u8>>> {
+        let uri = self.url.parse::<Uri>().ok();
+        let uri = uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+        let uri = uri.ok_or("--url: expected a URL such as https://pccs.example:8081")?;
+        let tls = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .disable_verification(self.insecure);
+        let mut config =
+            Agent::config_builder().timeout_global(Some(TIMEOUT)).tls_config(tls.build());
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        if host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
+            config = config.proxy(None);
+        }
+        let agent = config.build().new_agent();
+        self.urls().iter().map(|url| get(&agent, url)).collect()
+    }
+
+    fn urls(&self) -> [String; 4] {
+        // Intel's configuration files name a PCCS together with this path.
+        let base = self.url.trim_end_matches('/');
+        let base = base
+            .trim_end_matches("/sgx/certification/v4")
+            .trim_end_matches("/tdx/certification/v4");
+        let (fmspc, ca) = (hex::encode_upper(self.fmspc), self.ca);
+        let update = if self.early { "early" } else { "standard" };
+        [
+            format!("{base}/tdx/certification/v4/tcb?fmspc={fmspc}&update={update}"),
+            format!("{base}/tdx/certification/v4/qe/identity?update={update}"),
+            format!("{base}/sgx/certification/v4/pckcrl?ca={ca}&encoding=der"),
+            match base {
+                INTEL => INTEL_ROOT_CRL.into(),
+                _ => format!("{base}/sgx/certification/v4/rootcacrl"),
+            },
+        ]
+    }
+}
+
+fn get(agent: &Agent, url: &str) -> Fallible<Vec<u8>> {
+    let mut delays = RETRY_DELAYS.into_iter();
+    loop {
+        let error = match get_once(agent, url) {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let text = error.to_string();
+        let hint = match error {
+            Error::StatusCode(404) => "; check the URL and the FMSPC",
+            _ if text.contains("certificate") => "; for a self-signed PCCS, pass --insecure",
+            Error::StatusCode(429 | 500..)
+            | Error::Io(_)
+            | Error::Timeout(_)
+            | Error::HostNotFound
+                if delays.next().map(thread::sleep).is_some() =>
+            {
+                continue;
+            }
+            _ => "",
+        };
+        return Err(format!("cannot fetch {url}: {text}{hint}").into());
+    }
+}
+
+/// Returns a response in the form that `Collateral::from_answers` reads.
+fn get_once(agent: &Agent, url: &str) -> Result<Vec<u8>, Error> {
+    let mut response = agent.get(url).call()?;
+    let mut bytes = b"HTTP/1.1 200 OK\r\n".to_vec();
+    for (name, value) in response.headers() {
+        bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend(b"\r\n");
+    bytes.extend(response.body_mut().with_config().limit(BODY_BYTES).read_to_vec()?);
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pccs_is_asked_for_the_root_crl() {
+        let root_crl = |url| {
+            let request =
+                Request { url, fmspc: [0; 6], ca: "platform", early: false, insecure: false };
+            request.urls()[3].clone()
+        };
+        assert_eq!(root_crl(INTEL), INTEL_ROOT_CRL);
+        let own = "https://pccs.example/sgx/certification/v4/rootcacrl";
+        assert_eq!(root_crl("https://pccs.example/sgx/certification/v4/"), own);
+    }
+}

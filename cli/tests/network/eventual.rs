@@ -1,0 +1,26 @@
+//! Eventual collections in `top`, `why` and the commands on a data directory.
+
+use mosaik::{Network, collections::eventual::Map};
+
+use crate::support::{Host, soon};
+
+#[tokio::test]
+async fn eventual_collections_are_shown_and_backed_up() {
+    let host = Host::new();
+    let till: Network =
+        host.builder("till").with_data_dir(host.0.join("a")).build().await.expect("a node");
+    let carts = Map::<u8, u8>::new(&till, "carts");
+    let dot = soon(carts.insert(1, 2)).await.expect("written");
+    host.expect_output("why carts", 0, &["works", "has seen 1 write", "no peers", "on disk"]).await;
+    let stock = host.node("stock", &[&till]).await;
+    let copy = Map::<u8, u8>::reader(&stock, "carts");
+    soon(copy.when().reaches(dot)).await;
+    host.expect_output("why carts", 0, &["connected to till; in memory"]).await;
+    host.expect_output("top --once", 0, &["carts", "(eventual)"]).await;
+
+    host.expect_output("groups a", 0, &["carts#", "eventual"]).await;
+    host.expect_output("backup a file", 0, &["carts#", "eventual"]).await;
+    host.expect_output("restore file b --yes", 0, &["Restored"]).await;
+    host.expect_output("groups b", 0, &["carts#", "eventual"]).await;
+    host.assert_refused("recover b --yes", "need no quorum").await;
+}

@@ -1,0 +1,129 @@
+//! Invalid arguments, key and ticket files, closed pipes, and the files in `deploy/`.
+
+use std::{
+    fs,
+    io::{self, BufRead, BufReader},
+    time::Duration,
+};
+
+use mosaik::{
+    Network, SecretKey,
+    tickets::{EdDsaSigningKey, Hs256, JwtTicketBuilder},
+};
+
+use crate::support::{Host, soon};
+
+const NODE: &str = "node -n shop -l 127.0.0.1:0 --json";
+
+#[tokio::test]
+async fn mistakes_are_explained() {
+    let host = Host::new();
+    let id = SecretKey::generate().public().to_string();
+    for file in ["key.pub", "copy"] {
+        host.0.write(file, &id);
+    }
+    let public = EdDsaSigningKey::random().verifying_key().to_pem();
+    host.0.write("public.pem", public);
+    for (words, text) in [
+        ("tpo", "'top'"),
+        ("top --kye file", "'--key'"),
+        ("top --netwrk shop", "'--network'"),
+        ("bench --size 2MiB", "1MiB"),
+        ("top --key key.pub", "public key"),
+        (&format!("{NODE} --key key.pub"), "public key"),
+        (&format!("{NODE} --key copy"), "public key"),
+        (&format!("{NODE} --key public.pem"), "public key"),
+        (&format!("{NODE} --log verbose"), "unknown level"),
+        (&format!("{NODE} --log mosaik=debug,warning"), "unknown level"),
+    ] {
+        soon(host.assert_refused(words, text)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_node_takes_a_pem_key_and_reloads_its_ticket() {
+    let host = Host::new();
+    host.0.write("key.pem", EdDsaSigningKey::from_bytes([7; 32]).to_string());
+    let id = SecretKey::from_bytes(&[7; 32]).public();
+    let [old, new] = ["old", "new"].map(|name| {
+        let issuer = JwtTicketBuilder::new(Hs256::new([7; 32])).token_id(name);
+        issuer.expires_in(Duration::from_secs(600)).build(&id)
+    });
+    host.0.write("ticket", old.data());
+    let mut node = host.start(&format!("{NODE} --key key.pem --ticket ticket --relay-rate 16MiB"));
+    let started = node.until(|_| true);
+    assert_eq!(started["id"], id.to_string());
+    let seed = started["bootstrap"][0].as_str().unwrap();
+    let peer: Network = host.builder("peer").with_bootstrap(seed).build().await.unwrap();
+    host.0.write("ticket", new.data());
+    loop {
+        let changed = peer.discovery().catalog_changed();
+        let catalog = peer.discovery().catalog();
+        if catalog.get(&id).is_some_and(|entry| entry.tickets().values().eq([&new])) {
+            break;
+        }
+        soon(changed).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_node_reloads_the_key_that_it_requires() {
+    let (host, secret) = (Host::new(), "a passphrase, which is long enough");
+    host.0.write("secret", "another passphrase, which is long enough");
+    let mut node =
+        host.start(&format!("{NODE} --require-ticket secret --alg HS256 --peer-claim node"));
+    let started = node.until(|_| true);
+    let seed = started["bootstrap"][0].as_str().unwrap();
+    host.0.write("secret", secret);
+    let peer: Network = host.builder("peer").with_bootstrap(seed).build().await.unwrap();
+    let id = peer.local().id();
+    let issuer = JwtTicketBuilder::new(Hs256::secret(secret).unwrap()).subject("pod");
+    let issuer = issuer.claim("node", id.to_string()).expires_in(Duration::from_secs(600));
+    peer.discovery().add_ticket(issuer.build(&id)).unwrap();
+    node.until(|event| event["event"] == "joined" && event["id"] == id.to_string());
+}
+
+#[tokio::test]
+async fn a_closed_pipe_does_not_change_the_exit_code() {
+    let host = Host::new();
+    host.run("ticket keygen key").await;
+    let issue = "ticket issue --key key --subject a";
+    host.0.write("jwt", host.run(issue).await.out);
+    for (words, code) in [
+        ("--help", 0),
+        ("man", 0),
+        ("completions bash", 0),
+        ("ticket keygen other", 0),
+        (issue, 0),
+        ("ticket inspect jwt", 0),
+        ("ticket verify jwt --key key", 0),
+        ("ticket verify jwt --key other --json", 1),
+        ("tdx inspect jwt --json", 1),
+        ("sim --for 5s", 0),
+        ("top --timeout 1ms --once --json", 3),
+        ("top --timeout 1ms --json", 0),
+        ("why x --timeout 1ms", 3),
+        ("bench --for 10ms --size 1KiB", 0),
+    ] {
+        assert_eq!(host.run_with_closed_pipes(words), Some(code), "{words}");
+    }
+    let (output, input) = io::pipe().unwrap();
+    let mut command = host.command(&format!("{NODE} --log trace"));
+    let mut node = command.stdout(input).stderr(io::pipe().unwrap().1).spawn().unwrap();
+    drop(command);
+    let started = BufReader::new(output).lines().next();
+    _ = (node.kill(), node.wait());
+    assert!(started.is_some(), "the node starts although it cannot write its log");
+}
+
+#[test]
+fn deployment_files_pin_the_compiler_and_do_not_restart_on_usage_errors() {
+    let read = |name| fs::read_to_string(format!("{}/../{name}", env!("CARGO_MANIFEST_DIR")));
+    let has_line = |name, line| read(name).unwrap().lines().any(|it| it.starts_with(line));
+    assert!(has_line(
+        "deploy/Containerfile",
+        concat!("FROM rust:", env!("CARGO_PKG_RUST_VERSION"))
+    ));
+    assert!(has_line(".dockerignore", "/rust-toolchain.toml"));
+    assert!(has_line("deploy/mosaik-node.service", "RestartPreventExitStatus=2"));
+}

@@ -1,0 +1,156 @@
+//! Macros that generate the constructors and methods common to all collection types.
+
+/// Generates the constructors of a collection type and its methods for versions and watches.
+macro_rules! collection {
+    ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty,
+        $key:ty => $value:ty) => {
+        impl<$($type: $bound,)* $(const $constant: u64)?> $name<$($type,)* $($constant,)? true> {
+            /// Opens the collection for reading and writing. Alias of [`writer`](Self::writer).
+            pub fn new(network: &Network, store: impl Into<StoreId>) -> $writer {
+                Self::writer(network, store)
+            }
+
+            /// Alias of [`writer_with_config`](Self::writer_with_config).
+            pub fn new_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $writer {
+                Self::writer_with_config(network, store, config)
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
+            $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            /// Opens the collection for reading and writing, and makes this node eligible to vote.
+            ///
+            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded)
+            /// or [online](When::online).
+            pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
+                Self::writer_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`writer`](Self::writer), with the given configuration.
+            pub fn writer_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $writer {
+                let (id, config) = config.into().resolve(store);
+                Self::open_writer(network, id, config)
+            }
+
+            /// Opens a read-only replica of the collection, which does not vote.
+            pub fn reader(network: &Network, store: impl Into<StoreId>) -> $reader {
+                Self::reader_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`reader`](Self::reader), with the given configuration.
+            pub fn reader_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $reader {
+                let (id, config) = config.into().resolve(store);
+                Self::open_reader(network, id, config)
+            }
+
+            /// Returns futures that wait for the collection to reach a state, such as online.
+            #[must_use]
+            pub const fn when(&self) -> &When {
+                self.0.when()
+            }
+
+            /// Returns the version of the local replica.
+            #[must_use]
+            pub fn version(&self) -> Version {
+                self.0.version()
+            }
+
+            /// Waits until this node has applied every write that was committed before the call, so that
+            /// the next read is linearizable. Returns the local version. Cancel safe.
+            ///
+            /// # Errors
+            /// [`SyncError`](crate::SyncError) if no quorum responds in time, or the types are
+            /// incompatible with the data.
+            pub fn sync(
+                &self,
+            ) -> mosaik_driver::groups::GroupFuture<Result<Version, $crate::SyncError>> {
+                self.0.sync()
+            }
+
+            /// The handle for status, membership changes and recovery. For a collection in a
+            /// [`Store`](crate::Store), it acts on the whole store.
+            #[must_use]
+            pub fn admin(&self) -> $crate::Admin {
+                self.0.admin()
+            }
+
+            /// Watches the changes that the local replica applies after this call.
+            ///
+            /// A replica that was just opened first replays its log or catches up, so the stream
+            /// then also yields old changes or a [`Change::Reset`](crate::Change::Reset). Await
+            /// [`sync`](Self::sync) before this call to see only new writes.
+            pub fn changes(&self) -> Changes<$key, $value> {
+                $crate::change::watch(self.0.clone(), None)
+            }
+
+            /// Watches the changes after `version`. Starts with a
+            /// [`Change::Reset`](crate::Change::Reset) if the replica no longer has them all. If
+            /// you store versions to resume from, read the stream [by
+            /// version](Changes::by_version).
+            pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
+                $crate::change::watch(self.0.clone(), Some(version.into()))
+            }
+
+            /// Returns the id of the group that replicates the collection.
+            #[must_use]
+            pub fn group_id(&self) -> &GroupId {
+                self.0.group_id()
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> CollectionFromDef
+            for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            type Reader = $reader;
+            type Writer = $writer;
+
+            fn open_reader(network: &Network, id: StoreId, config: CollectionConfig) -> $reader {
+                $name(Handle::open(network, id, config, false))
+            }
+
+            fn open_writer(network: &Network, id: StoreId, config: CollectionConfig) -> $writer {
+                $name(Handle::open(network, id, config, true))
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> std::fmt::Debug
+            for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct(stringify!($name))
+                    .field("group", self.group_id())
+                    .field("version", &self.version())
+                    .finish_non_exhaustive()
+            }
+        }
+    };
+}
+
+/// Implements `IntoIterator` for references to a collection, using its `iter()`.
+macro_rules! impl_into_iterator {
+    ($name:ident [$($type:ident: $bound:ident),*] $item:ty) => {
+        impl<$($type: $bound,)* const IS_WRITER: bool> IntoIterator for &$name<$($type,)* IS_WRITER> {
+            type Item = $item;
+            type IntoIter = Box<dyn Iterator<Item = $item> + Send>;
+
+            fn into_iter(self) -> Self::IntoIter {
+                Box::new(self.iter())
+            }
+        }
+    };
+}
+
+pub(crate) use {collection, impl_into_iterator};

@@ -1,0 +1,96 @@
+//! The replicated state of `Cell` and `Once`.
+
+use std::{any::type_name, marker::PhantomData};
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::collections::{Blob, Exchanged, Register, RestoreError, register::Command};
+
+use super::{Content, Kind, RawChange, SessionNumber};
+use crate::{
+    Value,
+    key::match_stored,
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
+};
+
+/// An optional encoded value. If `ONCE` is true, only the first write takes effect.
+pub(crate) struct CellContent<T, const ONCE: bool> {
+    pub(crate) register: Register,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T, const ONCE: bool> CellContent<T, ONCE> {
+    const fn of(register: Register) -> Self {
+        Self { register, value: PhantomData }
+    }
+}
+
+impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
+    type Command = Command;
+    type Answer = Exchanged;
+    type At = ();
+    type Key = ();
+    type Raw = Blob;
+    type Value = T;
+
+    const KIND: Kind = if ONCE { Kind::Once } else { Kind::Cell };
+
+    fn types() -> Types {
+        let kind = if ONCE { "mosaik.collections.once" } else { "mosaik.collections.cell" };
+        Types::new(&Self::type_name(), kind, [Parameter::of::<T>("value")])
+    }
+
+    fn type_name() -> String {
+        format!("{}<{}>", if ONCE { "Once" } else { "Cell" }, type_name::<T>())
+    }
+
+    fn empty(_: SessionNumber) -> Self {
+        Self::of(if ONCE { Register::once() } else { Register::default() })
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        _: Index,
+        on_change: impl FnMut(RawChange<Self>),
+    ) -> Option<Exchanged> {
+        let conditional = ONCE || matches!(command, Command::Exchange { .. });
+        let exchanged = self.register.apply(command, on_change);
+        conditional.then_some(exchanged)
+    }
+
+    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        let register = self.register.clone();
+        move |into| register.write(into)
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+        Ok(Self::of(self.register.read(bytes)?))
+    }
+
+    fn digest(&self) -> u64 {
+        self.register.digest()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = ((), Blob)> + Send + use<T, ONCE> {
+        self.register.get().map(|value| ((), value.clone())).into_iter()
+    }
+
+    fn decode((): &(), value: &Blob) -> Result<((), T), Undecodable> {
+        Ok(((), Entry::of(value).value()?))
+    }
+
+    fn compares(command: &Command) -> bool {
+        matches!(command, Command::Exchange { expected: Some(_), .. })
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Exchange { expected: Some(expected), .. } = command {
+            match_stored::<T>(expected, self.register.get());
+        }
+    }
+
+    fn size(raw: &Blob) -> usize {
+        raw.len()
+    }
+}

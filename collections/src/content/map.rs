@@ -1,0 +1,196 @@
+//! The replicated state of maps and sets.
+
+use std::{
+    any::type_name,
+    marker::PhantomData,
+    ops::{Bound, RangeBounds},
+    time::Duration,
+};
+
+use mosaik_driver::groups::{Here, Index, Upkeep};
+use mosaik_proto::collections::{
+    Blob, Exchanged, Expiry, Lease, RestoreError, Table,
+    table::v2::{Command, Condition, Step},
+};
+
+use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
+use crate::{
+    Key, Value,
+    key::{ByKey, EncodeError, decode_key, match_stored, search_key},
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
+};
+
+/// The entries of a map, as an ordered table and a hash index. A set has `()` values.
+pub(crate) struct Entries<K, V> {
+    pub(crate) table: Table,
+    pub(crate) by_key: ByKey<K, Blob>,
+    leases: Leases,
+    value: PhantomData<fn() -> V>,
+}
+
+impl<K, V> Entries<K, V> {
+    /// Returns the session that owns this member's ephemeral entries.
+    pub(crate) const fn session(&self) -> SessionNumber {
+        self.leases.session()
+    }
+}
+
+impl<K, V: Value> Entries<K, V> {
+    /// Replaces the value that a condition expects with the stored bytes, if both decode to the
+    /// same value. See [`match_stored`].
+    pub(crate) fn match_condition(&self, condition: &mut Condition) {
+        if let Condition::Is(key, Some(expected)) = condition {
+            match_stored::<V>(expected, self.table.get(key));
+        }
+    }
+}
+
+impl<K: Key, V: Value> Content for Entries<K, V> {
+    type Command = Command;
+    type Answer = Exchanged;
+    type At = Blob;
+    type Key = K;
+    type Raw = Blob;
+    type Value = V;
+
+    const KIND: Kind = Kind::Entries;
+
+    fn types() -> Types {
+        let parameters = [Parameter::of::<K>("key"), Parameter::of::<V>("value")];
+        Types::new(&Self::type_name(), "mosaik.collections.map", parameters)
+    }
+
+    fn type_name() -> String {
+        match (type_name::<K>(), type_name::<V>()) {
+            (key, "()") => format!("Set<{key}>"),
+            (key, value) => format!("Map<{key}, {value}>"),
+        }
+    }
+
+    fn empty(session: SessionNumber) -> Self {
+        Self {
+            table: Table::default(),
+            by_key: ByKey::default(),
+            leases: Leases::new(session),
+            value: PhantomData,
+        }
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        at: Index,
+        mut on_change: impl FnMut(RawChange<Self>),
+    ) -> Option<Exchanged> {
+        let conditional = matches!(command, Command::Transact { .. });
+        self.leases.note(&command);
+        let by_key = &mut self.by_key;
+        let exchanged = self.table.apply_v2(command, at, |change| {
+            if let Some(key) = decode_key(&change.at) {
+                match &change.after {
+                    Some(value) => by_key.insert(key, value.clone()),
+                    None => by_key.remove(&key),
+                };
+            }
+            on_change(change);
+        });
+        conditional.then_some(exchanged)
+    }
+
+    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        self.leases.on_snapshot();
+        let table = self.table.clone();
+        move |into| table.write(into)
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+        let table = Table::read(bytes)?;
+        let mut by_key = ByKey::with_capacity_and_hasher(table.len(), Default::default());
+        by_key.extend(
+            table.iter().filter_map(|(key, value)| Some((decode_key(key)?, value.clone()))),
+        );
+        let leases = self.leases.restored();
+        Ok(Self { by_key, table, leases, value: PhantomData })
+    }
+
+    fn digest(&self) -> u64 {
+        self.table.digest()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (Blob, Blob)> + Send + use<K, V> {
+        between(self.table.clone(), ALL)
+    }
+
+    fn decode(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
+        let entry = Entry::keyed(key, value);
+        Ok((entry.key()?, entry.value()?))
+    }
+
+    fn compares(command: &Command) -> bool {
+        let on_value = |condition: &Condition| matches!(condition, Condition::Is(_, Some(_)));
+        matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Transact { when, .. } = command {
+            when.iter_mut().for_each(|condition| self.match_condition(condition));
+        }
+    }
+
+    fn size(raw: &Blob) -> usize {
+        raw.len()
+    }
+
+    fn holds(&self, condition: &Condition) -> bool {
+        self.table.holds_v2(condition)
+    }
+
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
+        self.leases.upkeep(&self.table, here)
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        Some(&mut self.leases.expiry)
+    }
+}
+
+/// The range that contains every key.
+pub(crate) const ALL: (Bound<Blob>, Bound<Blob>) = (Bound::Unbounded, Bound::Unbounded);
+
+/// Returns a step that inserts an entry with a TTL.
+pub(crate) fn ttl_step(key: Blob, value: Blob, ttl: Duration) -> Step {
+    Step::Lend(key, value, Lease::of(ttl))
+}
+
+/// Encodes the bounds of a key range.
+pub(crate) fn bounds<K: Key>(
+    range: &impl RangeBounds<K>,
+) -> Result<(Bound<Blob>, Bound<Blob>), EncodeError> {
+    let bound = |bound: Bound<&K>| match bound {
+        Bound::Included(of) => search_key(of).map(Bound::Included),
+        Bound::Excluded(of) => search_key(of).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
+    };
+    Ok((bound(range.start_bound())?, bound(range.end_bound())?))
+}
+
+/// Iterates over the entries of `table` between two bounds, copying one page at a time.
+pub(crate) fn between(
+    table: Table,
+    (from, to): (Bound<Blob>, Bound<Blob>),
+) -> impl Iterator<Item = (Blob, Blob)> {
+    const PAGE: usize = 256;
+    let mut next = Some(from);
+    std::iter::from_fn(move || {
+        let page: Vec<_> = table
+            .range(next.take()?, to.clone())
+            .take(PAGE)
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect();
+        let last = page.last().filter(|_| page.len() == PAGE);
+        next = last.map(|(key, _)| Bound::Excluded(key.clone()));
+        Some(page)
+    })
+    .flatten()
+}

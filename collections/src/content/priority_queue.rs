@@ -1,0 +1,133 @@
+//! The replicated state of a priority queue.
+
+use std::{any::type_name, marker::PhantomData};
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::collections::{
+    Blob, Ranking, RestoreError,
+    ranking::{Came, Command, Ranked},
+};
+
+use super::{Content, Kind, RawChange, SessionNumber};
+use crate::{
+    Key, OrderedKey, Value,
+    key::{ByKey, decode_key, match_stored},
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
+};
+
+/// The entries of a priority queue, ordered by priority and indexed by key.
+#[derive(Debug)]
+pub(crate) struct QueueContent<P, K, V, const CAP: u64> {
+    pub(crate) ranking: Ranking,
+    pub(crate) by_key: ByKey<K, (Blob, Blob)>,
+    types: PhantomData<fn() -> (P, V)>,
+}
+
+impl<P, K, V, const CAP: u64> QueueContent<P, K, V, CAP> {
+    /// The entry with the highest or the lowest priority.
+    pub(crate) fn end(&self, highest: bool) -> Option<Ranked> {
+        let mut all = self.ranking.iter();
+        let (priority, key) = if highest { all.next_back() } else { all.next() }?.clone();
+        let value = self.ranking.get(&key)?.1.clone();
+        Some(Ranked { priority, key, value })
+    }
+}
+
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P, K, V, CAP> {
+    type Command = Command;
+    type Answer = Came;
+    type At = Blob;
+    type Key = K;
+    type Raw = (Blob, Blob);
+    type Value = (P, V);
+
+    const KIND: Kind = Kind::Ranks;
+
+    fn types() -> Types {
+        let parameters = [
+            Parameter::of::<P>("priority"),
+            Parameter::of::<K>("key"),
+            Parameter::of::<V>("value"),
+        ];
+        Types::new(&Self::type_name(), "mosaik.collections.priority-queue", parameters)
+            .with_capacity(CAP)
+    }
+
+    fn type_name() -> String {
+        format!("PriorityQueue<{}, {}, {}>", type_name::<P>(), type_name::<K>(), type_name::<V>())
+    }
+
+    fn empty(_: SessionNumber) -> Self {
+        Self { ranking: Ranking::new(CAP), by_key: ByKey::default(), types: PhantomData }
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        _: Index,
+        mut on_change: impl FnMut(RawChange<Self>),
+    ) -> Option<Came> {
+        let by_key = &mut self.by_key;
+        let outcome = self.ranking.apply(command, |change| {
+            if let Some(key) = decode_key(&change.at) {
+                match &change.after {
+                    Some(after) => by_key.insert(key, after.clone()),
+                    None => by_key.remove(&key),
+                };
+            }
+            on_change(change);
+        });
+        (outcome != Came::Out).then_some(outcome)
+    }
+
+    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        let ranking = self.ranking.clone();
+        move |into| ranking.write(into)
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+        let ranking = Ranking::new(CAP).read(bytes)?;
+        let by_key = ranking
+            .iter()
+            .filter_map(|(_, key)| Some((decode_key(key)?, ranking.get(key)?.clone())))
+            .collect();
+        Ok(Self { ranking, by_key, types: PhantomData })
+    }
+
+    fn digest(&self) -> u64 {
+        self.ranking.digest()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (Blob, (Blob, Blob))> + Send + use<P, K, V, CAP> {
+        let all = self.ranking.clone().into_pages(false).flatten();
+        all.map(|Ranked { priority, key, value }| (key, (priority, value)))
+    }
+
+    fn decode(key: &Blob, (priority, value): &(Blob, Blob)) -> Result<(K, (P, V)), Undecodable> {
+        let entry = Entry { priority: Some(priority), key: Some(key), value };
+        Ok((entry.key()?, (entry.priority()?, entry.value()?)))
+    }
+
+    fn compares(command: &Command) -> bool {
+        matches!(command, Command::Exchange { .. })
+    }
+
+    fn match_stored(&self, command: &mut Command) {
+        if let Command::Exchange { key, expected, .. } = command {
+            match_stored::<V>(expected, self.ranking.get(key).map(|(_, value)| value));
+        }
+    }
+
+    fn size((priority, value): &(Blob, Blob)) -> usize {
+        priority.len() + value.len()
+    }
+}
+
+/// Decodes the priority, key and value of an entry.
+pub(crate) fn decoded<P: OrderedKey, K: Key, V: Value>(
+    Ranked { priority, key, value }: &Ranked,
+) -> Result<(P, K, V), Undecodable> {
+    let entry = Entry { priority: Some(priority), key: Some(key), value };
+    Ok((entry.priority()?, entry.key()?, entry.value()?))
+}

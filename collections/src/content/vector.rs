@@ -1,0 +1,91 @@
+//! The replicated state of a vector.
+
+use std::{any::type_name, collections::VecDeque, marker::PhantomData};
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::collections::{
+    Blob, RestoreError, Sequence,
+    sequence::{Came, Command},
+};
+
+use super::{Content, Kind, RawChange, SessionNumber};
+use crate::{
+    Value,
+    key::decode_value,
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
+};
+
+/// The encoded values of a vector.
+#[derive(Debug)]
+pub(crate) struct VecContent<T> {
+    pub(crate) values: Sequence,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: Value> Content for VecContent<T> {
+    type Command = Command;
+    type Answer = Came;
+    type At = u64;
+    type Key = u64;
+    type Raw = Blob;
+    type Value = T;
+
+    const KIND: Kind = Kind::Row;
+
+    fn types() -> Types {
+        Types::new(&Self::type_name(), "mosaik.collections.vec", [Parameter::of::<T>("value")])
+    }
+
+    fn type_name() -> String {
+        format!("Vec<{}>", type_name::<T>())
+    }
+
+    fn empty(_: SessionNumber) -> Self {
+        Self { values: Sequence::default(), value: PhantomData }
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        _: Index,
+        on_change: impl FnMut(RawChange<Self>),
+    ) -> Option<Came> {
+        let answers = !matches!(command, Command::Extend(_) | Command::PushFront(_));
+        let outcome = self.values.apply(command, on_change);
+        answers.then_some(outcome)
+    }
+
+    fn freeze(&self) -> impl FnOnce(&mut Vec<u8>) + Send + 'static {
+        let values = self.values.clone();
+        move |into| values.write(into)
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
+        Ok(Self { values: Sequence::read(bytes)?, value: PhantomData })
+    }
+
+    fn digest(&self) -> u64 {
+        self.values.digest()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (u64, Blob)> + Send + use<T> {
+        (0..).zip(self.values.clone().into_chunks(VecDeque::clone).flatten())
+    }
+
+    fn decode(at: &u64, value: &Blob) -> Result<(u64, T), Undecodable> {
+        Ok((*at, Entry::of(value).value()?))
+    }
+
+    fn size(raw: &Blob) -> usize {
+        raw.len()
+    }
+}
+
+/// Iterates over the values in order, skipping those that cannot be decoded.
+pub(crate) fn decoded<T: Value>(values: Sequence) -> impl Iterator<Item = T> {
+    let decoded = |chunk: &VecDeque<Blob>| -> Vec<_> {
+        chunk.iter().filter_map(|value| decode_value(value)).collect()
+    };
+    values.into_chunks(decoded).flatten()
+}

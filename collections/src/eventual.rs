@@ -1,0 +1,80 @@
+//! Eventual collections (CRDTs): every member writes without a leader, also offline or in a
+//! partition, and members that have seen the same writes have the same content.
+//!
+//! | type | concurrent writes |
+//! |---|---|
+//! | [`Map`] | All values of a key stay until its next write, and every member shows the same one. An insert survives a concurrent removal |
+//! | [`Set`] | An insert survives a concurrent removal |
+//! | [`Cell`] | As one key of a map |
+//! | [`Counter`] | All additions count |
+//! | [`Vec`] | All inserts stay, in the same order everywhere |
+//!
+//! Reads use the local replica. It is causally consistent: a write never appears before the writes
+//! that its author had seen. [`WriteFuture`] describes the order, durability and failure of writes.
+//!
+//! A collection here is distinct from a Raft collection of the same name. Without a data directory,
+//! a node forgets the content when it drops its last handle.
+//!
+//! # Operations that need agreement
+//!
+//! These types do not have operations whose result depends on one order of all writes. Use the
+//! [Raft collections](crate) for them.
+//!
+//! ```compile_fail,E0599
+//! # fn example(map: mosaik_collections::eventual::Map<u8, u8>) {
+//! map.compare_exchange(1, None, Some(2));
+//! # }
+//! ```
+//! ```compile_fail,E0599
+//! # fn example(map: mosaik_collections::eventual::Map<u8, u8>) {
+//! map.transact();
+//! # }
+//! ```
+//! ```compile_fail,E0599
+//! # fn example(map: mosaik_collections::eventual::Map<u8, u8>) {
+//! map.sync(); // a linearizable read
+//! # }
+//! ```
+//! ```compile_fail,E0599
+//! # fn example(jobs: mosaik_collections::eventual::Vec<u8>) {
+//! jobs.pop_front();
+//! # }
+//! ```
+//! ```compile_fail,E0599
+//! # fn example(jobs: mosaik_collections::eventual::Vec<u8>) {
+//! jobs.swap(0, 1);
+//! # }
+//! ```
+//!
+//! A reader cannot write:
+//!
+//! ```compile_fail,E0599
+//! # fn example(map: mosaik_collections::eventual::MapReader<u8, u8>) {
+//! map.insert(1, 2);
+//! # }
+//! ```
+
+mod cell;
+mod change;
+mod common_methods;
+mod counter;
+mod handle;
+mod map;
+mod set;
+mod vec;
+mod when;
+
+pub use mosaik_proto::eventual::{Dot, ReplicaId};
+
+pub use self::{
+    cell::{Cell, CellReader, CellWriter},
+    change::{Change, Changes},
+    counter::{Counter, CounterReader, CounterWriter},
+    handle::WriteFuture,
+    map::{Map, MapReader, MapWriter},
+    set::{Set, SetReader, SetWriter},
+    vec::{Vec, VecReader, VecWriter},
+    when::When,
+};
+#[doc(no_inline)]
+pub use crate::{CollectionConfig, Error, ReadError};

@@ -1,0 +1,128 @@
+//! The eventual cell.
+
+use std::{any::type_name, marker::PhantomData};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::Blob,
+    eventual::{Content, Write},
+    ids::{GroupId, StoreId},
+};
+
+use super::{
+    change::Changes,
+    common_methods::eventual,
+    handle::{Handle, WriteFuture},
+    when::When,
+};
+use crate::{
+    CollectionConfig, CollectionFromDef, ReadError, Value,
+    key::{decode_value, encode_value},
+    types::{Parameter, Types},
+    undecodable::Entry,
+};
+
+/// An optional value that every member can write at any time (a multi-value register).
+///
+/// Concurrent values all stay until the next write: [`get`](Self::get) shows the latest by wall
+/// clock, the same on every member, and [`conflicts`](Self::conflicts) returns all. [`WriteFuture`]
+/// describes the result and the errors of all writes.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::eventual::Cell;
+///
+/// let topic = Cell::<String>::new(&network, "topic");
+/// topic.write("release planning".into()).await?;
+/// println!("{:?}", topic.read());
+/// # Ok(())
+/// # }
+/// ```
+pub struct Cell<T: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
+
+/// A [`Cell`] with read and write access.
+pub type CellWriter<T> = Cell<T, true>;
+/// A read-only [`Cell`].
+pub type CellReader<T> = Cell<T, false>;
+
+eventual!(Cell [T: Value], CellReader<T>, CellWriter<T>, Types::new(
+    &format!("Cell<{}>", type_name::<T>()),
+    "mosaik.eventual.cell",
+    [Parameter::of::<T>("value")],
+));
+
+impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
+    /// Returns the value from the local replica. Of concurrent values, it is the one with the
+    /// latest wall time.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
+    #[must_use]
+    pub fn get(&self) -> Option<T> {
+        decode_value(&self.0.get(&Blob::new())?)
+    }
+
+    /// Alias of [`get`](Self::get).
+    #[must_use]
+    pub fn read(&self) -> Option<T> {
+        self.get()
+    }
+
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
+        self.0.try_read(self.0.get(&Blob::new()).map(|value| Entry::of(&value).value()))
+    }
+
+    /// Returns all concurrent values, starting with the one that [`get`](Self::get) returns. There
+    /// is one value if there is no conflict. Values that cannot be decoded are logged and skipped.
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<T> {
+        self.0.conflicts(&Blob::new())
+    }
+
+    /// Returns `true` if the local replica has a value.
+    #[must_use]
+    pub fn is_some(&self) -> bool {
+        !self.is_none()
+    }
+
+    /// Returns `true` if the local replica has no value.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        self.0.read(Content::is_empty)
+    }
+
+    /// Alias of [`is_none`](Self::is_none).
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.is_none()
+    }
+
+    /// Watches the changes that the local replica applies after this call.
+    pub fn changes(&self) -> Changes<(), T> {
+        let watch = self.0.replica.watch().0;
+        Changes::of_entries(watch, |_, _, value| Ok(((), Entry::of(value).value()?)))
+    }
+}
+
+impl<T: Value> Cell<T, true> {
+    /// Sets the value, replacing all values that this member has seen.
+    pub fn write(&self, value: T) -> WriteFuture<T> {
+        let write = encode_value(&value).map(|value| Write::Insert(Blob::new(), value));
+        self.0.write(value, write)
+    }
+
+    /// Alias of [`write`](Self::write).
+    pub fn set(&self, value: T) -> WriteFuture<T> {
+        self.write(value)
+    }
+
+    /// Removes the values that this member has seen. A concurrent write stays.
+    pub fn clear(&self) -> WriteFuture<()> {
+        self.0.write((), Ok(Write::Clear))
+    }
+}

@@ -1,0 +1,148 @@
+//! Watches: streams of the changes to an eventual collection.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use futures_util::{Stream, StreamExt, stream};
+use mosaik_driver::eventual::{Update, Watch};
+use mosaik_proto::collections::Blob;
+
+use super::handle::entries;
+use crate::{Undecodable, undecodable::skip};
+
+/// One change to what an eventual collection shows.
+///
+/// The *key* is the key of a map, the element of a set, or the index in a [`Vec`](super::Vec),
+/// where insertions and removals shift later values. It is `()` for a cell and a counter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change<K, V> {
+    /// An entry was inserted.
+    Inserted {
+        /// The key of the new entry.
+        key: K,
+        /// The inserted value.
+        value: V,
+    },
+    /// An entry shows a different value.
+    Updated {
+        /// The key of the updated entry.
+        key: K,
+        /// The previous value.
+        from: V,
+        /// The new value.
+        to: V,
+    },
+    /// An entry was removed.
+    Removed {
+        /// The key of the removed entry.
+        key: K,
+        /// The value that the entry had.
+        value: V,
+    },
+    /// The stored content was loaded, or there were too many changes to list. This is the whole
+    /// content; it replaces everything seen before.
+    Reset {
+        /// All entries of the collection, in order.
+        entries: Vec<(K, V)>,
+    },
+}
+
+/// A stream of the changes to an eventual collection, in the order in which this replica applies
+/// them. It ends when the node shuts down, and keeps the collection open while it exists.
+///
+/// Other members may see concurrent writes in another order, and values that were overwritten before
+/// they arrived are skipped. A slow watcher never blocks writers. If it falls too far behind, it
+/// receives a [`Change::Reset`] instead of the changes that it missed.
+///
+/// Entries that cannot be decoded are logged and skipped; [`with_errors`](Self::with_errors)
+/// reports them.
+///
+/// # Cancel safety
+/// Dropping a pending `next()` loses no change.
+#[must_use = "streams do nothing unless polled"]
+pub struct Changes<K, V>(Pin<Box<dyn Stream<Item = Decoded<K, V>> + Send>>);
+
+type Decoded<K, V> = Result<Change<K, V>, Undecodable>;
+
+/// Decodes an entry from its index, key and value.
+type Decode<K, V> = fn(usize, &Blob, &Blob) -> Result<(K, V), Undecodable>;
+
+impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
+    /// Creates a stream that converts each update with `convert`.
+    pub(super) fn new(
+        watch: Watch,
+        mut convert: impl FnMut(Update) -> Vec<Decoded<K, V>> + Send + 'static,
+    ) -> Self {
+        let next = |mut watch: Watch| async move { Some((watch.next().await?, watch)) };
+        let updates = stream::unfold(watch, next).fuse();
+        Self(updates.flat_map(move |update| stream::iter(convert(update))).boxed())
+    }
+
+    /// Creates the stream of a collection whose entries are its keys and values.
+    pub(super) fn of_entries(watch: Watch, decode: Decode<K, V>) -> Self {
+        Self::new(watch, move |update| convert(update, decode))
+    }
+
+    /// Yields an error for each entry that does not decode, and continues.
+    ///
+    /// A [`Change::Reset`] has the entries that decode, and is followed by an error for each of the
+    /// others. A write that replaces an undecodable value is an error followed by
+    /// [`Change::Inserted`].
+    pub fn with_errors(
+        self,
+    ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
+        self.0
+    }
+}
+
+impl<K, V> Stream for Changes<K, V> {
+    type Item = Change<K, V>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
+        while let Some(change) = ready!(self.0.as_mut().poll_next(cx)) {
+            if let Some(change) = skip(change) {
+                return Poll::Ready(Some(change));
+            }
+        }
+        Poll::Ready(None)
+    }
+}
+
+impl<K, V> fmt::Debug for Changes<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Changes").finish_non_exhaustive()
+    }
+}
+
+fn convert<K, V>(update: Update, decode: Decode<K, V>) -> Vec<Decoded<K, V>> {
+    let mut all = Vec::new();
+    let changes = match update {
+        Update::Changes(changes) => changes,
+        Update::Reset(content) => {
+            let decoded = entries(content).enumerate().map(|(at, it)| decode(at, &it.0, &it.1));
+            let entries =
+                decoded.filter_map(|it| it.map_err(|why| all.push(Err(why))).ok()).collect();
+            all.insert(0, Ok(Change::Reset { entries }));
+            return all;
+        }
+    };
+    for change in changes {
+        let decode =
+            |value: &Option<Blob>| Some(decode(change.index, &change.key, value.as_ref()?));
+        let change = match (decode(&change.before), decode(&change.after)) {
+            (None, None) => continue,
+            (_, Some(Err(error))) | (Some(Err(error)), None) => Err(error),
+            (Some(Ok((_, from))), Some(Ok((key, to)))) => Ok(Change::Updated { key, from, to }),
+            (before, Some(Ok((key, value)))) => {
+                all.extend(before.and_then(Result::err).map(Err));
+                Ok(Change::Inserted { key, value })
+            }
+            (Some(Ok((key, value))), None) => Ok(Change::Removed { key, value }),
+        };
+        all.push(change);
+    }
+    all
+}

@@ -1,0 +1,79 @@
+//! The eventual counter.
+
+use std::{marker::PhantomData, mem::replace};
+
+use mosaik_driver::{Network, eventual::Update};
+use mosaik_proto::{
+    eventual::{Content, Write},
+    ids::{GroupId, StoreId},
+};
+
+use super::{
+    change::{Change, Changes},
+    common_methods::eventual,
+    handle::{Handle, WriteFuture},
+    when::When,
+};
+use crate::{CollectionConfig, CollectionFromDef, types::Types};
+
+/// An `i64` counter that every member can add to at any time (a PN-counter).
+///
+/// Each addition is counted exactly once on every member. The value wraps at the bounds of `i64`.
+/// It cannot be reset or kept within a range, because that needs agreement.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::eventual::Counter;
+///
+/// let visits = <Counter>::new(&network, "visits");
+/// visits.add(1).await?;
+/// println!("at least {} visits", visits.get());
+/// # Ok(())
+/// # }
+/// ```
+pub struct Counter<const IS_WRITER: bool = true>(Handle, PhantomData<()>);
+
+/// A [`Counter`] with read and write access.
+pub type CounterWriter = Counter<true>;
+/// A read-only [`Counter`].
+pub type CounterReader = Counter<false>;
+
+eventual!(Counter [], CounterReader, CounterWriter, Types::new("Counter", "mosaik.eventual.counter", []));
+
+impl<const IS_WRITER: bool> Counter<IS_WRITER> {
+    /// Returns the sum of all additions that the local replica has seen.
+    #[must_use]
+    pub fn get(&self) -> i64 {
+        self.0.read(Content::sum)
+    }
+
+    /// Watches the changes of the sum after this call. One [`Change::Updated`] may cover several
+    /// additions.
+    pub fn changes(&self) -> Changes<(), i64> {
+        let (watch, content) = self.0.replica.watch();
+        let mut sum = content.sum();
+        Changes::new(watch, move |update| match update {
+            Update::Reset(content) => {
+                sum = content.sum();
+                vec![Ok(Change::Reset { entries: vec![((), sum)] })]
+            }
+            Update::Changes(changes) => {
+                let added = changes.iter().map(|change| change.added()).filter(|added| *added != 0);
+                let updated = |added| {
+                    let to = sum.wrapping_add(added);
+                    Ok(Change::Updated { key: (), from: replace(&mut sum, to), to })
+                };
+                added.map(updated).collect()
+            }
+        })
+    }
+}
+
+impl Counter<true> {
+    /// Adds `delta`, which may be negative. It does not return the new value, because members that
+    /// add concurrently would get the same one.
+    pub fn add(&self, delta: i64) -> WriteFuture<i64> {
+        self.0.write(delta, Ok(Write::Add(delta)))
+    }
+}

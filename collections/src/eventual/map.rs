@@ -1,0 +1,219 @@
+//! The eventual map.
+
+use std::{any::type_name, borrow::Borrow, marker::PhantomData, ops::RangeBounds};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::Blob,
+    eventual::{Content, Write},
+    ids::{GroupId, StoreId},
+};
+
+use super::{
+    change::Changes,
+    common_methods::eventual,
+    handle::{Handle, WriteFuture, lookup_key},
+    when::When,
+};
+use crate::{
+    CollectionConfig, CollectionFromDef, Key, ReadError, Undecodable, Value,
+    common_methods::impl_into_iterator,
+    key::{decode_key, decode_value, encode_key, encode_value, search_key},
+    types::{Parameter, Types},
+    undecodable::Entry,
+};
+
+/// A map that every member can write at any time, ordered by key (an observed-remove map).
+///
+/// A write replaces the values that its member had seen. Concurrent values of a key all stay until
+/// its next write: [`get`](Self::get) shows the latest by wall clock, the same on every member, and
+/// [`conflicts`](Self::conflicts) returns all. An insert survives a concurrent removal.
+///
+/// Reads use the local replica and never wait. Lookups and writes take O(log n), and iteration does
+/// not copy the map. [`WriteFuture`] describes the result and the errors of all writes.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::eventual::Map;
+///
+/// let scores = Map::<String, u64>::new(&network, "scores");
+/// scores.when().loaded().await;
+/// scores.insert("alice".into(), 100).await?;
+/// assert_eq!(scores.get("alice"), Some(100));
+/// # Ok(())
+/// # }
+/// ```
+pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn(K) -> V>);
+
+/// A [`Map`] with read and write access.
+pub type MapWriter<K, V> = Map<K, V, true>;
+/// A read-only [`Map`].
+pub type MapReader<K, V> = Map<K, V, false>;
+
+eventual!(Map [K: Key, V: Value], MapReader<K, V>, MapWriter<K, V>, Types::new(
+    &format!("Map<{}, {}>", type_name::<K>(), type_name::<V>()),
+    "mosaik.eventual.map",
+    [Parameter::of::<K>("key"), Parameter::of::<V>("value")],
+));
+impl_into_iterator!(Map [K: Key, V: Value] (K, V));
+
+impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
+    /// Returns the number of keys in the local replica.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.read(Content::len)
+    }
+
+    /// Returns `true` if the local replica has no entries.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns `true` if the local replica contains `key`.
+    pub fn contains_key<Q>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+        Q: ToOwned<Owned: Into<K>> + ?Sized,
+    {
+        lookup_key::<K, Q>(key).and_then(|key| self.0.get(&key)).is_some()
+    }
+
+    /// Returns the value of `key` from the local replica. Of concurrent values, it is the one with
+    /// the latest wall time.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
+    pub fn get<Q>(&self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+        Q: ToOwned<Owned: Into<K>> + ?Sized,
+    {
+        decode_value(&self.0.get(&lookup_key::<K, Q>(key)?)?)
+    }
+
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
+    where
+        K: Borrow<Q>,
+        Q: ToOwned<Owned: Into<K>> + ?Sized,
+    {
+        let read = |key: Blob| Some(Entry::keyed(&key, &self.0.get(&key)?).value());
+        self.0.try_read(lookup_key::<K, Q>(key).and_then(read))
+    }
+
+    /// Returns all concurrent values of `key`, starting with the one that [`get`](Self::get)
+    /// returns. There is one value if there is no conflict, and none if the key is absent. Values
+    /// that cannot be decoded are logged and skipped.
+    ///
+    /// # Examples
+    /// Any write to the key resolves the conflict:
+    ///
+    /// ```
+    /// # use mosaik_collections::eventual::Map;
+    /// # async fn example(best: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let [first, second, rest @ ..] = &best.conflicts("alice")[..] {
+    ///     let highest = rest.iter().fold(first.max(second), Ord::max);
+    ///     best.insert("alice".into(), *highest).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn conflicts<Q>(&self, key: &Q) -> Vec<V>
+    where
+        K: Borrow<Q>,
+        Q: ToOwned<Owned: Into<K>> + ?Sized,
+    {
+        lookup_key::<K, Q>(key).map(|key| self.0.conflicts(&key)).unwrap_or_default()
+    }
+
+    /// Returns an iterator over a snapshot of the entries, in key order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, IS_WRITER> {
+        self.range(..)
+    }
+
+    /// Returns an iterator over a snapshot of the keys, in order.
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = K> + use<K, V, IS_WRITER> {
+        self.0.entries().filter_map(|(key, _)| decode_key(&key))
+    }
+
+    /// Returns an iterator over a snapshot of the values, in key order.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = V> + use<K, V, IS_WRITER> {
+        self.0.entries().filter_map(|(_, value)| decode_value(&value))
+    }
+
+    /// Returns a lazy iterator over a snapshot of the entries whose keys are in `range`, in key
+    /// order.
+    pub fn range<R: RangeBounds<K>>(
+        &self,
+        range: R,
+    ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
+        let entries = self.0.range(&range);
+        entries.filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
+    }
+
+    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(
+        &self,
+    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
+        self.try_range(..)
+    }
+
+    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead
+    /// of skipping it.
+    pub fn try_range<R: RangeBounds<K>>(
+        &self,
+        range: R,
+    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
+        self.0.try_iter(self.0.range(&range).map(|(key, value)| decode(&key, &value)))
+    }
+
+    /// Watches the changes that the local replica applies after this call.
+    pub fn changes(&self) -> Changes<K, V> {
+        Changes::of_entries(self.0.replica.watch().0, |_, key, value| decode(key, value))
+    }
+}
+
+impl<K: Key, V: Value> Map<K, V, true> {
+    /// Sets the value of `key`, replacing all values that this member has seen.
+    pub fn insert(&self, key: K, value: V) -> WriteFuture<(K, V)> {
+        let write = encode_key(&key).and_then(|key| Ok(Write::Insert(key, encode_value(&value)?)));
+        self.0.write((key, value), write)
+    }
+
+    /// Inserts or replaces several entries, atomically on every member. If a key occurs twice, its
+    /// last value wins.
+    pub fn extend(&self, entries: impl IntoIterator<Item = (K, V)>) -> WriteFuture<Vec<(K, V)>> {
+        let entries: Vec<_> = entries.into_iter().collect();
+        let pairs = entries.iter().map(|(key, value)| Ok((encode_key(key)?, encode_value(value)?)));
+        let write = pairs.collect::<Result<_, _>>().map(Write::Extend);
+        self.0.write(entries, write)
+    }
+
+    /// Removes the values of `key` that this member has seen. Removing a missing key succeeds.
+    pub fn remove(&self, key: &K) -> WriteFuture<K> {
+        self.0.write(key.clone(), search_key(key).map(Write::Remove))
+    }
+
+    /// Removes several keys, atomically on every member.
+    pub fn remove_many(&self, keys: impl IntoIterator<Item = K>) -> WriteFuture<Vec<K>> {
+        let keys: Vec<_> = keys.into_iter().collect();
+        let write = keys.iter().map(search_key).collect::<Result<_, _>>().map(Write::RemoveMany);
+        self.0.write(keys, write)
+    }
+
+    /// Removes all entries that this member has seen. Concurrent inserts stay.
+    pub fn clear(&self) -> WriteFuture<()> {
+        self.0.write((), Ok(Write::Clear))
+    }
+}
+
+fn decode<K: Key, V: Value>(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
+    let entry = Entry::keyed(key, value);
+    Ok((entry.key()?, entry.value()?))
+}

@@ -1,0 +1,154 @@
+//! The eventual set.
+
+use std::{any::type_name, borrow::Borrow, marker::PhantomData, ops::RangeBounds};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::Blob,
+    eventual::{Content, Write},
+    ids::{GroupId, StoreId},
+};
+
+use super::{
+    change::Changes,
+    common_methods::eventual,
+    handle::{Handle, WriteFuture, lookup_key},
+    when::When,
+};
+use crate::{
+    CollectionConfig, CollectionFromDef, Key, ReadError,
+    common_methods::impl_into_iterator,
+    key::{decode_key, encode_key, search_key},
+    types::{Parameter, Types},
+    undecodable::Entry,
+};
+
+/// An ordered set that every member can write at any time. An insert survives a concurrent removal
+/// (an add-wins set).
+///
+/// Reads use the local replica and never wait. [`WriteFuture`] describes the result and the errors
+/// of all writes.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::eventual::Set;
+///
+/// let guests = Set::<String>::new(&network, "guests");
+/// guests.extend(["bob", "alice"].map(String::from)).await?;
+/// assert!(guests.contains("alice"));
+/// # Ok(())
+/// # }
+/// ```
+pub struct Set<T: Key, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
+
+/// A [`Set`] with read and write access.
+pub type SetWriter<T> = Set<T, true>;
+/// A read-only [`Set`].
+pub type SetReader<T> = Set<T, false>;
+
+eventual!(Set [T: Key], SetReader<T>, SetWriter<T>, Types::new(
+    &format!("Set<{}>", type_name::<T>()),
+    "mosaik.eventual.set",
+    [Parameter::of::<T>("key")],
+));
+impl_into_iterator!(Set [T: Key] T);
+
+impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
+    /// Returns the number of elements in the local replica.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.read(Content::len)
+    }
+
+    /// Returns `true` if the local replica has no elements.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns `true` if the local replica contains `element`.
+    pub fn contains<Q>(&self, element: &Q) -> bool
+    where
+        T: Borrow<Q>,
+        Q: ToOwned<Owned: Into<T>> + ?Sized,
+    {
+        lookup_key::<T, Q>(element).and_then(|key| self.0.get(&key)).is_some()
+    }
+
+    /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
+    #[must_use]
+    pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
+        let (mine, others) = (self.0.read(Content::clone), other.0.read(Content::clone));
+        mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
+    }
+
+    /// Returns an iterator over a snapshot of the elements, in order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
+        self.range(..)
+    }
+
+    /// Returns a lazy iterator over a snapshot of the elements in `range`, in order.
+    pub fn range<R: RangeBounds<T>>(
+        &self,
+        range: R,
+    ) -> impl DoubleEndedIterator<Item = T> + use<T, R, IS_WRITER> {
+        self.0.range(&range).filter_map(|(key, _)| decode_key(&key))
+    }
+
+    /// Like [`iter`](Self::iter), but yields an error for each element that does not decode instead
+    /// of skipping it.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+        self.try_range(..)
+    }
+
+    /// Like [`range`](Self::range), but yields an error for each element that does not decode
+    /// instead of skipping it.
+    pub fn try_range<R: RangeBounds<T>>(
+        &self,
+        range: R,
+    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
+        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entry::keyed(&key, &value).key()))
+    }
+
+    /// Watches the changes that the local replica applies after this call.
+    pub fn changes(&self) -> Changes<T, ()> {
+        let watch = self.0.replica.watch().0;
+        Changes::of_entries(watch, |_, key, value| Ok((Entry::keyed(key, value).key()?, ())))
+    }
+}
+
+impl<T: Key> Set<T, true> {
+    /// Adds an element. Adding one that is present also protects it from concurrent removals.
+    pub fn insert(&self, element: T) -> WriteFuture<T> {
+        let write = encode_key(&element).map(|key| Write::Insert(key, Blob::new()));
+        self.0.write(element, write)
+    }
+
+    /// Adds several elements, atomically on every member.
+    pub fn extend(&self, elements: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>> {
+        let elements: Vec<_> = elements.into_iter().collect();
+        let pairs = elements.iter().map(|element| Ok((encode_key(element)?, Blob::new())));
+        let write = pairs.collect::<Result<_, _>>().map(Write::Extend);
+        self.0.write(elements, write)
+    }
+
+    /// Removes an element, unless another member adds it concurrently. Removing a missing element
+    /// succeeds.
+    pub fn remove<Q: Borrow<T> + ?Sized>(&self, element: &Q) -> WriteFuture<T> {
+        let element = element.borrow();
+        self.0.write(element.clone(), search_key(element).map(Write::Remove))
+    }
+
+    /// Removes several elements, atomically on every member.
+    pub fn remove_many(&self, elements: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>> {
+        let elements: Vec<_> = elements.into_iter().collect();
+        let keys = elements.iter().map(search_key).collect::<Result<_, _>>();
+        self.0.write(elements, keys.map(Write::RemoveMany))
+    }
+
+    /// Removes all elements that this member has seen. Concurrent inserts stay.
+    pub fn clear(&self) -> WriteFuture<()> {
+        self.0.write((), Ok(Write::Clear))
+    }
+}

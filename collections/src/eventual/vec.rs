@@ -1,0 +1,226 @@
+//! The eventual vector.
+
+use std::{any::type_name, marker::PhantomData};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::Blob,
+    eventual::{Content, Write},
+    ids::{GroupId, StoreId},
+};
+
+use super::{
+    change::Changes,
+    common_methods::eventual,
+    handle::{Handle, WriteFuture},
+    when::When,
+};
+use crate::{
+    CollectionConfig, CollectionFromDef, ReadError, Value,
+    common_methods::impl_into_iterator,
+    key::{decode_value, encode_value},
+    types::{Parameter, Types},
+    undecodable::Entry,
+};
+
+/// The index at which the core inserts after the last value.
+const END: u64 = u64::MAX;
+
+/// A list that every member can write at any time (a sequence CRDT). Concurrent inserts all stay,
+/// and every member ends up with the same order.
+///
+/// An index refers to the local replica when the write is applied, after this node's earlier writes.
+/// Values of other members can arrive anywhere in the list, which shifts later indexes. Access by
+/// index takes O(log n). [`WriteFuture`] describes the result and the errors of all writes.
+///
+/// Each value carries a position of about 25 bytes or more, so this is a list of items, not a text
+/// buffer.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik_collections::eventual::Vec;
+///
+/// let lines = Vec::<String>::new(&network, "lines");
+/// lines.push_back("second".into()).await?;
+/// lines.push_front("first".into()).await?;
+/// assert!(lines.iter().eq(["first", "second"]));
+/// # Ok(())
+/// # }
+/// ```
+pub struct Vec<T: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
+
+/// A [`Vec`] with read and write access.
+pub type VecWriter<T> = Vec<T, true>;
+/// A read-only [`Vec`].
+pub type VecReader<T> = Vec<T, false>;
+
+eventual!(Vec [T: Value], VecReader<T>, VecWriter<T>, Types::new(
+    &format!("Vec<{}>", type_name::<T>()),
+    "mosaik.eventual.vec",
+    [Parameter::of::<T>("value")],
+));
+impl_into_iterator!(Vec [T: Value] T);
+
+impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
+    /// Returns the number of values in the local replica.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.read(Content::len)
+    }
+
+    /// Returns `true` if the local replica has no values.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the value at `index` from the local replica, or `None` if the index is out of
+    /// bounds.
+    ///
+    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
+    /// returns the error instead.
+    #[must_use]
+    pub fn get(&self, index: u64) -> Option<T> {
+        decode_value(&self.encoded(index)?)
+    }
+
+    /// Returns the first value, or `None` if the vector is empty.
+    #[must_use]
+    pub fn front(&self) -> Option<T> {
+        self.get(0)
+    }
+
+    /// Alias of [`front`](Self::front).
+    #[must_use]
+    pub fn head(&self) -> Option<T> {
+        self.front()
+    }
+
+    /// Returns the last value, or `None` if the vector is empty.
+    #[must_use]
+    pub fn back(&self) -> Option<T> {
+        decode_value(&self.0.entries().next_back()?.1)
+    }
+
+    /// Alias of [`back`](Self::back).
+    #[must_use]
+    pub fn last(&self) -> Option<T> {
+        self.back()
+    }
+
+    /// Returns `true` if the vector contains `value`. Takes linear time.
+    #[must_use]
+    pub fn contains(&self, value: &T) -> bool
+    where
+        T: PartialEq,
+    {
+        self.index_of(value).is_some()
+    }
+
+    /// Returns the index of the first occurrence of `value`. Takes linear time.
+    #[must_use]
+    pub fn index_of(&self, value: &T) -> Option<u64>
+    where
+        T: PartialEq,
+    {
+        let is_it = |(_, bytes): (Blob, Blob)| decode_value::<T>(&bytes).as_ref() == Some(value);
+        self.0.entries().position(is_it).map(|index| index as u64)
+    }
+
+    /// Returns an iterator over a snapshot of the values.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
+        self.0.entries().filter_map(|(_, value)| decode_value(&value))
+    }
+
+    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_get(&self, index: u64) -> Result<Option<T>, ReadError> {
+        self.0.try_read(self.encoded(index).map(|value| Entry::of(&value).value()))
+    }
+
+    /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_front(&self) -> Result<Option<T>, ReadError> {
+        self.try_get(0)
+    }
+
+    /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the value does not decode or the collection is unavailable.
+    pub fn try_back(&self) -> Result<Option<T>, ReadError> {
+        self.0.try_read(self.0.entries().next_back().map(|(_, value)| Entry::of(&value).value()))
+    }
+
+    /// Like [`iter`](Self::iter), but yields an error for each value that does not decode instead of
+    /// skipping it.
+    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+        self.0.try_iter(self.0.entries().map(|(_, value)| Entry::of(&value).value()))
+    }
+
+    /// Watches the changes that the local replica applies after this call. Each index is valid
+    /// after the changes before it.
+    pub fn changes(&self) -> Changes<u64, T> {
+        let watch = self.0.replica.watch().0;
+        Changes::of_entries(watch, |index, _, value| Ok((index as u64, Entry::of(value).value()?)))
+    }
+
+    fn encoded(&self, index: u64) -> Option<Blob> {
+        self.0.read(|content| Some(content.at(index.try_into().ok()?)?.1.clone()))
+    }
+}
+
+impl<T: Value> Vec<T, true> {
+    /// Appends a value after all that this member has seen.
+    pub fn push_back(&self, value: T) -> WriteFuture<T> {
+        self.insert_at(END, value)
+    }
+
+    /// Prepends a value before all that this member has seen.
+    pub fn push_front(&self, value: T) -> WriteFuture<T> {
+        self.insert_at(0, value)
+    }
+
+    /// Appends several values, atomically on every member.
+    pub fn extend(&self, values: impl IntoIterator<Item = T>) -> WriteFuture<std::vec::Vec<T>> {
+        let values: std::vec::Vec<_> = values.into_iter().collect();
+        let encoded = values.iter().map(encode_value).collect::<Result<_, _>>();
+        self.0.write(values, encoded.map(|values| Write::InsertAt(END, values)))
+    }
+
+    /// Inserts a value at `index`, shifting later values back.
+    ///
+    /// # Errors
+    /// [`Error::OutOfRange`](crate::Error::OutOfRange) if `index` is greater than the length when
+    /// the write is applied. [`Error::Full`](crate::Error::Full) if the position would exceed 8 KiB,
+    /// which takes thousands of inserts that each go between the two before.
+    pub fn insert(&self, index: u64, value: T) -> WriteFuture<T> {
+        self.insert_at(index.min(END - 1), value)
+    }
+
+    /// Removes the value at `index`, if there is one. It is not returned, because another member
+    /// may remove the same value concurrently.
+    pub fn remove(&self, index: u64) -> WriteFuture<u64> {
+        self.0.write(index, Ok(Write::RemoveAt(index..index.saturating_add(1))))
+    }
+
+    /// Removes the values after the first `len` that this member has seen.
+    pub fn truncate(&self, len: usize) -> WriteFuture<()> {
+        self.0.write((), Ok(Write::RemoveAt(len as u64..END)))
+    }
+
+    /// Removes all values that this member has seen. Concurrent inserts stay.
+    pub fn clear(&self) -> WriteFuture<()> {
+        self.0.write((), Ok(Write::Clear))
+    }
+
+    fn insert_at(&self, index: u64, value: T) -> WriteFuture<T> {
+        let write = encode_value(&value).map(|value| Write::InsertAt(index, vec![value]));
+        self.0.write(value, write)
+    }
+}

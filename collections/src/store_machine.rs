@@ -1,0 +1,490 @@
+//! The state machine of a store, which keeps several collections in one log.
+//!
+//! A member does not have to know every collection of the store. It keeps unopened collections as
+//! raw bytes, and converts one to its types when the application opens it.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    any::Any,
+    collections::BTreeMap,
+    error::Error as StdError,
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    vec::Vec,
+};
+
+use bytes::Bytes;
+use mosaik_driver::{
+    Datum,
+    groups::{
+        Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
+        SnapshotSync, StateMachine, Upkeep, Versioned,
+    },
+};
+use mosaik_proto::{
+    Digest,
+    collections::{Exchanged, Expiry, RestoreError, Table, table::v2::Condition},
+    ids::UniqueId,
+    wire,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    catalog::{Declaration, Lookup},
+    content::{
+        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent, map::Entries,
+        priority_queue::QueueContent, vector::VecContent,
+    },
+    key::Raw,
+    part_id::Part,
+    replica::{Recent, Replica},
+    types::Types,
+};
+
+impl Kind {
+    /// Creates an empty replica of this kind that keeps keys and values as raw bytes.
+    fn untyped(self, generation: u64, session: SessionNumber) -> Box<dyn AnyReplica> {
+        match self {
+            Self::Entries => Box::new(Replica::<Entries<Raw, Raw>>::new(true, generation, session)),
+            Self::Row => Box::new(Replica::<VecContent<Raw>>::new(true, generation, session)),
+            Self::Cell => {
+                Box::new(Replica::<CellContent<Raw, false>>::new(true, generation, session))
+            }
+            Self::Once => {
+                Box::new(Replica::<CellContent<Raw, true>>::new(true, generation, session))
+            }
+            Self::Sum => Box::new(Replica::<CounterContent>::new(true, generation, session)),
+            Self::Ranks => Box::new(Replica::<QueueContent<Raw, Raw, Raw, { u64::MAX }>>::new(
+                true, generation, session,
+            )),
+        }
+    }
+}
+
+/// The first byte of the response to [`Command::declaring`], and of a refusal. Neither is an [`Exchanged`].
+pub(crate) const DECLARED: u8 = 0xfe;
+const REFUSED: u8 = 0xff;
+
+/// A command for a store.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Applies an encoded command to one collection.
+    Write(Part, Bytes),
+    /// Applies `then` if all conditions hold, and `or_else` otherwise.
+    Transact { when: Vec<(Part, Condition)>, then: Vec<(Part, Bytes)>, or_else: Vec<(Part, Bytes)> },
+}
+
+/// Type declarations are encoded as the first steps of a transaction, which older releases can
+/// apply.
+impl Command {
+    /// Returns a command that only declares a collection's types.
+    pub(crate) fn declaration(declaration: Bytes) -> Self {
+        let then = vec![(Part::CATALOG, declaration)];
+        Self::Transact { when: Vec::new(), then, or_else: Vec::new() }
+    }
+
+    /// Returns a command that declares a collection's types and writes to it. The empty `or_else`
+    /// step never runs; it requests the response of the write.
+    pub(crate) fn declaring(declaration: Bytes, part: Part, command: Bytes) -> Self {
+        let then = vec![(Part::CATALOG, declaration), (part, command)];
+        Self::Transact { when: Vec::new(), then, or_else: vec![(Part::CATALOG, Bytes::new())] }
+    }
+}
+
+/// A closure that appends a collection's snapshot to a buffer.
+type SnapshotWriter = Box<dyn FnOnce(&mut Vec<u8>) + Send>;
+
+/// A type-erased [`Replica`] of one collection in a store.
+trait AnyReplica: Any + Send + Sync {
+    /// Applies an encoded command and returns the encoded response.
+    fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes>;
+    fn holds(&self, condition: &Condition) -> bool;
+    fn digest(&self) -> u64;
+    fn written(&self) -> Index;
+    fn start_journal(&mut self, from: Index);
+    fn take_recent(&mut self) -> Recent;
+    fn freeze(&self) -> SnapshotWriter;
+    fn restore(&self, bytes: &[u8]) -> Result<Box<dyn AnyReplica>, RestoreError>;
+    /// Returns an empty replica of the same type, for use after the store's state was discarded.
+    fn fresh(&self) -> Box<dyn AnyReplica>;
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Bytes>;
+    fn expiry(&mut self) -> Option<&mut Expiry>;
+}
+
+impl<C: Content> AnyReplica for Replica<C> {
+    fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
+        match C::Command::decode(command) {
+            Ok(command) => encoded(&self.apply_command(command, context)?),
+            // Skipping is deterministic, because every member decodes the same bytes.
+            Err(error) => {
+                tracing::error!(%error, "skipping a store command that cannot be decoded");
+                None
+            }
+        }
+    }
+
+    fn holds(&self, condition: &Condition) -> bool {
+        self.content().holds(condition)
+    }
+
+    fn digest(&self) -> u64 {
+        self.content().digest()
+    }
+
+    fn written(&self) -> Index {
+        Self::written(self)
+    }
+
+    fn start_journal(&mut self, from: Index) {
+        Self::start_journal(self, from);
+    }
+
+    fn take_recent(&mut self) -> Recent {
+        Self::take_recent(self)
+    }
+
+    fn freeze(&self) -> SnapshotWriter {
+        Box::new(self.content().freeze())
+    }
+
+    fn restore(&self, bytes: &[u8]) -> Result<Box<dyn AnyReplica>, RestoreError> {
+        Ok(Box::new(self.restored(bytes)?))
+    }
+
+    fn fresh(&self) -> Box<dyn AnyReplica> {
+        Box::new(self.next_generation())
+    }
+
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Bytes> {
+        let Upkeep { commands, again } = self.content_mut().upkeep(here);
+        Upkeep { commands: commands.iter().filter_map(encoded).collect(), again }
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        self.content_mut().expiry()
+    }
+}
+
+fn encoded(message: &impl Datum) -> Option<Bytes> {
+    let log = |error: &_| tracing::error!(%error, "cannot encode a command or response of a store");
+    message.encode().inspect_err(log).ok()
+}
+
+fn bytes_of(replica: &dyn AnyReplica) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    replica.freeze()(&mut bytes);
+    bytes
+}
+
+type Parts = BTreeMap<Part, Box<dyn AnyReplica>>;
+
+/// The state machine of a store on one member.
+pub(crate) struct StoreMachine {
+    /// The collections. They need a lock because opening one changes the map through `&self`.
+    parts: RwLock<Parts>,
+    writes: bool,
+    session: SessionNumber,
+    /// How often this member has discarded its replica. The atomic mirrors the value of the state
+    /// machine in use.
+    generation: u64,
+    shared_generation: Arc<AtomicU64>,
+    /// How many snapshots were installed.
+    restores: u64,
+    /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
+    unchanged_since: Option<Index>,
+}
+
+impl StoreMachine {
+    pub(crate) fn new(writes: bool, session: SessionNumber) -> Self {
+        Self {
+            parts: RwLock::default(),
+            writes,
+            session,
+            generation: 0,
+            shared_generation: Arc::default(),
+            restores: 0,
+            unchanged_since: Some(Index::ZERO),
+        }
+    }
+
+    fn with_parts(&self, parts: Parts) -> Self {
+        Self { parts: RwLock::new(parts), shared_generation: self.shared_generation(), ..*self }
+    }
+
+    pub(crate) const fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    pub(crate) fn shared_generation(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.shared_generation)
+    }
+
+    /// Returns a value that changes whenever a collection is written or replaced.
+    pub(crate) fn revision(&self, part: &Part) -> (u64, u64, Index) {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        (
+            self.generation,
+            self.restores,
+            parts.get(part).map_or(Index::ZERO, |replica| replica.written()),
+        )
+    }
+
+    pub(crate) fn has_data(&self, part: &Part) -> bool {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.get(part).is_some_and(|replica| replica.digest() != 0)
+    }
+
+    /// True if a collection of this kind has data, is not in the catalog and is not open on this node.
+    pub(crate) fn has_unclaimed_data(&self, kind: Kind) -> bool {
+        let declared = self.catalog(Declaration::parts);
+        let untyped = kind.untyped(0, self.session);
+        let is_untyped = |replica: &dyn AnyReplica| {
+            (replica as &dyn Any).type_id() == (&*untyped as &dyn Any).type_id()
+        };
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.iter().any(|(part, replica)| {
+            let unknown = *part != Part::CATALOG && !declared.contains(part);
+            unknown && is_untyped(&**replica) && replica.digest() != 0
+        })
+    }
+
+    pub(crate) fn first_with_data(&self, parts: &[Part]) -> Option<Part> {
+        parts.iter().copied().find(|part| self.has_data(part))
+    }
+
+    pub(crate) fn catalog<R>(&self, f: impl FnOnce(&Table) -> R) -> R {
+        self.read::<Entries<Raw, Raw>, R>(&Part::CATALOG, |it| f(&it.content().table))
+    }
+
+    /// Returns the reason, if `response` rejects a type declaration.
+    pub(crate) fn refusal(response: &[u8]) -> Option<String> {
+        response.strip_prefix(&[REFUSED]).map(|why| String::from_utf8_lossy(why).into())
+    }
+
+    /// Calls `f` with the replica of a collection, converting it to type `C` first if necessary.
+    pub(crate) fn read<C: Content, R>(&self, part: &Part, f: impl FnOnce(&Replica<C>) -> R) -> R {
+        loop {
+            {
+                let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+                let replica = parts.get(part).map(|replica| &**replica as &dyn Any);
+                if let Some(replica) = replica.and_then(|replica| replica.downcast_ref()) {
+                    return f(replica);
+                }
+            }
+            self.open::<C>(*part);
+        }
+    }
+
+    /// Converts the raw replica of a collection to type `C`.
+    fn open<C: Content>(&self, part: Part) {
+        let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
+        let mut typed = Replica::<C>::new(true, self.generation, self.session);
+        if let Some(replica) = parts.get_mut(&part) {
+            typed = typed.restored(&bytes_of(&**replica)).expect("a kind reads its own snapshot");
+            typed.set_recent(replica.take_recent());
+            // Timers and checkpoints are not in the bytes; without them every TTL would start again.
+            if let Some((new, old)) = typed.expiry().zip(replica.expiry()) {
+                std::mem::swap(new, old);
+            }
+        }
+        self.unchanged_since.inspect(|from| typed.start_journal(*from));
+        parts.insert(part, Box::new(typed));
+    }
+
+    fn parts(&mut self) -> &mut Parts {
+        self.parts.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&mut self, part: Part, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
+        let (generation, session, from) = (self.generation, self.session, self.unchanged_since);
+        let replica = self.parts().entry(part).or_insert_with(|| {
+            let mut replica = part.kind.untyped(generation, session);
+            from.inspect(|from| replica.start_journal(*from));
+            replica
+        });
+        replica.apply(command, context)
+    }
+
+    fn transact(
+        &mut self,
+        when: &[(Part, Condition)],
+        then: &[(Part, Bytes)],
+        or_else: &[(Part, Bytes)],
+        context: &dyn ApplyContext,
+    ) -> Option<Bytes> {
+        let mut moved = Vec::new();
+        for (_, declaration) in then.iter().take_while(|(part, _)| *part == Part::CATALOG) {
+            match self.declare(declaration, context) {
+                Ok(parts) => moved.push(parts),
+                Err(why) => return Some([&[REFUSED], why.as_bytes()].concat().into()),
+            }
+        }
+        let actual = |part: &Part| moved.iter().find(|it| it.0 == *part).map_or(*part, |it| it.1);
+        let (session, parts) = (self.session, self.parts());
+        let holds = when.iter().all(|(part, condition)| match parts.get(&actual(part)) {
+            Some(replica) => replica.holds(condition),
+            None => part.kind.untyped(0, session).holds(condition),
+        });
+        let steps = if holds { then } else { or_else };
+        let mut last = None;
+        for (part, command) in steps.iter().filter(|(part, _)| *part != Part::CATALOG) {
+            last = self.write(actual(part), command, context);
+        }
+        if matches!(or_else, [(Part::CATALOG, step)] if step.is_empty()) {
+            return Some([&[DECLARED], &last.unwrap_or_default()[..]].concat().into());
+        }
+        encoded(&if holds { Exchanged::Yes } else { Exchanged::No })
+    }
+
+    /// GRP-84: enters a declaration into the catalog. Returns the id that its sender expected, and
+    /// the one that holds the collection.
+    fn declare(
+        &mut self,
+        command: &[u8],
+        context: &dyn ApplyContext,
+    ) -> Result<(Part, Part), String> {
+        let (declaration, candidates) = Declaration::decode(command)
+            .ok_or("cannot decode the type declaration of the collection")?;
+        let expected = declaration.part();
+        let part = match self.catalog(|catalog| declaration.look_up(catalog)) {
+            Lookup::Declared(part) => return Ok((expected, part)),
+            Lookup::Incompatible(why) => return Err(why),
+            Lookup::Compatible(part) => part,
+            Lookup::Unknown if self.has_data(&expected) => expected,
+            Lookup::Unknown => self.first_with_data(&candidates).unwrap_or(expected),
+        };
+        let command = declaration.encode(part, &[]).map_err(|error| error.to_string())?;
+        self.write(Part::CATALOG, &command, context);
+        Ok((expected, part))
+    }
+}
+
+fn store_types() -> Types {
+    Types::new("Store", "mosaik.collections.store", [])
+}
+
+impl StateMachine for StoreMachine {
+    type Command = Command;
+    type Query = ();
+    type QueryResult = ();
+    type StateSync = SnapshotSync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        store_types().signature()
+    }
+
+    fn versioned(&self) -> Option<Arc<dyn Versioned>> {
+        Some(Arc::new(store_types()))
+    }
+
+    fn apply(&mut self, command: Command, context: &dyn ApplyContext) {
+        if self.unchanged_since.is_none() {
+            let from = *self.unchanged_since.insert(context.committed().index());
+            self.parts().values_mut().for_each(|replica| replica.start_journal(from));
+        }
+        let answer = match command {
+            Command::Write(part, command) => self.write(part, &command, context),
+            Command::Transact { when, then, or_else } => {
+                self.transact(&when, &then, &or_else, context)
+            }
+        };
+        if let Some(answer) = answer {
+            context.answer::<Self>(&answer);
+        }
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
+        let mut all = Upkeep::default();
+        for (part, replica) in self.parts() {
+            let Upkeep { commands, again } = replica.upkeep(here);
+            all.commands.extend(commands.into_iter().map(|command| Command::Write(*part, command)));
+            all.again = [all.again, again].into_iter().flatten().min();
+        }
+        all
+    }
+
+    fn state_sync(&self) -> SnapshotSync<Self> {
+        SnapshotSync::default()
+    }
+
+    /// Hashes the digests of the collections in order. Empty ones are skipped, because members
+    /// differ in which they have opened.
+    fn digest(&self) -> Option<Digest> {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let numbers = parts.iter().map(|(part, replica)| (part, replica.digest()));
+        let filled: Vec<_> = numbers.filter(|(_, number)| *number != 0).collect();
+        Some(Digest::hash(&wire::encode(&filled)))
+    }
+
+    fn fresh(&self) -> Option<Self> {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let mut parts: Parts =
+            parts.iter().map(|(part, replica)| (*part, replica.fresh())).collect();
+        parts.values_mut().for_each(|replica| replica.start_journal(Index::ZERO));
+        // The driver calls `fresh` on each state machine when it starts to use it.
+        self.shared_generation.store(self.generation, Ordering::Relaxed);
+        let (generation, unchanged_since) = (self.generation + 1, Some(Index::ZERO));
+        Some(Self { generation, unchanged_since, ..self.with_parts(parts) })
+    }
+
+    fn collection_type() -> Option<String> {
+        Some("Store".into())
+    }
+
+    fn leadership_preference(&self) -> LeadershipPreference {
+        if self.writes { LeadershipPreference::Normal } else { LeadershipPreference::Observer }
+    }
+}
+
+impl Answering for StoreMachine {
+    type Answer = Bytes;
+}
+
+impl SnapshotMachine for StoreMachine {
+    /// Snapshots the collections in order. Those that were never written are skipped, because
+    /// members differ in which they have opened.
+    fn freeze(&self) -> Image {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
+        let session = self.session;
+        Image::later(move |into| {
+            for (part, write) in parts {
+                let mut bytes = Vec::new();
+                write(&mut bytes);
+                if bytes != bytes_of(&*part.kind.untyped(0, session)) {
+                    wire::encode_into(&(part, Bytes::from(bytes)), into);
+                }
+            }
+        })
+    }
+
+    fn restore(&self, mut bytes: &[u8]) -> Result<Self, Box<dyn StdError + Send + Sync>> {
+        let (generation, session) = (self.generation, self.session);
+        let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = Parts::new();
+        while !bytes.is_empty() {
+            let (part, content);
+            ((part, content), bytes) = wire::decode_first::<(Part, Bytes)>(bytes)?;
+            let replica = match known.get(&part) {
+                Some(replica) => replica.restore(&content)?,
+                None => part.kind.untyped(generation, session).restore(&content)?,
+            };
+            parts.insert(part, replica);
+        }
+        for (part, replica) in &*known {
+            if !parts.contains_key(part) {
+                parts.insert(
+                    *part,
+                    replica.restore(&bytes_of(&*part.kind.untyped(generation, session)))?,
+                );
+            }
+        }
+        Ok(Self { unchanged_since: None, restores: self.restores + 1, ..self.with_parts(parts) })
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests of a store shared with an older release, which does not know type declarations.
+
+use std::time::Duration;
+
+use mosaik_driver::groups::{Group, GroupKey, LogReplaySync};
+use mosaik_driver_tokio::Network;
+use mosaik_proto::{NetworkId, collections::table};
+
+use super::*;
+use crate::{
+    Step, Store,
+    key::{encode_key, encode_value},
+};
+
+macro_rules! version {
+    ($module:ident: $($variant:ident)*) => {
+        mod $module {
+            #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+            pub(super) enum Plan { $($variant),* }
+        }
+    };
+}
+version!(v1: Free Paid);
+version!(v2: Free Paid Trial);
+version!(reordered: Paid Free);
+
+/// A store state machine that applies commands as release 9124d07 does.
+struct Released(StoreMachine);
+
+impl StateMachine for Released {
+    type Command = Command;
+    type Query = ();
+    type QueryResult = ();
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        self.0.signature()
+    }
+
+    fn apply(&mut self, command: Command, context: &dyn ApplyContext) {
+        let steps = match command {
+            Command::Write(part, command) => vec![(part, command)],
+            Command::Transact { when, then, .. } => {
+                assert!(when.is_empty());
+                then
+            }
+        };
+        for (part, command) in steps {
+            self.0.write(part, &command, context);
+        }
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+}
+
+async fn soon<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(120), what)
+        .await
+        .expect("the future resolves before the timeout")
+}
+
+/// Starts an old member that has written `1 => Paid` to the map "plans", and a second node
+/// connected to it.
+async fn released() -> (Group<Released>, Part, [Network; 2]) {
+    let id = NetworkId::random();
+    let nodes = [Network::new(id).await.unwrap(), Network::new(id).await.unwrap()];
+    let groups = nodes[0].groups().with_key(GroupKey::from_secret("shop"));
+    let group = groups.with_state_machine(Released(StoreMachine::new(true, [0; 8]))).join();
+    let types = Entries::<u32, v1::Plan>::types().signature();
+    let part = Part::new(Kind::Entries, "plans".into(), types);
+    let insert = table::Command::Insert(vec![(
+        encode_key(&1_u32).unwrap(),
+        encode_value(&v1::Plan::Paid).unwrap(),
+    )]);
+    soon(group.when().online()).await;
+    soon(group.execute(Command::Write(part, insert.encode().unwrap()))).await.unwrap();
+    nodes[1].discovery().sync_with(nodes[0].local().addr()).await.unwrap();
+    (group, part, nodes)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grp_84_a_released_member_keeps_the_same_state() {
+    let (old, part, nodes) = released().await;
+    let store = <Store>::new(&nodes[1], "shop");
+    let plans = store.map::<u32, v2::Plan>("plans");
+    soon(plans.when().online()).await;
+    assert_eq!(plans.get(&1), Some(v2::Plan::Paid));
+    soon(plans.insert(2, v2::Plan::Trial)).await.unwrap();
+    let sale = store.transact().then(&plans, Step::Remove(1)).then(&store.counter("sold"), 1);
+    let version = soon(sale.commit()).await.unwrap().version();
+    soon(old.when().committed().reaches(version.0)).await;
+    assert_eq!(old.read(|it| it.0.digest()), store.group().read(StoreMachine::digest));
+    assert!(old.read(|it| it.0.has_data(&part)));
+    assert!(store.map::<u32, reordered::Plan>("plans").try_get(&2).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grp_84_a_write_before_the_store_is_loaded_finds_released_data() {
+    let (_old, _, nodes) = released().await;
+    let store = <Store>::new(&nodes[1], "shop");
+    let plans = store.map::<u32, v2::Plan>("plans");
+    while soon(plans.insert(2, v2::Plan::Trial)).await.is_err() {}
+    assert!(plans.iter().eq([(1, v2::Plan::Paid), (2, v2::Plan::Trial)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_data_is_unclaimed_until_its_types_open_it() {
+    let (old, _, nodes) = released().await;
+    let store = <Store>::new(&nodes[1], "shop");
+    soon(store.when().reaches(crate::Version(old.committed()))).await;
+    let unclaimed = |kind| store.group().read(|machine| machine.has_unclaimed_data(kind));
+    assert!(store.map::<u32, reordered::Plan>("plans").is_empty());
+    assert!(unclaimed(Kind::Entries) && !unclaimed(Kind::Row));
+    assert_eq!(store.map::<u32, v1::Plan>("plans").len(), 1);
+    assert!(!unclaimed(Kind::Entries));
+}

@@ -1,0 +1,286 @@
+//! Address books: discovery sources through which nodes find each other without configuration.
+//!
+//! # Theory of operation
+//!
+//! A node calls [`AddressBook::publish`] on every book as soon as it has addresses. The record
+//! names no network yet, so a peer that knows the node's id can [`resolve`](AddressBook::resolve)
+//! it, but cannot discover it. A node that searches for peers also [`update`](Publication::update)s
+//! its record with its network id, which *lists* it, and calls [`look`](AddressBook::look) to
+//! subscribe to the other nodes listed under that network.
+//!
+//! | book | scope | how changes propagate |
+//! |---|---|---|
+//! | [`ProcessBook`] | this process | a direct call from the publisher |
+//! | [`HostBook`] | this user on this host | small files, polled twice a second at first |
+//! | [`LanBook`] | the local network | multicast DNS |
+//!
+//! Nodes use [`Books`], which combines all three. In mDNS, a node with network secrets is listed
+//! under ids that derive from them instead of its network id. DNS names and the Mainline DHT yield addresses
+//! without keys, so each has a background task that asks which peer listens at an address.
+//!
+//! Records are untrusted hints. They are only used for dialling, and the transport verifies that
+//! the remote end holds the peer's key.
+//!
+//! # Requirements for implementations
+//!
+//! 1. Calls must not block, beyond reading a few small files. Slower work runs on the book's own
+//!    thread, and a slow book resolves from its cache.
+//! 2. A subscription is level-triggered: it first reports the peers that are already listed, then
+//!    peers that appear, reappear or change their addresses. Departures are not reported.
+//! 3. Dropping a [`Publication`] withdraws that record only. Dropping a [`Look`] ends the
+//!    subscription, though a report that is in progress may still arrive.
+//! 4. External input must be bounded in size and must never cause a panic.
+
+use std::{
+    any::Any,
+    collections::BTreeSet,
+    fmt,
+    net::SocketAddr,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::PathBuf,
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+};
+
+use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
+
+mod host;
+mod mdns;
+mod process;
+
+/// The DHT implementation, re-exported so that applications can run a private DHT.
+#[cfg(feature = "dht")]
+pub use mainline;
+
+pub use self::{host::HostBook, mdns::LanBook, process::ProcessBook};
+#[cfg(feature = "dht")]
+pub use crate::bootstrap::dht::Dht;
+pub use crate::bootstrap::seed::{Name, ParseSeedError, Seed, Seeds};
+
+/// A node's entry in an address book.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The node's peer id.
+    pub peer: PeerId,
+    /// The addresses at which the node listens.
+    pub addrs: BTreeSet<SocketAddr>,
+    /// The network under which the node is listed. With `None` the node can be resolved by id, but
+    /// subscriptions do not report it.
+    pub network: Option<NetworkId>,
+}
+
+/// The callback of a [`Look`] subscription. It receives the peers that are new or whose addresses
+/// changed, each with all its addresses.
+///
+/// It may be called from any thread, even before [`AddressBook::look`] returns. Calls from one book
+/// are ordered and never concurrent; calls from different books may be. It must not block.
+pub type Found = Arc<dyn Fn(Vec<EndpointAddr>) + Send + Sync>;
+
+/// A callback that runs once, when a [`Look`] subscription has finished its initial scan. It must
+/// not block.
+pub type Looked = Box<dyn FnOnce() + Send>;
+
+/// A discovery source in which nodes publish their addresses and look up those of other nodes. See
+/// the [module documentation](self) for the requirements.
+pub trait AddressBook: fmt::Debug + Send + Sync {
+    /// Publishes a record until the returned guard is dropped. One peer may have several records.
+    fn publish(&self, record: Record) -> Publication;
+
+    /// Returns all known addresses of a peer, whether or not it is listed under a network.
+    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr>;
+
+    /// Subscribes to the peers listed under `network`, except `me`, until the guard is dropped.
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look;
+
+    /// Like [`publish`](Self::publish), but also records which network the node belongs to, even if
+    /// it is not listed. The same key may be used in several networks.
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        let _ = network;
+        self.publish(record)
+    }
+
+    /// Like [`resolve`](Self::resolve), but returns only the addresses of the peer's node in
+    /// `network`.
+    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        let _ = network;
+        self.resolve(peer)
+    }
+
+    /// Like [`look`](Self::look), but also calls `looked` once all peers that were already listed
+    /// have been reported.
+    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
+        let look = self.look(network, me, found);
+        looked();
+        look
+    }
+}
+
+/// The book-specific implementation of a [`Publication`]. Dropping it withdraws the record.
+pub trait Published: fmt::Debug + Send + Sync {
+    /// Replaces the record with a new one for the same peer.
+    fn update(&self, record: Record);
+}
+
+/// Keeps a record published; dropping it withdraws the record.
+#[derive(Debug)]
+#[must_use = "dropping a publication withdraws it"]
+pub struct Publication(Box<dyn Published>);
+
+impl Publication {
+    /// Wraps a book-specific implementation.
+    pub fn new(published: impl Published + 'static) -> Self {
+        Self(Box::new(published))
+    }
+
+    /// Replaces the record with a new one for the same peer.
+    pub fn update(&self, record: Record) {
+        self.0.update(record);
+    }
+}
+
+/// A guard for a subscription to an address book. Dropping it ends the subscription.
+#[must_use = "dropping a `Look` ends the subscription"]
+pub struct Look(#[expect(dead_code, reason = "held for its drop")] Box<dyn Any + Send + Sync>);
+
+impl Look {
+    /// Creates a subscription guard that owns `guard` and drops it when the subscription ends.
+    pub fn new(guard: impl Any + Send + Sync) -> Self {
+        Self(Box::new(guard))
+    }
+}
+
+impl fmt::Debug for Look {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Look").finish_non_exhaustive()
+    }
+}
+
+/// The process, host and mDNS address books, combined. Clones share the same books.
+#[derive(Clone, Debug)]
+pub struct Books {
+    process: ProcessBook,
+    host: Option<HostBook>,
+    lan: Option<LanBook>,
+}
+
+impl Books {
+    /// Returns the default books, which all nodes of this process share.
+    #[must_use]
+    pub fn standard() -> Self {
+        static STANDARD: LazyLock<Books> = LazyLock::new(|| Books {
+            process: ProcessBook::standard(),
+            host: Some(HostBook::standard()),
+            lan: LanBook::standard(),
+        });
+        STANDARD.clone()
+    }
+
+    /// Returns the default books, including the mDNS book only if `lan` is true.
+    pub(crate) fn for_nodes(lan: bool) -> Self {
+        if lan { Self::standard() } else { Self::standard().without_lan() }
+    }
+
+    /// Returns the process book combined with a host book that is stored in `dir`.
+    #[must_use]
+    pub fn with_host_dir(dir: impl Into<PathBuf>) -> Self {
+        Self { process: ProcessBook::standard(), host: Some(HostBook::at(dir)), lan: None }
+    }
+
+    /// Removes the mDNS book.
+    #[must_use]
+    pub fn without_lan(mut self) -> Self {
+        self.lan = None;
+        self
+    }
+
+    /// Returns the mDNS book, the only one that other hosts can read.
+    pub(super) const fn lan(&self) -> Option<&LanBook> {
+        self.lan.as_ref()
+    }
+
+    /// Returns in-memory books that are shared only by their clones, for tests and simulators.
+    #[must_use]
+    pub fn isolated() -> Self {
+        Self { process: ProcessBook::isolated(), host: None, lan: None }
+    }
+
+    /// Blocks until all pending publications and withdrawals have been written or have failed.
+    /// Intended for tests. Must not be called from a [`Found`] callback.
+    pub fn flush(&self) {
+        self.host.iter().for_each(HostBook::flush);
+    }
+
+    fn all(&self) -> impl Iterator<Item = &dyn AddressBook> {
+        let host = self.host.iter().map(|book| -> &dyn AddressBook { book });
+        let lan = self.lan.iter().map(|book| -> &dyn AddressBook { book });
+        std::iter::once::<&dyn AddressBook>(&self.process).chain(host).chain(lan)
+    }
+}
+
+impl AddressBook for Books {
+    fn publish(&self, record: Record) -> Publication {
+        Publication::new(CombinedPublication(
+            self.all().map(|book| book.publish(record.clone())).collect(),
+        ))
+    }
+
+    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.all().flat_map(|book| book.resolve(peer)).collect()
+    }
+
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
+        let looks: Vec<_> = self.all().map(|book| book.look(network, me, found.clone())).collect();
+        Look::new(looks)
+    }
+
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        let publish = |book: &dyn AddressBook| book.publish_in(network, record.clone());
+        Publication::new(CombinedPublication(self.all().map(publish).collect()))
+    }
+
+    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.all().flat_map(|book| book.resolve_in(network, peer)).collect()
+    }
+
+    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
+        let part = countdown(self.all().count(), looked);
+        let look = |book: &dyn AddressBook| book.look_through(network, me, found.clone(), part());
+        Look::new(self.all().map(look).collect::<Vec<_>>())
+    }
+}
+
+/// Returns a source of callbacks. Once `count` of them have run, `looked` runs.
+pub(super) fn countdown(count: usize, looked: Looked) -> impl Fn() -> Looked {
+    let left = Arc::new(Mutex::new((count, Some(looked))));
+    move || -> Looked {
+        let left = Arc::clone(&left);
+        Box::new(move || {
+            let last = {
+                let (count, looked) = &mut *lock(&left);
+                *count -= 1;
+                if *count == 0 { looked.take() } else { None }
+            };
+            last.into_iter().for_each(|looked| looked());
+        })
+    }
+}
+
+#[derive(Debug)]
+struct CombinedPublication(Vec<Publication>);
+
+impl Published for CombinedPublication {
+    fn update(&self, record: Record) {
+        self.0.iter().for_each(|publication| publication.update(record.clone()));
+    }
+}
+
+/// Locks a mutex and ignores poisoning, because books never leave their state half updated.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Calls `found` unless `peers` is empty. A panic in the callback is caught and logged.
+fn report(found: &Found, peers: Vec<EndpointAddr>) {
+    if !peers.is_empty() && catch_unwind(AssertUnwindSafe(|| found(peers))).is_err() {
+        tracing::error!("the callback of an address book subscription panicked");
+    }
+}

@@ -1,0 +1,470 @@
+//! The host address book: a directory with one small file for each published node.
+//!
+//! # Theory of operation
+//!
+//! The directory belongs to one user. If `$MOSAIK_RUNTIME_DIR` is set, only that directory is used.
+//! Otherwise records are written to the first usable one of `$XDG_RUNTIME_DIR/mosaik`,
+//! `/run/user/<uid>/mosaik` and `<temporary directory>/mosaik-<uid>`, and read from all of them
+//! ([`directories`]). The directory is created with mode 0700. A directory that another user owns or can
+//! write to is rejected. If none is usable, the book logs one warning and stays inactive until that
+//! is fixed.
+//!
+//! A file is named `<peer>-<random>`, both in hexadecimal, and holds a few lines of text
+//! ([`mod@file`]). It is written with the suffix `.new`, locked, and then renamed, so it is always
+//! complete and locked under its final name. The publisher keeps it open, so **the lock shows
+//! whether the publisher is alive**, even after a crash. A reader tries to take a shared lock
+//! (shared, so that two readers do not mistake each other for the publisher). If that succeeds and
+//! the name still refers to the locked file, the publisher is dead and the file is removed. A live
+//! publisher is never affected: it locks a replacement file before it closes the old one, and
+//! random names are never reused.
+//!
+//! Network namespaces can share a file system but not loopback addresses, so each record names its
+//! namespace. Subscriptions ignore records from other namespaces. Resolving a peer by id returns
+//! the non-loopback addresses of such a record, which may be reachable.
+//!
+//! # Background work
+//!
+//! Publishing and withdrawing only store the latest requested record of each node and wake the
+//! process's single background thread ([`worker`]), which:
+//!
+//! - writes and removes files in batches;
+//! - checks every [`REFRESH_INTERVAL`] that our files still exist, recreates deleted files and directories,
+//!   and retries failed writes (full disk, no file descriptors);
+//! - scans the directory while there are subscriptions: every [`FAST_SCAN_INTERVAL`] while one of them is
+//!   younger than [`FAST_SCAN_PERIOD`], otherwise every [`SLOW_SCAN_INTERVAL`]. One scan serves all subscriptions. It
+//!   skips this book's own files, because the process book already knows those nodes.
+//!
+//! Only [`resolve`](AddressBook::resolve) reads on the caller's thread. It lists the directory and
+//! reads the files of one peer.
+//!
+//! # Limits
+//!
+//! The directory's contents are untrusted. A scan reads at most [`FILES_MAX`] files and
+//! [`file::SIZE_MAX`] bytes of each, and skips malformed records. This also bounds the memory of
+//! subscriptions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, fs, io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::{Arc, LazyLock, Mutex},
+    time::{Duration, Instant},
+};
+
+use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
+
+mod directories;
+mod file;
+mod worker;
+
+use self::{
+    directories::Directories,
+    file::{Contents, LockedFile, Name, ReadOutcome},
+    worker::Job,
+};
+use super::{AddressBook, Found, Look, Looked, Publication, Published, Record, lock, report};
+
+/// The interval between directory scans while a subscription is new.
+const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a subscription counts as new.
+const FAST_SCAN_PERIOD: Duration = Duration::from_secs(30);
+/// The interval between directory scans once no subscription is new.
+const SLOW_SCAN_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval at which our own files are checked and failed writes are retried.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum number of files that one scan reads. Further files are ignored.
+const FILES_MAX: usize = 4096;
+/// The maximum number of directory entries that one scan examines.
+const ENTRIES_MAX: usize = 4 * FILES_MAX;
+
+/// An address book shared by one user's processes on one host. Clones share the same book.
+#[derive(Clone)]
+pub struct HostBook(Arc<Inner>);
+
+struct Inner {
+    directories: Directories,
+    /// The network namespace of this process.
+    netns: Option<String>,
+    requests: Mutex<Requests>,
+    /// The state of the files. Only the background thread uses it.
+    files: Mutex<Files>,
+}
+
+/// Requests that the background thread has not processed yet.
+#[derive(Default)]
+struct Requests {
+    tokens: u64,
+    /// The latest record of each changed publication, or `None` if it was withdrawn.
+    changes: BTreeMap<u64, Option<Record>>,
+    /// The network of each publication that specified one.
+    networks: BTreeMap<u64, NetworkId>,
+    subscriptions: BTreeMap<u64, Arc<Subscription>>,
+    /// True if a new subscription is waiting for its first scan.
+    fresh: bool,
+    flush: bool,
+}
+
+/// The published files and the scan results after the background thread's last pass.
+#[derive(Default)]
+struct Files {
+    nodes: BTreeMap<u64, Node>,
+    /// The peers that the last scan found, by network.
+    listed: BTreeMap<NetworkId, Arc<Listing>>,
+    refresh_at: Option<Instant>,
+    read_at: Option<Instant>,
+}
+
+struct Node {
+    record: Record,
+    network: Option<NetworkId>,
+    name: Name,
+    /// The open file and its directory.
+    locked_file: Option<(LockedFile, PathBuf)>,
+    /// True if the file must be rewritten to match the record.
+    stale: bool,
+}
+
+struct Subscription {
+    network: NetworkId,
+    me: PeerId,
+    found: Found,
+    since: Instant,
+    /// The peers that were last reported to this subscription.
+    known: Mutex<Arc<Listing>>,
+    /// The callback to run after the first scan.
+    looked: Mutex<Option<Looked>>,
+}
+
+type Listing = BTreeMap<PeerId, BTreeSet<SocketAddr>>;
+
+impl HostBook {
+    /// Returns the book in the user's runtime directory, which the whole process shares.
+    #[must_use]
+    pub fn standard() -> Self {
+        static STANDARD: LazyLock<HostBook> =
+            LazyLock::new(|| HostBook::new(Directories::standard(), file::netns()));
+        STANDARD.clone()
+    }
+
+    /// Creates a book that is stored in `dir`. The directory is created on first use.
+    #[must_use]
+    pub fn at(dir: impl Into<PathBuf>) -> Self {
+        Self::new(Directories::at(dir.into()), file::netns())
+    }
+
+    /// Like [`at`](Self::at), but treats the process as running in the network namespace `netns`.
+    #[must_use]
+    pub fn in_namespace(dir: impl Into<PathBuf>, netns: impl Into<String>) -> Self {
+        Self::new(Directories::at(dir.into()), Some(netns.into()))
+    }
+
+    fn new(directories: Directories, netns: Option<String>) -> Self {
+        let (requests, files) = (Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner { directories, netns, requests, files }))
+    }
+
+    /// Blocks until all pending publications and withdrawals have been written or have failed.
+    /// Intended for tests. Must not be called from a [`Found`] callback.
+    pub fn flush(&self) {
+        lock(&self.0.requests).flush = true;
+        worker::wait(self.wake());
+    }
+
+    /// Returns all nodes running on this host with their networks, including unlisted nodes. Blocks
+    /// while it reads the directory.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<(NetworkId, EndpointAddr)> {
+        let mut nodes = Vec::new();
+        self.0.read("", &BTreeSet::new(), |Contents { record, network, .. }, same_netns| {
+            let node = EndpointAddr::new(record.peer, record.addrs);
+            nodes.extend(network.filter(|_| same_netns).map(|network| (network, node)));
+        });
+        nodes
+    }
+
+    fn wake(&self) -> u64 {
+        worker::wake(self.0.clone())
+    }
+
+    fn set(&self, token: u64, record: Option<Record>) {
+        lock(&self.0.requests).changes.insert(token, record);
+        self.wake();
+    }
+
+    fn subscribe(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
+        let (since, looked) = (Instant::now(), Mutex::new(Some(looked)));
+        let subscription =
+            Subscription { network, me, found, since, known: Mutex::default(), looked };
+        let mut requests = lock(&self.0.requests);
+        let token = requests.token();
+        requests.subscriptions.insert(token, Arc::new(subscription));
+        requests.fresh = true;
+        drop(requests);
+        self.wake();
+        Look::new(SubscriptionGuard { book: self.clone(), token })
+    }
+}
+
+impl AddressBook for HostBook {
+    fn publish(&self, record: Record) -> Publication {
+        let token = lock(&self.0.requests).token();
+        self.set(token, Some(record));
+        Publication::new(Entry { book: self.clone(), token })
+    }
+
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        let token = {
+            let requests = &mut *lock(&self.0.requests);
+            let token = requests.token();
+            requests.networks.insert(token, network);
+            token
+        };
+        self.set(token, Some(record));
+        Publication::new(Entry { book: self.clone(), token })
+    }
+
+    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.0.resolve(peer, |_| true)
+    }
+
+    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.0.resolve(peer, |text| text.network.as_ref() == Some(network))
+    }
+
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
+        self.subscribe(network, me, found, Box::new(|| {}))
+    }
+
+    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
+        self.subscribe(network, me, found, looked)
+    }
+}
+
+impl fmt::Debug for HostBook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HostBook").field(&self.0.directories.path()).finish()
+    }
+}
+
+impl Requests {
+    const fn token(&mut self) -> u64 {
+        self.tokens += 1;
+        self.tokens
+    }
+}
+
+impl Inner {
+    fn resolve(&self, peer: &PeerId, counts: impl Fn(&Contents) -> bool) -> BTreeSet<SocketAddr> {
+        let mut addrs = BTreeSet::new();
+        self.read(&peer.to_string(), &BTreeSet::new(), |text, same_netns| {
+            if counts(&text) {
+                let all = text.record.addrs.into_iter();
+                addrs.extend(all.filter(|addr| same_netns || !addr.ip().is_loopback()));
+            }
+        });
+        addrs
+    }
+
+    /// Calls `each` for every live record whose file name starts with `prefix`. The second argument
+    /// is true if the record is from our network namespace.
+    fn read(&self, prefix: &str, except: &BTreeSet<Name>, mut each: impl FnMut(Contents, bool)) {
+        let dirs: Vec<_> = self.directories.existing().collect();
+        for dir in &dirs {
+            let Ok(entries) = fs::read_dir(dir) else { continue };
+            let names = entries.take(ENTRIES_MAX).flatten().filter_map(|entry| {
+                let name = entry.file_name();
+                let name =
+                    name.to_str().filter(|name| name.starts_with(prefix)).and_then(Name::parse)?;
+                (!except.contains(&name)).then_some(name)
+            });
+            for name in names.take(FILES_MAX) {
+                match file::read(dir, &name) {
+                    Ok(ReadOutcome::Alive(text)) => {
+                        self.directories.warn_if_different(dirs[0], dir);
+                        let same_netns = text.netns == self.netns;
+                        each(text, same_netns);
+                    }
+                    Ok(_) => (),
+                    Err(error) => {
+                        tracing::trace!(%name, %error, "skipped the address file of a local node");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Scans the directory and reports changes to the subscriptions.
+    fn serve(&self, subscriptions: &[Arc<Subscription>], files: &mut Files) {
+        let mut listed: BTreeMap<_, _> = subscriptions
+            .iter()
+            .map(|subscription| (subscription.network, Listing::new()))
+            .collect();
+        let own = files.nodes.values().map(|node| node.name.clone()).collect();
+        self.read("", &own, |Contents { record, .. }, same_netns| {
+            if same_netns
+                && let Some(listing) = record.network.and_then(|network| listed.get_mut(&network))
+                && !record.addrs.is_empty()
+            {
+                listing.entry(record.peer).or_default().extend(record.addrs);
+            }
+        });
+        // Reuse the `Arc` of an unchanged listing, so that subscriptions can compare by pointer.
+        let mut before = std::mem::take(&mut files.listed);
+        let listed = listed.into_iter().map(|(network, listing)| {
+            let same = before.remove(&network).filter(|before| **before == listing);
+            (network, same.unwrap_or_else(|| Arc::new(listing)))
+        });
+        files.listed = listed.collect();
+        subscriptions
+            .iter()
+            .for_each(|subscription| subscription.compare(&files.listed[&subscription.network]));
+    }
+
+    /// Writes a node's record to its file.
+    fn write(&self, node: &mut Node) -> io::Result<()> {
+        let dir = self.directories.create_first()?;
+        let (record, network, netns) = (node.record.clone(), node.network, self.netns.clone());
+        let text = file::compose(&Contents { record, network, netns });
+        let locked_file = file::write(dir, &node.name, &text)?;
+        let before = node.locked_file.replace((locked_file, dir.to_owned()));
+        if let Some((locked_file, other)) = before.filter(|(_, before)| before != dir) {
+            locked_file.remove(&other, &node.name);
+        }
+        node.stale = false;
+        Ok(())
+    }
+
+    fn change(&self, files: &mut Files, token: u64, record: Option<Record>) {
+        match (record, files.nodes.get_mut(&token)) {
+            (Some(record), Some(node)) => {
+                node.stale |= node.record != record;
+                node.record = record;
+            }
+            (Some(record), None) => {
+                let name = Name::unique(record.peer);
+                let network = lock(&self.requests).networks.remove(&token);
+                let node = Node { record, network, name, locked_file: None, stale: true };
+                files.nodes.insert(token, node);
+            }
+            (None, _) => {
+                if let Some(node) = files.nodes.remove(&token)
+                    && let Some((locked_file, dir)) = node.locked_file
+                {
+                    locked_file.remove(&dir, &node.name);
+                }
+            }
+        }
+    }
+
+    /// Marks nodes as stale if their file was deleted or is not in the preferred directory.
+    fn check(&self, files: &mut Files) {
+        let first = self.directories.existing().next();
+        for node in files.nodes.values_mut() {
+            let there = node.locked_file.as_ref().is_some_and(|(locked_file, dir)| {
+                first == Some(dir.as_path()) && locked_file.is_at(dir, &node.name)
+            });
+            node.stale |= !there;
+        }
+    }
+}
+
+impl Job for Inner {
+    fn round(&self) -> Option<Instant> {
+        let mut files = lock(&self.files);
+        let files = &mut *files;
+        let mut requests = lock(&self.requests);
+        let changes = std::mem::take(&mut requests.changes);
+        let subscriptions: Vec<_> = requests.subscriptions.values().cloned().collect();
+        let flush = std::mem::take(&mut requests.flush);
+        let fresh = std::mem::take(&mut requests.fresh);
+        drop(requests);
+
+        let now = Instant::now();
+        let due = |at: Option<Instant>| at.is_none_or(|at| at <= now);
+        let retry = flush || due(files.refresh_at);
+        if retry {
+            self.check(files);
+            files.refresh_at = Some(now + REFRESH_INTERVAL);
+        }
+        let touched: BTreeSet<_> = changes.keys().copied().collect();
+        changes.into_iter().for_each(|(token, record)| self.change(files, token, record));
+        for (token, node) in &mut files.nodes {
+            if node.stale
+                && (retry || touched.contains(token))
+                && let Err(error) = self.write(node)
+            {
+                self.directories
+                    .log_failure(self.directories.path().unwrap_or_else(|| Path::new("-")), &error);
+            }
+        }
+        if files.nodes.is_empty() {
+            files.refresh_at = None;
+        }
+
+        if subscriptions.is_empty() {
+            files.read_at = None;
+            files.listed.clear();
+        } else if fresh || due(files.read_at) {
+            self.serve(&subscriptions, files);
+            let eager = subscriptions
+                .iter()
+                .any(|subscription| now.duration_since(subscription.since) < FAST_SCAN_PERIOD);
+            files.read_at = Some(now + if eager { FAST_SCAN_INTERVAL } else { SLOW_SCAN_INTERVAL });
+        }
+        [files.refresh_at, files.read_at].into_iter().flatten().min()
+    }
+}
+
+impl Subscription {
+    /// Reports the peers that are new or changed since the last scan, and signals the end of the
+    /// first.
+    fn compare(&self, listing: &Arc<Listing>) {
+        self.report(listing);
+        let looked = lock(&self.looked).take();
+        looked.into_iter().for_each(|looked| looked());
+    }
+
+    fn report(&self, listing: &Arc<Listing>) {
+        let known = std::mem::replace(&mut *lock(&self.known), listing.clone());
+        if Arc::ptr_eq(&known, listing) {
+            return;
+        }
+        let changed = listing
+            .iter()
+            .filter(|(peer, addrs)| **peer != self.me && known.get(peer) != Some(*addrs))
+            .map(|(peer, addrs)| EndpointAddr::new(*peer, addrs.iter().copied()));
+        report(&self.found, changed.collect());
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    book: HostBook,
+    token: u64,
+}
+
+impl Published for Entry {
+    fn update(&self, record: Record) {
+        self.book.set(self.token, Some(record));
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.book.set(self.token, None);
+    }
+}
+
+struct SubscriptionGuard {
+    book: HostBook,
+    token: u64,
+}
+
+impl Drop for SubscriptionGuard {
+    fn drop(&mut self) {
+        // Drop the callback outside the lock, because its destructor may use the book.
+        let subscription = lock(&self.book.0.requests).subscriptions.remove(&self.token);
+        drop(subscription);
+    }
+}

@@ -1,0 +1,105 @@
+//! Peer discovery through the Mainline DHT (feature `dht`): a background task that executes the
+//! operations scheduled by [`mosaik_proto::books::dht`].
+
+mod client;
+mod record;
+mod session;
+
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::select, stream::FuturesUnordered};
+use mosaik_proto::{
+    Core as _, Outbox, PeerId,
+    books::dht::{Env, Event, Schedule},
+    limits,
+    rng::Rng,
+    time::earliest,
+};
+
+pub(crate) use self::client::Client;
+use crate::{
+    runtime::Runtime,
+    transport::{Transport, nat_traversal::state::ReachState},
+};
+
+/// How long an idle session stays open. This covers the pauses between a node's first lookups.
+const SESSION_LINGER: Duration = Duration::from_secs(20);
+
+/// A Mainline DHT, identified by its bootstrap nodes. See
+/// [`NetworkBuilder::with_dht`](crate::NetworkBuilder::with_dht).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dht {
+    bootstrap: Vec<String>,
+}
+
+impl Dht {
+    /// Returns the public BitTorrent DHT.
+    #[must_use]
+    pub fn public() -> Self {
+        Self::at(mainline::DEFAULT_BOOTSTRAP_NODES)
+    }
+
+    /// Returns the DHT with these bootstrap nodes, each an IPv4 address or a host name with a port.
+    /// There is no fallback to the public DHT: if no node responds, a warning is logged and the
+    /// operation is retried later.
+    #[must_use]
+    pub fn at(nodes: impl IntoIterator<Item: ToString>) -> Self {
+        let bare = |text: String| text.trim_start_matches('\u{feff}').trim().to_owned();
+        Self { bootstrap: nodes.into_iter().map(|node| bare(node.to_string())).collect() }
+    }
+}
+
+/// Queues a DHT lookup for a peer that is being dialled without an address. If the queue is full,
+/// the next dial queues it.
+pub(crate) fn request_lookup(state: &ReachState, peer: PeerId) {
+    state
+        .unlocated
+        .change(|peers| peers.extend((peers.len() < limits::DHT_SOUGHT).then_some(peer)));
+}
+
+/// Runs the node's DHT operations until the node shuts down.
+pub(crate) async fn run<R: Runtime, T: Transport>(
+    runtime: Arc<R>,
+    state: Arc<ReachState>,
+    client: Client<T>,
+) {
+    let mut schedule = Schedule::new(Rng::new(runtime.entropy()), runtime.mono());
+    let (mut timer, mut out, mut running) =
+        (runtime.timer(), Outbox::new(), FuturesUnordered::new());
+    let (mut event, mut ids) = (Event::Changed, state.shared.discovery_ids());
+    let (mut looked_up, mut busy, mut release_at) = (false, false, None);
+    while state.is_running() {
+        if matches!(event, Event::LookedUp) && !std::mem::replace(&mut looked_up, true) {
+            state.shared.on_source_scanned();
+        }
+        let (changed, catalog) = (state.status.listen(), state.shared.catalog());
+        let (members, open) =
+            (catalog.iter().count(), catalog.iter().filter(|peer| !peer.access().closed).count());
+        let renamed = std::mem::replace(&mut ids, state.shared.discovery_ids()) != ids;
+        for event in renamed.then_some(Event::Renamed).into_iter().chain([event]) {
+            state.status.read(|reach| {
+                schedule.handle(Env { now: runtime.mono(), reach, members, open }, event, &mut out)
+            });
+        }
+
+        running.extend(out.drain().map(|action| client.execute(action)));
+        if std::mem::replace(&mut busy, !running.is_empty()) || busy {
+            release_at = (!busy).then(|| runtime.mono() + SESSION_LINGER);
+        } else if release_at.take_if(|at| *at <= runtime.mono()).is_some() {
+            client.release();
+        }
+        let deadline = earliest([schedule.deadline(), release_at]);
+        let done = pin!(async {
+            match running.next().await {
+                Some(event) => event,
+                None => pending().await,
+            }
+        });
+        let wanted = pin!(state.unlocated.until(Vec::pop).map(Event::Wanted));
+        let due = pin!(state.wait(changed, &mut timer, deadline).map(|()| Event::Changed));
+        event = select(done, select(wanted, due).map(|first| first.factor_first().0))
+            .await
+            .factor_first()
+            .0;
+    }
+}

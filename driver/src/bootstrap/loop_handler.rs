@@ -1,0 +1,131 @@
+//! The event loop's use of the address books: publishing this node and subscribing to peers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
+
+use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry};
+
+use super::address_book::{
+    AddressBook, Books, Found, Look, Looked, Publication, Record, countdown,
+};
+use crate::shared::Shared;
+
+/// A node's address books, with its publication and subscription.
+pub(crate) struct Handler {
+    shared: Arc<Shared>,
+    books: Books,
+    record: Record,
+    /// The node's publication on this host, or `None` once the node has stopped.
+    publication: Option<Publication>,
+    /// The subscription on this host, and the discovery ids that the node had when it began.
+    look: Option<(BTreeSet<NetworkId>, Look)>,
+    /// The node's mDNS publication and subscription for each of its discovery ids (LINK-24).
+    lan: BTreeMap<NetworkId, (Publication, Look)>,
+}
+
+impl Handler {
+    /// Publishes the node unlisted, so only peers that know its id can find it.
+    pub(crate) fn new(shared: &Arc<Shared>, books: Books) -> Self {
+        let record =
+            Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
+        let local = books.clone().without_lan();
+        Self {
+            publication: Some(local.publish_in(shared.network, record.clone())),
+            shared: Arc::clone(shared),
+            books,
+            record,
+            look: None,
+            lan: BTreeMap::new(),
+        }
+    }
+
+    /// Updates the published addresses after the local peer entry has changed.
+    pub(crate) fn on_local_entry(&mut self, entry: &SignedPeerEntry) {
+        if self.record.addrs != entry.address().addrs {
+            self.record.addrs = entry.address().addrs.clone();
+            self.publish();
+        }
+    }
+
+    fn publish(&self) {
+        if let Some(publication) = &self.publication {
+            publication.update(self.record.clone());
+        }
+        for (id, (publication, _)) in &self.lan {
+            publication.update(Record { network: Some(*id), ..self.record.clone() });
+        }
+    }
+
+    /// Returns a function that looks up a peer's addresses. Its argument is true if discovery knows
+    /// no address of the peer.
+    pub(crate) fn resolver(
+        &self,
+        peer: PeerId,
+    ) -> impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static + use<> {
+        let (books, network) = (self.books.clone(), self.shared.network);
+        move |alone| {
+            let known = books.resolve_in(&network, &peer);
+            if !known.is_empty() || !alone {
+                return known;
+            }
+            // Older versions do not publish their network. If the node belongs to a different one,
+            // it rejects the handshake.
+            books.resolve(&peer)
+        }
+    }
+
+    /// Lists this node under its network and subscribes to the network's other nodes.
+    pub(crate) fn seek(&mut self) {
+        self.record.network = Some(self.shared.network);
+        self.publish();
+        if self.look.is_none() {
+            let shared = Arc::downgrade(&self.shared);
+            let looked = Box::new(move || {
+                if let Some(shared) = shared.upgrade() {
+                    shared.on_source_scanned();
+                }
+            });
+            self.subscribe(self.shared.discovery_ids(), looked);
+        }
+    }
+
+    /// Searches again if the node's secrets have changed, because other peers may now admit it.
+    pub(crate) fn on_admission(&mut self) {
+        let ids = self.shared.discovery_ids();
+        if self.look.as_ref().is_some_and(|(before, _)| *before != ids) {
+            self.subscribe(ids, Box::new(|| ()));
+        }
+    }
+
+    /// Ends the subscriptions. Dropping the returned publications withdraws this node's records.
+    pub(crate) fn end(&mut self) -> Vec<Publication> {
+        self.look = None;
+        let lan = std::mem::take(&mut self.lan).into_values().map(|(publication, _)| publication);
+        lan.chain(self.publication.take()).collect()
+    }
+
+    /// Searches this host for the network, and uses mDNS under exactly these discovery ids. Calls
+    /// `looked` after the first scan of all new subscriptions.
+    fn subscribe(&mut self, ids: BTreeSet<NetworkId>, looked: Looked) {
+        let (shared, me) = (Arc::downgrade(&self.shared), self.shared.me);
+        let found: Found = Arc::new(move |peers| {
+            if let Some(shared) = shared.upgrade() {
+                shared.found(peers);
+            }
+        });
+        let new = ids.iter().filter(|id| !self.lan.contains_key(id));
+        let new: Vec<_> = new.filter_map(|id| Some((*id, self.books.lan()?))).collect();
+        let scanned = countdown(1 + new.len(), looked);
+        let local = self.books.clone().without_lan();
+        let look = local.look_through(self.shared.network, me, found.clone(), scanned());
+        for (id, book) in new {
+            let publication = book.publish(Record { network: Some(id), ..self.record.clone() });
+            self.lan.insert(id, (publication, book.look_through(id, me, found.clone(), scanned())));
+        }
+        self.lan.retain(|id, _| ids.contains(id));
+        self.look = Some((ids, look));
+    }
+}

@@ -1,0 +1,133 @@
+//! Seeds (bootstrap peers) and their text format.
+
+use std::{fmt, str::FromStr};
+
+use mosaik_proto::{
+    PeerId,
+    discovery::{EndpointAddr, NamedSeed},
+};
+
+use crate::shared::one_or_many::{OneOrMany, Variant};
+
+/// A bootstrap peer: a peer id with optional addresses, or a host name and port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Seed {
+    /// A peer identified by its public key.
+    Peer(EndpointAddr),
+    /// Any node of the same network that listens at this host and port.
+    Name(Name),
+}
+
+/// A host and a port, such as `seed.example:4400`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    pub(super) host: String,
+    pub(super) port: u16,
+    /// The only peer accepted at this host, if the seed was written as `peer@host:port`.
+    pub(super) pinned: Option<PeerId>,
+}
+
+impl Name {
+    /// Returns the seed's state before its first DNS lookup.
+    pub(crate) fn unresolved(&self) -> NamedSeed {
+        let text = self.pinned.map_or_else(|| self.to_string(), |peer| format!("{peer}@{self}"));
+        NamedSeed::new(text, self.pinned)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+/// The error returned when a string is not a valid [`Seed`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid seed `{0}`: expected `host:port`, `peer`, or `peer@host:port`, with a port other than 0"
+)]
+pub struct ParseSeedError(String);
+
+impl FromStr for Seed {
+    type Err = ParseSeedError;
+
+    /// Parses `host:port`, optionally prefixed with `dns:` or `peer@`, or any format that
+    /// [`EndpointAddr`] accepts.
+    fn from_str(text: &str) -> Result<Self, ParseSeedError> {
+        let bare = text.trim_start_matches('\u{feff}').trim();
+        if let Ok(peer) = bare.parse() {
+            return Ok(Self::Peer(peer));
+        }
+        let error = || ParseSeedError(text.escape_debug().collect());
+        let (pinned, bare) = match bare.split_once('@') {
+            Some((peer, rest)) => (Some(peer.parse().map_err(|_| error())?), rest),
+            None => (None, bare),
+        };
+        let bare = bare.to_ascii_lowercase();
+        // In `dns:4400`, `dns` is the host name rather than a prefix.
+        let (host, port) = bare
+            .strip_prefix("dns:")
+            .filter(|rest| rest.contains(':'))
+            .unwrap_or(&bare)
+            .rsplit_once(':')
+            .ok_or_else(error)?;
+        let host = host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')).unwrap_or(host);
+        let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(error)?;
+        let odd = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | ',');
+        if host.is_empty() || host.contains(odd) {
+            return Err(error());
+        }
+        Ok(Self::Name(Name { host: host.into(), port, pinned }))
+    }
+}
+
+/// One or several bootstrap peers, typed or as strings, as accepted by
+/// [`NetworkBuilder::with_bootstrap`](crate::NetworkBuilder::with_bootstrap). `V` only
+/// distinguishes the implementations and is inferred.
+pub trait Seeds<V> {
+    /// Converts the value into seeds, with an error for each invalid string.
+    fn into_seeds(self) -> Vec<Result<Seed, ParseSeedError>>;
+}
+
+impl<V, T: OneOrMany<EndpointAddr, V>> Seeds<(V,)> for T {
+    fn into_seeds(self) -> Vec<Result<Seed, ParseSeedError>> {
+        self.into_items().map(|peer| Ok(Seed::Peer(peer))).collect()
+    }
+}
+
+impl<T: AsRef<str>> Seeds<Variant<2>> for T {
+    fn into_seeds(self) -> Vec<Result<Seed, ParseSeedError>> {
+        vec![self.as_ref().parse()]
+    }
+}
+
+impl<I: IntoIterator<Item: AsRef<str>>> Seeds<Variant<3>> for I {
+    fn into_seeds(self) -> Vec<Result<Seed, ParseSeedError>> {
+        self.into_iter().map(|text| text.as_ref().parse()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_are_parsed_in_all_supported_formats() {
+        let name =
+            |host: &str, port| Ok(Seed::Name(Name { host: host.into(), port, pinned: None }));
+        let read = |text: &str| text.parse::<Seed>();
+        assert_eq!(read("seed.example:4400"), name("seed.example", 4400));
+        assert_eq!(read("\u{feff} Seed.Example:4400\r\n"), name("seed.example", 4400));
+        assert_eq!(read("dns:workers.default.svc:4400"), name("workers.default.svc", 4400));
+        assert_eq!(read("127.0.0.1:1"), name("127.0.0.1", 1));
+        assert_eq!(read("[::1]:1"), name("::1", 1));
+        let peer = mosaik_proto::crypto::SecretKey::from([1; 32]).public();
+        assert_eq!(read(&format!("{peer}")), Ok(Seed::Peer(peer.into())));
+        assert!(matches!(read(&format!("{peer}@127.0.0.1:1")), Ok(Seed::Peer(_))));
+        let pinned = Name { host: "seed".into(), port: 1, pinned: Some(peer) };
+        assert_eq!(read(&format!("{peer}@DNS:seed:1")), Ok(Seed::Name(pinned)));
+        for wrong in ["", "seed", "seed:0", ":1", "seed:http", "http://seed:1", "a b:1", "x@y:1"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

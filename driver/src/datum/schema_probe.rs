@@ -1,0 +1,426 @@
+//! Derives the [`Schema`] of a type from the requests of its `Deserialize`.
+//!
+//! Each run descends one path and stops at its end, so a field that rejects placeholder values does
+//! not hide the fields after it.
+
+use std::{
+    any::type_name,
+    collections::VecDeque,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use mosaik_proto::groups::{Schema, Shape};
+use serde::{
+    Deserializer,
+    de::{
+        DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
+        VariantAccess, Visitor,
+    },
+};
+
+use super::{
+    field_hash::{Stop, placeholder},
+    forward_macros::{deserializer_defaults, variant_defaults},
+};
+
+/// The maximum nesting depth that is described.
+const DEPTH: usize = 16;
+/// The maximum number of field paths that are described for one type.
+const PATHS: usize = 1_024;
+
+/// The newtype name by which [`Cbor`](super::Cbor) announces itself to a probe.
+pub(super) const CBOR: &str = "mosaik::Cbor";
+
+pub(super) fn is_probe<D>() -> bool {
+    type_name::<D>() == type_name::<Probe<'_>>()
+}
+
+/// Adds the structure of `T` and its fields to the schema under the path `root`, breadth first.
+pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
+    let mut pending = VecDeque::from([(root.to_owned(), Vec::new(), Vec::new())]);
+    for _ in 0..PATHS {
+        let Some((path, route, mut outer)) = pending.pop_front() else { return };
+        let Some(Found { mut shape, children, visitor, decodes }) = run::<T>(&route, None) else {
+            continue;
+        };
+        if decodes && let Shape::Fields { names, required } = &mut shape {
+            let needs = |at| run::<T>(&route, Some(at)).is_some_and(|found| !found.decodes);
+            required.extend((0..names.len()).filter(|at| needs(*at)).map(|at| names[at].clone()));
+        }
+        if !schema.insert(path.clone(), shape) {
+            return;
+        }
+        // A recursive type is described once.
+        if outer.contains(&visitor) {
+            continue;
+        }
+        outer.push(visitor);
+        for (index, child) in children.iter().enumerate() {
+            pending.push_back((
+                format!("{path}{child}"),
+                [&route[..], &[index]].concat(),
+                outer.clone(),
+            ));
+        }
+    }
+}
+
+fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
+    let mut found = None;
+    // A run always ends in an error. A panic leaves its path undescribed.
+    let _ = catch_unwind(AssertUnwindSafe(|| {
+        T::deserialize(Probe { route, found: &mut found, depth: 0, cbor: false, omitted }).is_ok()
+    }));
+    found
+}
+
+/// The deserializer call that a type made at the field that is being probed.
+struct Found {
+    shape: Shape,
+    /// The name of each field, element or variant, as a segment of a schema path.
+    children: Vec<String>,
+    /// The name of the visitor, which identifies the type that made the call.
+    visitor: &'static str,
+    /// True if a struct in CBOR decoded from placeholders for all fields but the omitted one.
+    decodes: bool,
+}
+
+/// A deserializer that follows `route`, the index of the part to enter at each level.
+struct Probe<'a> {
+    route: &'a [usize],
+    found: &'a mut Option<Found>,
+    depth: usize,
+    /// True inside `Cbor`, where only the kinds of CBOR values have to match.
+    cbor: bool,
+    /// The field to leave out of a struct in CBOR at the end of the route.
+    omitted: Option<usize>,
+}
+
+impl Probe<'_> {
+    /// Records the deserializer call if this is the field being probed. Otherwise returns the index
+    /// of the child to descend into, and the probe for it.
+    fn enter<V>(
+        self,
+        request: impl FnOnce() -> (Shape, Vec<String>),
+    ) -> Result<(usize, Self), Stop> {
+        let Some((index, route)) = self.route.split_first() else {
+            let (shape, children) = request();
+            *self.found =
+                Some(Found { shape, children, visitor: type_name::<V>(), decodes: false });
+            return Err(Stop);
+        };
+        Ok((*index, Self { route, ..self }.deeper()?))
+    }
+
+    fn deeper(self) -> Result<Self, Stop> {
+        if self.depth < DEPTH { Ok(Self { depth: self.depth + 1, ..self }) } else { Err(Stop) }
+    }
+
+    /// Records a type that has no fields or elements. A type that accepts several kinds of CBOR
+    /// values is left out of the schema.
+    fn leaf<T>(self, name: &str) -> Result<T, Stop> {
+        let name = match name {
+            _ if !self.cbor => name,
+            "any" | "bytes" | "()" => return Err(Stop),
+            "string" | "char" => TEXT,
+            "f32" | "f64" => "float",
+            "bool" => name,
+            _ => "integer",
+        };
+        self.enter::<T>(|| other(name, &[])).and(Err(Stop))
+    }
+}
+
+/// CBOR encodes a unit variant as its name.
+const TEXT: &str = "string or enum";
+
+fn other(name: &str, children: &[&str]) -> (Shape, Vec<String>) {
+    (Shape::Other(name.into()), children.iter().map(|&child| child.into()).collect())
+}
+
+macro_rules! leaves {
+    ($($method:ident $name:literal,)*) => {$(
+        fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+            self.leaf($name)
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Probe<'_> {
+    type Error = Stop;
+
+    leaves! {
+        deserialize_bool "bool", deserialize_char "char", deserialize_unit "()",
+        deserialize_i8 "i8", deserialize_i16 "i16", deserialize_i32 "i32",
+        deserialize_i64 "i64", deserialize_i128 "i128",
+        deserialize_u8 "u8", deserialize_u16 "u16", deserialize_u32 "u32",
+        deserialize_u64 "u64", deserialize_u128 "u128",
+        deserialize_f32 "f32", deserialize_f64 "f64",
+        deserialize_str "string", deserialize_string "string",
+        deserialize_bytes "bytes", deserialize_byte_buf "bytes",
+        deserialize_any "any", deserialize_identifier "any", deserialize_ignored_any "any",
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: V,
+    ) -> Result<V::Value, Stop> {
+        self.leaf("()")
+    }
+
+    /// A newtype is encoded as its content.
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        if name == CBOR {
+            let (_, content) = self.enter::<V>(|| other("Cbor", &[".0"]))?;
+            return visitor.visit_newtype_struct(Self { cbor: true, ..content });
+        }
+        visitor.visit_newtype_struct(self.deeper()?)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        if self.cbor {
+            return visitor.visit_some(self.deeper()?);
+        }
+        visitor.visit_some(self.enter::<V>(|| other("option", &["?"]))?.1)
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        visitor.visit_seq(Parts::new(self.enter::<V>(|| other("sequence", &["[]"]))?))
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        // In CBOR a map may become a struct, and a struct with a flattened field is a map.
+        if self.cbor {
+            return Err(Stop);
+        }
+        visitor.visit_map(Parts::new(self.enter::<V>(|| other("map", &["[key]", "[value]"]))?))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Stop> {
+        // Serde's tuples have up to 16 elements; anything longer is an array of one type.
+        let children = || (0..if len > 16 { 1 } else { len }).map(|at| format!(".{at}")).collect();
+        let name = if self.cbor { "sequence".into() } else { format!("tuple of {len}") };
+        let request = || (Shape::Other(name), children());
+        visitor.visit_seq(Parts::new(self.enter::<V>(request)?))
+    }
+
+    deserializer_defaults!();
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        let children = || fields.iter().map(|field| format!(".{field}")).collect();
+        if self.cbor && self.route.is_empty() {
+            let given = fields.iter().enumerate().filter(|(at, _)| Some(*at) != self.omitted);
+            let decodes =
+                visitor.visit_map(PlaceholderFields(given.map(|(_, field)| *field))).is_ok();
+            let names = fields.iter().map(|&field| field.into()).collect();
+            let shape = Shape::Fields { names, required: Vec::new() };
+            *self.found =
+                Some(Found { shape, children: children(), visitor: type_name::<V>(), decodes });
+            return Err(Stop);
+        }
+        let shape = || Shape::Other(format!("struct {{ {} }}", fields.join(", ")));
+        let (index, probe) = self.enter::<V>(|| (shape(), children()))?;
+        visitor.visit_map(Named(fields.get(index).ok_or(Stop)?, Some(probe)))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        let cbor = self.cbor;
+        let (index, probe) = self.enter::<V>(|| {
+            let names = variants.iter().map(|&variant| variant.into()).collect();
+            let shape = if cbor { Shape::Other(TEXT.into()) } else { Shape::Enum(names) };
+            (shape, variants.iter().map(|variant| format!("::{variant}")).collect())
+        })?;
+        visitor.visit_enum(Named(variants.get(index).ok_or(Stop)?, Some(probe)))
+    }
+}
+
+/// Yields the elements of a sequence, tuple or map: placeholders, then the element being probed.
+struct Parts<'a> {
+    before: usize,
+    probe: Option<Probe<'a>>,
+}
+
+impl<'a> Parts<'a> {
+    const fn new((before, probe): (usize, Probe<'a>)) -> Self {
+        Self { before, probe: Some(probe) }
+    }
+
+    fn next<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
+        if let Some(before) = self.before.checked_sub(1) {
+            self.before = before;
+            return placeholder(seed);
+        }
+        seed.deserialize(self.probe.take().ok_or(Stop)?)
+    }
+}
+
+impl<'de> SeqAccess<'de> for Parts<'_> {
+    type Error = Stop;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Stop> {
+        self.next(seed).map(Some)
+    }
+}
+
+impl<'de> MapAccess<'de> for Parts<'_> {
+    type Error = Stop;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Stop> {
+        self.next(seed).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
+        self.next(seed)
+    }
+}
+
+/// A struct with a placeholder for each of these fields.
+struct PlaceholderFields<I>(I);
+
+impl<'de, I: Iterator<Item = &'static str>> MapAccess<'de> for PlaceholderFields<I> {
+    type Error = Stop;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Stop> {
+        self.0.next().map(|field| seed.deserialize(field.into_deserializer())).transpose()
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
+        placeholder(seed)
+    }
+}
+
+/// Yields only the struct field or enum variant that is being probed.
+struct Named<'a>(&'static str, Option<Probe<'a>>);
+
+impl<'de> MapAccess<'de> for Named<'_> {
+    type Error = Stop;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Stop> {
+        seed.deserialize(self.0.into_deserializer()).map(Some)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
+        seed.deserialize(self.1.take().ok_or(Stop)?)
+    }
+}
+
+impl<'de, 'a> EnumAccess<'de> for Named<'a> {
+    type Error = Stop;
+    type Variant = Probe<'a>;
+
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Probe<'a>), Stop> {
+        Ok((seed.deserialize(self.0.into_deserializer())?, self.1.ok_or(Stop)?))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Probe<'_> {
+    type Error = Stop;
+
+    fn unit_variant(self) -> Result<(), Stop> {
+        self.leaf("()")
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
+        seed.deserialize(self)
+    }
+
+    variant_defaults!();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
+
+    use super::*;
+    use crate::Cbor;
+
+    #[derive(Deserialize)]
+    #[expect(dead_code, reason = "only the structure is used")]
+    struct Order<T> {
+        note: Cbor<String>,
+        tree: Tree<T>,
+    }
+
+    #[derive(Deserialize)]
+    #[expect(dead_code, reason = "only the structure is used")]
+    enum Tree<T> {
+        Fork(Box<Self>, Vec<Self>),
+        Leaf { by: Option<BTreeMap<String, (u8, T)>> },
+    }
+
+    #[derive(Deserialize)]
+    #[expect(dead_code, reason = "only the structure is used")]
+    struct Cents(u64);
+
+    fn schema<T: DeserializeOwned>() -> Schema {
+        let mut schema = Schema::default();
+        describe::<T>("value", &mut schema);
+        schema
+    }
+
+    #[test]
+    fn grp_80_a_difference_is_found_after_cbor_and_recursion() {
+        let (old, new) = (schema::<Order<u32>>(), schema::<Order<u64>>());
+        let message = new.mismatch(&old).unwrap().explain("on disk");
+        let expected = "`value.tree::Leaf.by?[value].1` is `u64` in this program but `u32` on disk";
+        assert!(message.contains(expected), "{message}");
+        assert_eq!(new, schema::<Order<Cents>>());
+    }
+
+    #[test]
+    fn grp_80_a_cbor_type_may_change_while_old_values_decode() {
+        macro_rules! account {
+            ($($field:tt)*) => {{
+                #[derive(Deserialize)]
+                #[expect(dead_code, reason = "only the structure is used")]
+                struct Account { $($field)* }
+                schema::<Cbor<Account>>()
+            }};
+        }
+        let stored = account!(cents: u32, owner: String);
+        for compatible in [
+            account!(owner: Option<String>, cents: u64),
+            account!(cents: u32, note: Option<u8>, #[serde(default)] frozen: bool),
+            account!(cents: u32, #[serde(alias = "owner")] name: String),
+            account!(cents: u32, #[serde(flatten)] rest: BTreeMap<String, String>),
+        ] {
+            assert_eq!(compatible.mismatch(&stored), None);
+        }
+        for (incompatible, expected) in [
+            (account!(cents: String), "`value.0.cents` is `string or enum`"),
+            (account!(cents: u32, frozen: bool), "frozen (no default)"),
+        ] {
+            let message = incompatible.mismatch(&stored).unwrap().explain("on disk");
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Encodes a value with postcard into a stack buffer before appending it to a `BytesMut`.
+//!
+//! Writing each field directly would reload the `BytesMut`'s length from memory after the previous
+//! field's store. The position in the stack buffer stays in a register.
+
+use bytes::BytesMut;
+use serde::Serialize;
+
+use super::strict_serializer::Strict;
+
+/// The size of the stack buffer: small enough to be copied inline, without calling `memcpy`.
+const STAGE: usize = 64;
+
+/// Appends the encoding of a value.
+#[inline(always)]
+pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> postcard::Result<()> {
+    let mut stage = [0; STAGE];
+    let mut serializer = postcard::Serializer { output: Staged { stage: &mut stage, at: 0, into } };
+    value.serialize(Strict(&mut serializer))?;
+    let (at, length) = (serializer.output.at, into.len());
+    if into.capacity() - length >= STAGE {
+        into.extend_from_slice(&stage);
+        into.truncate(length + at);
+    } else {
+        spill(into, &stage[..at], &[]);
+    }
+    Ok(())
+}
+
+struct Staged<'a> {
+    stage: &'a mut [u8; STAGE],
+    at: usize,
+    into: &'a mut BytesMut,
+}
+
+impl postcard::ser_flavors::Flavor for Staged<'_> {
+    type Output = ();
+
+    #[inline(always)]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
+    }
+
+    #[inline(always)]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        let end = self.at + bytes.len();
+        if let Some(room) = self.stage.get_mut(self.at..end) {
+            room.copy_from_slice(bytes);
+            self.at = end;
+        } else {
+            spill(self.into, &self.stage[..self.at], bytes);
+            self.at = 0;
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
+
+#[cold]
+fn spill(into: &mut BytesMut, staged: &[u8], more: &[u8]) {
+    into.reserve(staged.len() + more.len());
+    into.extend_from_slice(staged);
+    into.extend_from_slice(more);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_equals_postcard_at_every_buffer_boundary() {
+        for length in 0..3 * STAGE {
+            let value = (vec![7u8; length], 1.5f64, "x".repeat(length / 2), u64::MAX);
+            let expected = [b"before", &postcard::to_stdvec(&value).unwrap()[..]].concat();
+            for capacity in [0, expected.len(), 1_000] {
+                let mut into = BytesMut::with_capacity(capacity);
+                into.extend_from_slice(b"before");
+                encode(&value, &mut into).unwrap();
+                assert_eq!(into, expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Graceful shutdown: calls finish and accepted items are delivered before the node leaves.
+//!
+//! New calls are refused at once. Producers close when the calls in flight have ended, because a function may still send
+//! items. The node stays in the network until its peers' transports have acknowledged the last responses and items, or the
+//! time is over. Only then the core is told to shut down.
+
+use mosaik_proto::{discovery::Tombstone, limits, node, time::Instant};
+
+use super::EventLoop;
+use crate::{runtime::Runtime, sync::event_source::Source, transport::Transport};
+
+/// A graceful shutdown that is waiting for calls and deliveries to finish.
+#[derive(Debug)]
+pub(super) struct Shutdown {
+    tombstone: Tombstone,
+    /// The deadline at which the node stops even if deliveries are incomplete.
+    by: Instant,
+    /// The time at which producers are closed even if calls are in flight. `None` once they are
+    /// closed.
+    close_producers: Option<Instant>,
+}
+
+impl Shutdown {
+    pub(super) fn deadline(&self) -> Instant {
+        self.close_producers.unwrap_or(self.by)
+    }
+
+    /// Moves the shutdown deadline to `by` if that is earlier, reserving part of the time for
+    /// deliveries.
+    fn shorten(&mut self, by: Instant, now: Instant) {
+        self.by = self.by.min(by);
+        let reserve = (self.by.since(now) / 2).min(limits::DELIVERY_RESERVE);
+        self.close_producers = self.close_producers.map(|at| at.min(self.by - reserve));
+    }
+}
+
+impl<R: Runtime, T: Transport> EventLoop<R, T> {
+    /// Starts the shutdown with the deadline `by`. A later call, which has no leave message, can
+    /// only move the deadline earlier.
+    pub(super) fn begin_shutdown(&mut self, tombstone: Option<Tombstone>, by: Instant) {
+        let first = tombstone.is_some();
+        if let Some(tombstone) = tombstone {
+            self.shutdown = Some(Shutdown { tombstone, by, close_producers: Some(by) });
+        }
+        self.shutdown.iter_mut().for_each(|shutdown| shutdown.shorten(by, self.clock.now.mono));
+        if !first {
+            return;
+        }
+        self.functions.drain();
+        self.turn(Source::Functions);
+        self.close_producers_if_due();
+        // Send the local workers' acknowledgements, and return their other jobs for redelivery.
+        for worker in self.streams.stop_workers() {
+            self.turn(Source::Consumer(worker));
+        }
+    }
+
+    fn close_producers_if_due(&mut self) {
+        let due = |at: &mut Instant| self.functions.is_drained() || *at <= self.clock.now.mono;
+        if self
+            .shutdown
+            .as_mut()
+            .and_then(|shutdown| shutdown.close_producers.take_if(due))
+            .is_some()
+        {
+            for producer in self.streams.close_input() {
+                self.turn(Source::Producer(producer));
+            }
+        }
+    }
+
+    /// Shuts the node down if everything is delivered or the shutdown deadline has passed.
+    pub(super) fn check_shutdown(&mut self) {
+        self.close_producers_if_due();
+        self.eventual.publish(&self.node, self.clock.now.mono);
+        let delivered = self.functions.is_drained()
+            && self.streams.has_delivered()
+            && self.links.has_settled()
+            && !self.groups.has_queued_commands()
+            && !self.eventual.has_queued_writes();
+        let Some(shutdown) =
+            self.shutdown.take_if(|shutdown| delivered || shutdown.by <= self.clock.now.mono)
+        else {
+            return;
+        };
+        self.streams.report_undelivered();
+        self.step(node::Event::Shutdown(shutdown.tombstone));
+    }
+}

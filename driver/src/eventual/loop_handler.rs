@@ -1,0 +1,264 @@
+//! The event loop's handler for eventual collections: passes their inputs to the core, executes its
+//! reports, and publishes the result to the handles once per round.
+
+use std::{
+    collections::BTreeMap,
+    mem::{replace, take},
+    sync::Arc,
+    time::Duration,
+};
+
+use mosaik_proto::{
+    eventual::{Change, Collection, Input, Report, WriteError, Written},
+    groups::{Blocked, StoreFault},
+    ids::GroupId,
+    node::Node,
+    time::Instant,
+};
+
+use super::{
+    member::Member,
+    metrics::Metrics,
+    registry::Registry,
+    store::{Event, Job},
+    write_queue::{Failure, Next},
+};
+use crate::sync::event_source::Source;
+
+/// How long a write waits for a disk that has reported a failure, before it ends as `Unknown`.
+const FAILED_DISK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a write waits for a disk that does not respond.
+const SILENT_DISK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval at which these timeouts are checked, while writes wait for a disk.
+const TIMEOUT_CHECK: Duration = Duration::from_secs(1);
+
+/// The event loop's state for all eventual collections that have been started.
+pub(crate) struct LoopHandler {
+    registry: Arc<Registry>,
+    running: BTreeMap<GroupId, Running>,
+    /// The collections that have something to publish.
+    dirty: Vec<GroupId>,
+    /// The collections to poll again after yielding to other tasks.
+    deferred: Vec<GroupId>,
+    next_check: Option<Instant>,
+}
+
+/// A started member, and what the core has reported about it in this round.
+struct Running {
+    member: Arc<Member>,
+    phase: Phase,
+    dirty: bool,
+    /// Lists of changes, and `None` for a reset.
+    changes: Vec<Option<Vec<Change>>>,
+    /// The results of each batch, and its ticket.
+    written: Vec<(Vec<Result<Written, WriteError>>, u64)>,
+    fault: Option<String>,
+    unavailable: Option<Blocked>,
+    metrics: Metrics,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Loading,
+    Open,
+    /// The core was asked to close the collection.
+    Closing,
+    /// The core has closed the collection, and the store is closing.
+    Closed,
+}
+
+impl LoopHandler {
+    pub(crate) fn new(registry: Arc<Registry>) -> Self {
+        let (dirty, deferred) = (Vec::new(), Vec::new());
+        Self { registry, running: BTreeMap::new(), dirty, deferred, next_check: None }
+    }
+
+    /// Returns the inputs of a collection that was opened or released, or has writes or news.
+    pub(crate) fn turn(&mut self, id: GroupId) -> Vec<Input> {
+        let mut inputs = Vec::new();
+        if !self.running.contains_key(&id) {
+            let Some(member) = self.registry.first(&id) else { return inputs };
+            // A watch can start between two turns, so the core always reports changes.
+            inputs =
+                vec![Input::Open(Box::new(member.settings.config.clone())), Input::Watch(true)];
+            self.running.insert(id, Running::start(member, &self.registry));
+            self.touch(id);
+        }
+        let Some(running) = self.running.get_mut(&id) else { return inputs };
+        let member = Arc::clone(&running.member);
+        member.writes.queued.clear();
+        let mut changed = false;
+        for event in member.take_events() {
+            match event {
+                Event::Input(input) => {
+                    if matches!(input, Input::Loaded { .. }) && running.phase == Phase::Loading {
+                        running.phase = Phase::Open;
+                    }
+                    inputs.push(input);
+                }
+                Event::Fault(fault) => (running.fault, changed) = (fault, true),
+                Event::Closed => {
+                    self.remove(&id);
+                    return Vec::new();
+                }
+            }
+        }
+        match (running.phase == Phase::Open).then(|| member.writes.take()) {
+            Some(Next::Writes(writes)) => inputs.push(Input::Write(writes)),
+            Some(Next::Later) if member.writes.queued.set() => self.deferred.push(id),
+            _ => {}
+        }
+        let is_open = matches!(running.phase, Phase::Loading | Phase::Open);
+        if is_open && member.is_released() && !member.writes.has_unapplied() {
+            running.phase = Phase::Closing;
+            inputs.push(Input::Close);
+        }
+        if changed {
+            self.touch(id);
+        }
+        inputs
+    }
+
+    /// Executes a report of the core.
+    pub(crate) fn report(&mut self, id: GroupId, report: Report) {
+        let Some(running) = self.touch(id) else { return };
+        let store = running.member.store.get();
+        match (report, store) {
+            (Report::Written { results, ticket }, _) => running.written.push((results, ticket)),
+            (Report::Changes(changes), _) => running.changes.push(Some(changes)),
+            (Report::Reset, _) => running.changes = vec![None],
+            (Report::Persist { ticket, record }, Some(store)) => {
+                store.submit(Job::Record(ticket, record));
+            }
+            (Report::Snapshot { ticket, state }, Some(store)) => {
+                store.submit(Job::Snapshot(ticket, state));
+            }
+            (Report::Closed, _) => running.phase = Phase::Closed,
+            _ => {}
+        }
+    }
+
+    /// Shows the changes of this round to the handles, and then completes their writes.
+    pub(crate) fn publish(&mut self, node: &Node, now: Instant) {
+        while let Some(id) = self.dirty.pop() {
+            let Some(running) = self.running.get_mut(&id) else { continue };
+            running.dirty = false;
+            running.show(node.eventual(&id), &self.registry);
+            let member = &running.member;
+            for (results, ticket) in running.written.drain(..) {
+                if member.writes.on_written(results, ticket, now) {
+                    self.next_check.get_or_insert(now + TIMEOUT_CHECK);
+                }
+            }
+            if running.phase == Phase::Closed {
+                member.close();
+                if member.store.get().is_none() {
+                    self.remove(&id);
+                }
+            } else if running.phase != Phase::Closing && member.is_released() {
+                // The member may have waited for these writes before it closes.
+                member.writes.notify();
+            }
+        }
+    }
+
+    /// Returns the time at which [`on_time`](Self::on_time) must be called.
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.next_check
+    }
+
+    /// Gives up on writes that have waited too long for a disk.
+    pub(crate) fn on_time(&mut self, now: Instant) {
+        if self.next_check.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        for Running { member, fault, .. } in self.running.values() {
+            let patience = if fault.is_some() { FAILED_DISK_TIMEOUT } else { SILENT_DISK_TIMEOUT };
+            if member.writes.expire(Some((now, patience))) {
+                self.next_check = Some(now + TIMEOUT_CHECK);
+            }
+        }
+    }
+
+    /// Requeues the collections that yielded to other tasks. Returns true if there were any.
+    pub(crate) fn reschedule(&mut self) -> bool {
+        let (any, inbox) = (!self.deferred.is_empty(), &self.registry.shared.inbox);
+        self.deferred.drain(..).for_each(|id| inbox.push(Source::Eventual(id)));
+        any
+    }
+
+    /// Returns true if the core has not applied all accepted writes.
+    pub(crate) fn has_queued_writes(&self) -> bool {
+        self.registry.members().iter().any(|member| member.writes.has_unapplied())
+    }
+
+    /// Closes all collections at shutdown. The future resolves when all stores are closed.
+    pub(crate) fn stop(&mut self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        self.registry.end();
+        let members = take(&mut self.running).into_values().map(|running| running.member);
+        let stores: Vec<_> = members.filter_map(|member| member.store.get().cloned()).collect();
+        async move {
+            for store in stores {
+                store.closed().await;
+            }
+        }
+    }
+
+    /// Marks a collection as having something to publish.
+    fn touch(&mut self, id: GroupId) -> Option<&mut Running> {
+        let running = self.running.get_mut(&id)?;
+        if !replace(&mut running.dirty, true) {
+            self.dirty.push(id);
+        }
+        Some(running)
+    }
+
+    fn remove(&mut self, id: &GroupId) {
+        self.running.remove(id);
+        self.registry.remove_first(id);
+    }
+}
+
+impl Running {
+    fn start(member: Arc<Member>, registry: &Registry) -> Self {
+        member.start_store(&registry.shared.background);
+        Self {
+            phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },
+            metrics: Metrics::new(&registry.shared.metrics, &member.settings.id),
+            member,
+            dirty: false,
+            changes: Vec::new(),
+            written: Vec::new(),
+            fault: None,
+            unavailable: None,
+        }
+    }
+
+    /// Replaces the view. `collection` is `None` once the core has closed it.
+    fn show(&mut self, collection: Option<&Collection>, registry: &Registry) {
+        let Some(collection) = collection else { return self.changes.clear() };
+        let (content, status) = (collection.content().clone(), collection.status());
+        self.metrics.update(&content, &status);
+        let fault = self.fault.clone().filter(|_| !status.loaded);
+        let unloadable = fault.map(|why| Blocked::StoreFailed(StoreFault::Failed(why)));
+        let unavailable = status.fenced.clone().map(Blocked::Fenced).or(unloadable);
+        let (member, settings) = (&self.member, &self.member.settings);
+        if unavailable != self.unavailable {
+            member
+                .writes
+                .refuse(unavailable.as_ref().map(|it| Failure::Unavailable(it.to_string())));
+            match &unavailable {
+                Some(_) => registry.withdraw(&settings.id),
+                None => drop(registry.advertise(settings)),
+            }
+            self.unavailable.clone_from(&unavailable);
+        }
+        // The previous content is freed after the lock is released.
+        let _previous = member.change(|view| {
+            self.changes.drain(..).for_each(|changes| view.record(changes));
+            view.unavailable = unavailable;
+            view.fault.clone_from(&self.fault);
+            (replace(&mut view.content, content), replace(&mut view.status, status))
+        });
+    }
+}

@@ -1,0 +1,196 @@
+//! The state that the handles of one eventual collection share with the event loop.
+
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError, RwLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use mosaik_proto::{
+    Short,
+    collections::Journal,
+    eventual::{Change, Config, Content, Input, Status},
+    groups::{Blocked, Index},
+    ids::GroupId,
+    tickets::Zone,
+};
+
+use super::{
+    store::{Event, Store},
+    write_queue::{Failure, WriteQueue},
+};
+use crate::{
+    groups::Versioned,
+    runtime::blocking::Background,
+    storage::LogStore,
+    sync::{
+        event_source::Inbox,
+        watch::{Watched, lock},
+    },
+};
+
+/// This node's member of one eventual collection.
+pub(super) struct Member {
+    pub(super) settings: Settings,
+    pub(super) writes: Arc<WriteQueue>,
+    view: RwLock<View>,
+    /// Fires after each change of the view.
+    changed: Watched<()>,
+    /// The storage, until the event loop starts the member.
+    log: Mutex<Option<Box<dyn LogStore>>>,
+    pub(super) store: OnceLock<Arc<Store>>,
+    /// The store's news for the event loop. Confirmations replace each other.
+    events: Arc<Mutex<Vec<Event>>>,
+    /// True once the last handle is dropped.
+    released: AtomicBool,
+}
+
+/// The settings with which a collection was opened.
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) id: GroupId,
+    pub(super) config: Config,
+    pub(super) name: Option<String>,
+    pub(super) types: Arc<dyn Versioned>,
+    pub(super) zone: Option<Zone>,
+}
+
+/// The state of a replica, as the event loop last published it.
+#[derive(Debug, Default)]
+pub struct View {
+    /// The content, which is empty until it is loaded.
+    pub content: Content,
+    /// The neighbors and counters.
+    pub status: Status,
+    /// The reason why this node has no usable replica.
+    pub unavailable: Option<Blocked>,
+    /// True once the collection is closed or the node has shut down.
+    pub closed: bool,
+    /// The reason why the storage is failing.
+    pub(super) fault: Option<String>,
+    /// The number of lists of changes and resets so far.
+    pub(super) version: Index,
+    /// The number of watches, and the recent changes. `None` while there is no watch.
+    pub(super) journal: Option<(usize, Journal<Change>)>,
+}
+
+/// Keeps a member open. All handles of a collection share one.
+#[derive(Debug)]
+pub(super) struct Lease(pub(super) Arc<Member>);
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.0.released.store(true, Ordering::SeqCst);
+        self.0.writes.notify();
+    }
+}
+
+impl Member {
+    pub(super) fn new(
+        settings: Settings,
+        log: Option<Box<dyn LogStore>>,
+        inbox: &Arc<Inbox>,
+    ) -> Self {
+        Self {
+            writes: Arc::new(WriteQueue::new(settings.id, Arc::clone(inbox))),
+            settings,
+            view: RwLock::default(),
+            changed: Watched::default(),
+            log: Mutex::new(log),
+            store: OnceLock::new(),
+            events: Arc::default(),
+            released: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the name and the short id, for logs.
+    pub(super) fn title(&self) -> String {
+        let Settings { id, name, .. } = &self.settings;
+        format!("{}#{}", name.as_deref().unwrap_or_default().escape_debug(), Short(id))
+    }
+
+    pub(super) fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
+        read(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Changes the view, and wakes the tasks that wait for it.
+    pub(super) fn change<R>(&self, change: impl FnOnce(&mut View) -> R) -> R {
+        let result = change(&mut self.view.write().unwrap_or_else(PoisonError::into_inner));
+        self.changed.change(|()| ());
+        result
+    }
+
+    /// Waits until `ready` returns a value. Cancel safe.
+    pub(super) async fn until<R>(&self, mut ready: impl FnMut(&View) -> Option<R>) -> R {
+        self.changed.until(|()| self.read(&mut ready)).await
+    }
+
+    pub(super) fn is_released(&self) -> bool {
+        self.released.load(Ordering::SeqCst)
+    }
+
+    /// Starts loading the store, if the member has one.
+    pub(super) fn start_store(&self, background: &Background) {
+        let Some(log) = lock(&self.log).take() else { return };
+        let (writes, events) = (Arc::clone(&self.writes), Arc::clone(&self.events));
+        let report = move |event| {
+            match event {
+                Event::Input(Input::Persisted(ticket)) => {
+                    writes.on_synced(ticket);
+                    lock(&events).pop_if(|last| matches!(last, Event::Input(Input::Persisted(_))));
+                }
+                Event::Closed => drop(writes.expire(None)),
+                Event::Input(_) | Event::Fault(_) => {}
+            }
+            lock(&events).push(event);
+            writes.notify();
+        };
+        self.store.get_or_init(|| Store::start(self.title(), log, background, report));
+    }
+
+    pub(super) fn take_events(&self) -> Vec<Event> {
+        std::mem::take(&mut lock(&self.events))
+    }
+
+    /// Closes a member that is never started, because this node cannot serve it.
+    pub(super) fn refuse(&self, why: Blocked, failure: Failure) {
+        tracing::error!(collection = self.title(), "{why}");
+        self.writes.refuse(Some(failure));
+        self.change(|view| (view.unavailable, view.closed) = (Some(why), true));
+    }
+
+    /// Fails the writes that are not applied, ends the watches, and closes the store.
+    pub(super) fn close(&self) {
+        self.writes.refuse(Some(Failure::Closed));
+        self.change(|view| (view.closed, view.status.neighbours) = (true, Vec::new()));
+        self.store.get().into_iter().for_each(Store::close);
+    }
+}
+
+impl View {
+    /// Returns true while the replica is loaded and usable.
+    #[must_use]
+    pub const fn is_online(&self) -> bool {
+        self.status.loaded && self.unavailable.is_none() && !self.closed
+    }
+
+    /// Records changes for the watches. `None` makes them read the whole content.
+    pub(super) fn record(&mut self, changes: Option<Vec<Change>>) {
+        self.version.0 += 1;
+        let Some((_, journal)) = &mut self.journal else { return };
+        let Some(changes) = changes else { return *journal = Journal::new(self.version) };
+        for change in changes {
+            let values = change.before.iter().chain(&change.after);
+            let bytes = change.key.len() + values.map(|value| value.len()).sum::<usize>();
+            journal.push(self.version, bytes, change);
+        }
+    }
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Member").field(&self.settings.id).finish()
+    }
+}

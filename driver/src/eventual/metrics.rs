@@ -1,0 +1,69 @@
+//! Metrics of one eventual collection on a node.
+
+use metrics::{Counter, Gauge, SharedString, counter, gauge};
+use mosaik_proto::{
+    Short,
+    eventual::{Content, Status},
+    ids::GroupId,
+};
+
+use crate::telemetry::metrics::NodeMetrics;
+
+/// The metrics of one collection.
+pub(super) struct Metrics {
+    /// Each counter, with the total that it has reached.
+    counters: [(Counter, u64); 6],
+    gauges: [Gauge; 5],
+}
+
+impl Metrics {
+    pub(super) fn new(node: &NodeMetrics, id: &GroupId) -> Self {
+        let collection = SharedString::from(Short(id).to_string());
+        let labels = || [("collection", collection.clone()), ("network", node.network.clone())];
+        let counters = [
+            counter!("mosaik.eventual.writes", &labels()),
+            counter!("mosaik.eventual.merges", &labels()),
+            counter!("mosaik.eventual.bytes.sent", &labels()),
+            counter!("mosaik.eventual.bytes.received", &labels()),
+            counter!("mosaik.eventual.catch_ups", &labels()),
+            counter!("mosaik.eventual.refusals", &labels()),
+        ];
+        let gauges = [
+            gauge!("mosaik.eventual.keys", &labels()),
+            gauge!("mosaik.eventual.content.bytes", &labels()),
+            gauge!("mosaik.eventual.replica_ids", &labels()),
+            gauge!("mosaik.eventual.neighbors", &labels()),
+            gauge!("mosaik.eventual.unsynced.bytes", &labels()),
+        ];
+        Self { counters: counters.map(|counter| (counter, 0)), gauges }
+    }
+
+    pub(super) fn update(&mut self, content: &Content, status: &Status) {
+        let now = status.counters;
+        let totals = [
+            now.writes,
+            now.merges,
+            now.bytes_sent,
+            now.bytes_received,
+            now.catch_ups,
+            now.refusals,
+        ];
+        for ((counter, before), total) in self.counters.iter_mut().zip(totals) {
+            counter.increment(total - std::mem::replace(before, total));
+        }
+        let values = [
+            content.len() as u64,
+            content.bytes(),
+            content.seen().len() as u64,
+            status.neighbours.len() as u64,
+            status.unsynced_bytes,
+        ];
+        self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.set(value as f64));
+    }
+}
+
+impl Drop for Metrics {
+    fn drop(&mut self) {
+        self.gauges.iter().for_each(|gauge| gauge.set(0.0));
+    }
+}

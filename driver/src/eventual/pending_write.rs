@@ -1,0 +1,96 @@
+//! The future of one write, which applies the rules on write order (GRP-70).
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use mosaik_proto::{eventual::Write, groups::Rejection};
+
+use super::write_queue::{Failure, Outcome, Submitted, WriteQueue};
+use crate::sync::watch::lock;
+
+/// A write that was queued when this future was created. Dropping it does not cancel the write.
+#[derive(Debug)]
+pub struct PendingWrite {
+    queue: Arc<WriteQueue>,
+    /// `None` once the future has resolved.
+    submitted: Option<Submitted>,
+    /// The position of this future's waker in its batch, once it has been polled.
+    waker: Option<usize>,
+    /// The number of the next write, if this one failed before it was queued.
+    number: u64,
+}
+
+impl PendingWrite {
+    pub(super) fn new(queue: &Arc<WriteQueue>, write: Write) -> Self {
+        let submitted = queue.submit(write, None);
+        let number = if let Submitted::Failed(_) = submitted { queue.next_number() } else { 0 };
+        Self { queue: Arc::clone(queue), submitted: Some(submitted), waker: None, number }
+    }
+
+    fn outcome(&mut self, cx: &Context<'_>) -> Option<Outcome> {
+        let (outcomes, index) = match self.submitted.as_ref().expect("the write has not resolved") {
+            Submitted::Queued(outcomes, index) => (outcomes, *index),
+            Submitted::AfterGap(..) => {
+                self.queue.gap.close();
+                return Some(Err(Failure::Refused(Rejection::EarlierWriteFailed)));
+            }
+            Submitted::Failed(failure) => {
+                if let Failure::Refused(Rejection::QueueFull) = failure {
+                    self.queue.on_overflow_reported();
+                }
+                return Some(Err(failure.clone()));
+            }
+        };
+        if outcomes.of(index).is_none() {
+            let wakers = &mut lock(&outcomes.waiters).wakers;
+            if outcomes.of(index).is_none() {
+                let at = *self.waker.get_or_insert(wakers.len());
+                match wakers.get_mut(at) {
+                    Some(waker) => waker.clone_from(cx.waker()),
+                    None => wakers.push(cx.waker().clone()),
+                }
+                return None;
+            }
+        }
+        Some(match outcomes.of(index)? {
+            // The caller must not conclude that its earlier writes succeeded too.
+            Ok(_) if self.queue.gap.precedes(outcomes.first + index as u64) => {
+                Err(Failure::Unknown)
+            }
+            outcome => outcome.clone(),
+        })
+    }
+}
+
+impl Future for PendingWrite {
+    type Output = Outcome;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
+        let Some(outcome) = self.outcome(cx) else { return Poll::Pending };
+        self.submitted = None;
+        Poll::Ready(outcome)
+    }
+}
+
+impl Drop for PendingWrite {
+    fn drop(&mut self) {
+        let mut submitted = self.submitted.take().filter(|_| self.waker.is_none());
+        // A write that is never awaited cannot report the earlier failure, so it is queued after all.
+        if let Some(Submitted::AfterGap(write, refusal)) = submitted {
+            self.number = self.queue.next_number();
+            submitted = Some(self.queue.submit(*write, Some(refusal)));
+        }
+        match submitted {
+            Some(Submitted::Queued(outcomes, index)) => outcomes.abandon(index, &self.queue.gap),
+            // The queue refuses writes until a caller has received this error.
+            Some(Submitted::Failed(Failure::Refused(Rejection::QueueFull))) => {}
+            Some(Submitted::Failed(failure)) => {
+                self.queue.gap.open(self.number, &format_args!("{failure:?}"));
+            }
+            Some(Submitted::AfterGap(..)) | None => {}
+        }
+    }
+}

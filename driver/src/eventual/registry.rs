@@ -1,0 +1,250 @@
+//! The registry of the eventual collections that this node has open.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Mutex, Weak},
+};
+
+use mosaik_proto::{
+    discovery::EntryError,
+    eventual::{Config, collection_id},
+    groups::{Blocked, GroupKey, Rejection},
+    ids::GroupId,
+    inspect::{Cause, Membership, Role, Topic},
+    limits,
+    tickets::{TicketValidator, Zone},
+};
+
+use super::{
+    member::{Lease, Member, Settings},
+    replica::Replica,
+    store_dir::StoreDir,
+    write_queue::Failure,
+};
+use crate::{
+    groups::{
+        self, Versioned,
+        persist::store_label::{About, Label},
+    },
+    shared::{
+        Lifecycle, Shared,
+        catch_panics::{Guarded, guarded_zone},
+        zones::ZoneResource,
+    },
+    storage::LogStore,
+    sync::{event_source::Source, watch::lock},
+    telemetry::id_names::NAME_BYTES,
+};
+
+/// The settings of [`Registry::open`]. They are ignored if the collection is already open.
+pub struct Options {
+    /// The shared secret of the members.
+    pub key: GroupKey,
+    /// The kind of collection and its type parameters.
+    pub types: Arc<dyn Versioned>,
+    /// The name for logs and reports.
+    pub name: Option<String>,
+    /// The validators that must all accept a peer's tickets.
+    pub validators: Vec<Arc<dyn TicketValidator>>,
+    /// The zone in which the collection is advertised.
+    pub zone: Option<Zone>,
+    /// The size of the content above which local inserts are refused, if it is not the default.
+    pub max_bytes: Option<u64>,
+}
+
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Options").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The eventual collections that this node has open.
+#[derive(Debug)]
+pub struct Registry {
+    pub(super) shared: Arc<Shared>,
+    /// The registry of groups, which has the label cache and the simulated stores.
+    groups: Arc<groups::registry::Registry>,
+    open: Mutex<BTreeMap<GroupId, Slot>>,
+}
+
+/// The members of one collection. One that is opened while another closes waits behind it.
+#[derive(Debug, Default)]
+struct Slot {
+    members: VecDeque<Arc<Member>>,
+    /// The lease of the last member.
+    lease: Weak<Lease>,
+}
+
+impl Registry {
+    pub(crate) fn new(groups: &Arc<groups::registry::Registry>) -> Self {
+        let shared = Arc::clone(&groups.shared);
+        Self { shared, groups: Arc::clone(groups), open: Mutex::default() }
+    }
+
+    /// Opens a collection, or returns another handle of it if it is open.
+    pub fn open(&self, options: Options) -> Replica {
+        let (settings, log) = self.configure(options);
+        let (id, shared) = (settings.id, &self.shared);
+        let mut open = lock(&self.open);
+        let mut mismatch = None;
+        if let Some(lease) = open.get(&id).and_then(|slot| slot.lease.upgrade()) {
+            let found = settings.types.schema().mismatch(lease.0.settings.types.schema());
+            mismatch = found.map(|it| it.explain("in another handle on this node"));
+            if mismatch.is_none() {
+                return Replica(lease);
+            }
+        }
+        let member = Arc::new(Member::new(settings, log, &shared.inbox));
+        let lease = Arc::new(Lease(Arc::clone(&member)));
+        let has_room = open.len() < limits::ENTRY_LIST || open.contains_key(&id);
+        if let Some(why) = mismatch {
+            member.refuse(Blocked::Fenced(why.clone()), Failure::Unavailable(why));
+        } else if shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {
+            member.close();
+        } else if !has_room || self.advertise(&member.settings).is_err() {
+            member.refuse(Blocked::TooManyGroups, Failure::Refused(Rejection::TooManyGroups));
+        } else {
+            member.writes.notify();
+            let slot = open.entry(id).or_default();
+            slot.members.push_back(member);
+            slot.lease = Arc::downgrade(&lease);
+            shared.start_search();
+        }
+        Replica(lease)
+    }
+
+    fn configure(&self, options: Options) -> (Settings, Option<Box<dyn LogStore>>) {
+        let Options { mut key, types, name, .. } = options;
+        let shared = &self.shared;
+        let zone = options.zone.map(|zone| guarded_zone(&zone, shared));
+        let guard = |it| Arc::new(Guarded::new(it, shared)) as Arc<dyn TicketValidator>;
+        let mut validators: Vec<_> = options.validators.into_iter().map(guard).collect();
+        if let Some(zone) = &zone {
+            key = GroupKey::new(zone.id_of(key.secret()));
+            validators.extend_from_slice(zone.validators());
+        }
+        let id = collection_id(&key, &types.family());
+        let log = shared.data_dir.as_ref().map(|data_dir| {
+            let store_dir = StoreDir {
+                data_dir: data_dir.dir().to_owned(),
+                label: Label::eventual(id, &key, types.family()),
+                about: About { network: Some(shared.network), name: name.clone() },
+                labels: Arc::clone(&self.groups.labels),
+                types: Arc::clone(&types),
+            };
+            Box::new(store_dir.into_store()) as Box<dyn LogStore>
+        });
+        let mut config = Config::new(key);
+        #[cfg(feature = "conformance")]
+        let log = self.groups.stores.as_ref().map_or(log, |stores| {
+            config.snapshot_after = stores.log_bytes().0;
+            Some(stores.store(&id))
+        });
+        config.durable = log.is_some();
+        config.max_bytes = options.max_bytes.unwrap_or(config.max_bytes);
+        config.validators = validators;
+        config.schema = types.can_change().then(|| Arc::clone(types.schema()));
+        (Settings { id, config, name, types, zone }, log)
+    }
+
+    /// Lists a collection in this node's discovery record, or in its zone.
+    pub(super) fn advertise(&self, settings: &Settings) -> Result<(), EntryError> {
+        let Settings { id, config, zone, .. } = settings;
+        if let Some(zone) = zone {
+            self.shared.enter_zone(zone, ZoneResource::Group(*id));
+            return Ok(());
+        }
+        let with_key = self.shared.edit(|entry| {
+            entry.add_group(*id);
+            entry.set_group_key(id, Some(config.key.trace()));
+        });
+        with_key.or_else(|_| self.shared.edit(|entry| entry.add_group(*id)))
+    }
+
+    /// Stops advertising a collection.
+    pub(super) fn withdraw(&self, id: &GroupId) {
+        if !self.shared.leave_zone(&ZoneResource::Group(*id)) {
+            // Removing an id cannot exceed a limit of the record.
+            let _ = self.shared.edit(|entry| entry.remove_group(id));
+        }
+    }
+
+    /// Returns the member of a collection that runs, or is the next to run.
+    pub(super) fn first(&self, id: &GroupId) -> Option<Arc<Member>> {
+        lock(&self.open).get(id)?.members.front().cloned()
+    }
+
+    /// Removes the first member of a collection, which has closed, and lets the next one start.
+    pub(super) fn remove_first(&self, id: &GroupId) {
+        let mut open = lock(&self.open);
+        let Some(slot) = open.get_mut(id) else { return };
+        slot.members.pop_front();
+        if let Some(next) = slot.members.front() {
+            let _ = self.advertise(&next.settings);
+            self.shared.inbox.push(Source::Eventual(*id));
+        } else {
+            open.remove(id);
+            self.withdraw(id);
+        }
+    }
+
+    pub(super) fn members(&self) -> Vec<Arc<Member>> {
+        lock(&self.open).values().flat_map(|slot| &slot.members).cloned().collect()
+    }
+
+    fn running(&self) -> Vec<Arc<Member>> {
+        lock(&self.open).values().filter_map(|slot| slot.members.front()).cloned().collect()
+    }
+
+    /// Closes all collections, because the node has shut down.
+    pub(crate) fn end(&self) {
+        self.members().iter().for_each(|member| member.close());
+    }
+
+    /// Waits until what each collection shows is on disk. Returns each id, with `None` if the
+    /// collection is in memory and `Some(false)` if its storage has failed.
+    pub(crate) async fn flush(&self) -> Vec<(GroupId, Option<bool>)> {
+        let mut all = Vec::new();
+        for member in self.running() {
+            let flushed = match member.store.get() {
+                Some(store) => Some(store.flushed().await),
+                None => member.settings.config.durable.then_some(true),
+            };
+            all.push((member.settings.id, flushed));
+        }
+        all
+    }
+
+    /// Returns the open collections that have this key or declared name.
+    pub(crate) fn named(&self, key: &GroupKey, name: &str) -> Vec<GroupId> {
+        let named = self.running().into_iter().filter(|member| {
+            member.settings.config.key == *key || member.settings.name.as_deref() == Some(name)
+        });
+        named.map(|member| member.settings.id).collect()
+    }
+
+    /// Describes why the storage of a collection is failing.
+    pub(crate) fn fault(&self, id: &GroupId) -> Option<String> {
+        self.first(id)?.read(|view| view.fault.clone())
+    }
+
+    /// Returns a report entry for each collection that is not in a zone.
+    pub(crate) fn topics(&self) -> Vec<Topic> {
+        let members = self.running().into_iter().filter(|member| member.settings.zone.is_none());
+        let topic = |member: Arc<Member>| {
+            let Settings { id, config, name, types, .. } = &member.settings;
+            let mut topic = Topic::new(Role::Eventual, *id, types.name());
+            topic.name = name.clone().filter(|name| name.len() <= NAME_BYTES);
+            let mut membership = Membership::default();
+            membership.key = config.key.trace();
+            member.read(|view| {
+                membership.unsynced = config.durable.then_some(view.status.unsynced_bytes);
+                let fenced = view.status.fenced.clone().map(|why| (Cause::Blocked, why));
+                membership.blocked = view.fault.clone().map(|why| (Cause::Disk, why)).or(fenced);
+            });
+            topic.membership = Some(membership);
+            topic
+        };
+        members.map(topic).collect()
+    }
+}

@@ -1,0 +1,123 @@
+//! The untyped handle of an eventual collection.
+
+use std::sync::Arc;
+
+use mosaik_proto::{
+    collections::Journal,
+    eventual::{Change, Content, Write},
+    groups::Index,
+    ids::GroupId,
+};
+
+use super::{
+    member::{Lease, Member, View},
+    pending_write::PendingWrite,
+};
+use crate::groups::UnsentWrite;
+
+/// A handle of this node's replica. The collection is closed when the last one is dropped.
+#[derive(Clone, Debug)]
+pub struct Replica(pub(super) Arc<Lease>);
+
+/// Waits for the state of a replica, without keeping it open.
+#[derive(Clone, Debug)]
+pub struct Observer(Arc<Member>);
+
+/// A subscription to the changes of a replica, which keeps it open.
+#[derive(Debug)]
+pub struct Watch {
+    replica: Replica,
+    /// The version of the view up to which changes were returned.
+    seen: Index,
+}
+
+/// What a [`Watch`] has not returned yet.
+#[derive(Debug)]
+pub enum Update {
+    /// The changes, in order.
+    Changes(Vec<Change>),
+    /// The whole content, because the changes are no longer known.
+    Reset(Content),
+}
+
+impl Replica {
+    fn member(&self) -> &Arc<Member> {
+        &self.0.0
+    }
+
+    /// Returns the id of the collection.
+    #[must_use]
+    pub fn id(&self) -> &GroupId {
+        &self.member().settings.id
+    }
+
+    /// Calls `read` with the current view. The event loop cannot publish another meanwhile.
+    pub fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
+        self.member().read(read)
+    }
+
+    /// Queues a write.
+    pub fn write(&self, write: Write) -> PendingWrite {
+        PendingWrite::new(&self.member().writes, write)
+    }
+
+    /// Returns a guard for a write that failed before it was queued.
+    #[must_use]
+    pub fn unsent_write(&self) -> UnsentWrite {
+        let writes = &self.member().writes;
+        UnsentWrite::new(&writes.gap, writes.next_number())
+    }
+
+    /// Returns a handle that waits for conditions.
+    #[must_use]
+    pub fn observer(&self) -> Observer {
+        Observer(Arc::clone(self.member()))
+    }
+
+    /// Watches the changes after the content that is returned.
+    #[must_use]
+    pub fn watch(&self) -> (Watch, Content) {
+        self.member().change(|view| {
+            view.journal.get_or_insert_with(|| (0, Journal::new(view.version))).0 += 1;
+            (Watch { replica: self.clone(), seen: view.version }, view.content.clone())
+        })
+    }
+}
+
+impl Observer {
+    /// Calls `read` with the current view.
+    pub fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
+        self.0.read(read)
+    }
+
+    /// Waits until `ready` returns true. Cancel safe.
+    pub async fn until(self, mut ready: impl FnMut(&View) -> bool) {
+        self.0.until(|view| ready(view).then_some(())).await;
+    }
+}
+
+impl Watch {
+    /// Waits for changes. Returns `None` once the node has shut down. Cancel safe.
+    pub async fn next(&mut self) -> Option<Update> {
+        let (member, seen) = (self.replica.member(), &mut self.seen);
+        member.until(|view| (view.version != *seen || view.closed).then_some(())).await;
+        member.read(|view| {
+            let since = Some(std::mem::replace(seen, view.version)).filter(|it| it != seen)?;
+            Some(match view.journal.as_ref().and_then(|(_, journal)| journal.since(since)) {
+                Some(changes) => Update::Changes(changes.map(|(_, it)| it.clone()).collect()),
+                None => Update::Reset(view.content.clone()),
+            })
+        })
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.replica.member().change(|view| {
+            view.journal.take_if(|(watches, _)| {
+                *watches -= 1;
+                *watches == 0
+            })
+        });
+    }
+}

@@ -1,0 +1,381 @@
+//! Keeps the records and snapshots of an eventual collection in a [`LogStore`].
+//!
+//! Each record is one log entry at a constant term. A snapshot resets the log, and later records
+//! wait until it is written, because they may depend on changes that only the snapshot has.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mosaik_proto::{
+    eventual::{self, Input, Loader, Parts},
+    limits,
+    raft::{
+        HardState, Kind, Lineage, LogIndex, Origin, Position, Run, Snapshot, Term, Ticket, Write,
+    },
+};
+
+use crate::{
+    runtime::blocking::Background,
+    storage::{Damage, Loaded, LogStore, Report, SnapshotReader, StoreError, StoreThread, Task},
+    sync::watch::{Watched, lock},
+};
+
+/// The cluster id that marks the store of an eventual collection. Part of the stored format.
+pub(crate) const LINEAGE: Lineage = Lineage(*b"mosaik: eventual");
+const TERM: Term = Term(1);
+/// The ticket of writes that the core does not wait for.
+const OWN: Ticket = Ticket(0);
+
+/// News from the store's thread.
+#[derive(Debug)]
+pub(super) enum Event {
+    Input(Input),
+    /// The store has failed for this reason, or works again.
+    Fault(Option<String>),
+    /// The store is closed, and its directory is unlocked.
+    Closed,
+}
+
+/// A request of the core, with its ticket.
+pub(super) enum Job {
+    Record(u64, Bytes),
+    Snapshot(u64, eventual::State),
+}
+
+/// The non-blocking handle of one collection's store.
+pub(super) struct Store {
+    title: String,
+    background: Background,
+    report: Box<dyn Fn(Event) + Send + Sync>,
+    state: Mutex<State>,
+    progress: Watched<Progress>,
+}
+
+#[derive(Default)]
+struct State {
+    thread: Option<StoreThread>,
+    phase: Phase,
+    /// The index of the last log entry.
+    last: u64,
+    /// The jobs that wait for a snapshot. The core bounds the jobs that are not confirmed.
+    backlog: VecDeque<Job>,
+    /// The wait before the last retry.
+    pause: Duration,
+    closing: bool,
+}
+
+#[derive(Default)]
+enum Phase {
+    #[default]
+    Opening,
+    /// The snapshot is being opened. These entries follow it.
+    Loading(Vec<Run>),
+    Appending,
+    /// A snapshot with this ticket is being written. The store's thread takes the parts to encode one.
+    Snapshot(u64, Option<Parts>),
+    /// A snapshot has failed or the store is new, so records are useless until the next snapshot.
+    Interrupted,
+    /// A corrupt store is being replaced after the collection was loaded.
+    Replacing,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    submitted: u64,
+    synced: u64,
+    failed: bool,
+    closed: bool,
+}
+
+impl Store {
+    /// Opens and loads a store on a blocking thread, on which `report` is called.
+    pub(super) fn start(
+        title: String,
+        log: Box<dyn LogStore>,
+        background: &Background,
+        report: impl Fn(Event) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self {
+            title,
+            background: background.clone(),
+            report: Box::new(report),
+            state: Mutex::default(),
+            progress: Watched::default(),
+        });
+        // Lock first, because a report may arrive at once and needs the thread's handle.
+        let (mut state, store) = (lock(&this.state), Arc::clone(&this));
+        state.thread =
+            Some(StoreThread::on(background.clone(), log, move |it| store.on_report(it)));
+        drop(state);
+        this
+    }
+
+    /// Queues a job. Its ticket is reported when it is durable.
+    pub(super) fn submit(&self, job: Job) {
+        let (Job::Record(ticket, _) | Job::Snapshot(ticket, _)) = job;
+        self.progress.change_if(|progress| {
+            progress.submitted = ticket;
+            false
+        });
+        lock(&self.state).perform(job);
+    }
+
+    /// Waits until all jobs so far are durable. Returns false if the store fails or closes first.
+    pub(super) async fn flushed(&self) -> bool {
+        let submitted = self.progress.read(|progress| progress.submitted);
+        let settled = |now: &mut Progress| {
+            let synced = now.synced >= submitted;
+            (synced || now.failed || now.closed).then_some(synced)
+        };
+        self.progress.until(settled).await
+    }
+
+    /// Closes the store when its jobs are done, or after a timeout if the disk hangs.
+    pub(super) fn close(self: &Arc<Self>) {
+        let mut state = lock(&self.state);
+        state.closing = true;
+        if matches!(state.phase, Phase::Snapshot(..)) {
+            drop(state);
+            self.after(limits::STORE_CLOSE, Self::end);
+        } else {
+            drop(state);
+            self.end();
+        }
+    }
+
+    /// Resolves when the store is closed.
+    pub(super) async fn closed(self: Arc<Self>) {
+        self.progress.until(|progress| progress.closed.then_some(())).await;
+    }
+
+    fn end(self: &Arc<Self>) {
+        let Some(thread) = lock(&self.state).thread.take() else { return };
+        let this = Arc::clone(self);
+        thread.end(move || {
+            (this.report)(Event::Closed);
+            this.progress.change(|progress| progress.closed = true);
+        });
+    }
+
+    // --- reports, on the store's thread ----------------------------------------------------
+
+    fn on_report(self: &Arc<Self>, report: Report) {
+        match report {
+            Report::Loaded(Ok(loaded)) => self.on_opened(*loaded),
+            Report::Opened(Ok(snapshot)) => self.load(snapshot),
+            Report::Loaded(Err(error)) | Report::Opened(Err(error)) => self.fail(&error),
+            Report::Failed(error) => {
+                self.fail(&error);
+                // The confirmation of this write shows that the store works again.
+                let probe = Write { hard: Some(HardState::default()), ..Write::default() };
+                lock(&self.state).send(Task::Write(OWN, probe));
+            }
+            Report::Persisted(Ticket(ticket)) => self.on_persisted(ticket),
+            Report::ChunkWritten => self.write_part(),
+            Report::Staged(Ok(())) => lock(&self.state).commit_snapshot(),
+            Report::Staged(Err(error)) => self.on_snapshot_failed(&error),
+            // A corrupt store was reported before, and the log is reset instead of compacted.
+            Report::PersistFailed { .. } | Report::Compacted(_) => {}
+        }
+        let state = lock(&self.state);
+        if state.closing && !matches!(state.phase, Phase::Snapshot(..)) {
+            drop(state);
+            self.end();
+        }
+    }
+
+    fn on_opened(self: &Arc<Self>, loaded: Loaded) {
+        let (mut state, stored) = (lock(&self.state), loaded.stored);
+        state.last = stored.runs.last().map_or(stored.base.last, Run::end).index.0;
+        if stored.base.lineage != LINEAGE {
+            let base = Snapshot { lineage: LINEAGE, ..Snapshot::default() };
+            state.send(Task::Write(OWN, Write { reset: Some(base), ..Write::default() }));
+        }
+        if matches!(state.phase, Phase::Replacing) {
+            state.phase = Phase::Interrupted;
+            drop(state);
+            (self.report)(Event::Input(Input::StoreReady));
+        } else {
+            state.phase = Phase::Loading(stored.runs);
+            state.send(Task::OpenSnapshot);
+        }
+    }
+
+    fn load(self: &Arc<Self>, snapshot: Option<Box<dyn SnapshotReader>>) {
+        let runs = match &lock(&self.state).phase {
+            Phase::Loading(runs) => runs.clone(),
+            _ => return,
+        };
+        match read(snapshot.as_deref(), &runs) {
+            Ok(state) => {
+                lock(&self.state).phase = Phase::Appending;
+                self.recover();
+                let log_bytes = runs.iter().map(|run| run.data.len() as u64).sum();
+                (self.report)(Event::Input(Input::Loaded { state, log_bytes }));
+            }
+            Err(error @ StoreError::Damaged { .. }) => self.fail(&error),
+            Err(error) => {
+                self.fail(&error);
+                self.retry(|this| lock(&this.state).send(Task::OpenSnapshot));
+            }
+        }
+    }
+
+    fn on_persisted(&self, ticket: u64) {
+        if ticket != OWN.0 {
+            (self.report)(Event::Input(Input::Persisted(ticket)));
+        }
+        self.progress.change(|progress| progress.synced = progress.synced.max(ticket));
+        if matches!(lock(&self.state).phase, Phase::Appending) {
+            self.recover();
+        }
+    }
+
+    fn write_part(&self) {
+        let parts = match &mut lock(&self.state).phase {
+            Phase::Snapshot(_, parts) => parts.take(),
+            _ => None,
+        };
+        let Some(mut parts) = parts else { return };
+        let (part, mut state) = (parts.next(), lock(&self.state));
+        if let (Phase::Snapshot(_, rest), Some(_)) = (&mut state.phase, &part) {
+            *rest = Some(parts);
+        }
+        state.send(part.map_or(Task::FinishSnapshot, Task::SnapshotChunk));
+    }
+
+    fn on_snapshot_failed(self: &Arc<Self>, error: &StoreError) {
+        {
+            let state = &mut *lock(&self.state);
+            if !matches!(state.phase, Phase::Snapshot(..)) {
+                return;
+            }
+            state.phase = Phase::Interrupted;
+            state.backlog.clear();
+        }
+        self.fail(error);
+        (self.report)(Event::Input(Input::StoreFailed));
+        self.retry(|this| (this.report)(Event::Input(Input::StoreReady)));
+    }
+
+    /// Reports a failure. STORE-14: a corrupt store is set aside and replaced by an empty one.
+    fn fail(&self, error: &StoreError) {
+        let collection = &self.title;
+        if !matches!(error, StoreError::Damaged { .. }) {
+            tracing::error!(collection, %error, "the collection's storage failed; retrying");
+            self.progress.change(|progress| progress.failed = true);
+            return (self.report)(Event::Fault(Some(error.to_string())));
+        }
+        let mut state = lock(&self.state);
+        let loaded = !matches!(state.phase, Phase::Opening | Phase::Loading(_));
+        state.phase = if loaded { Phase::Replacing } else { Phase::Opening };
+        state.backlog.clear();
+        state.thread.iter().for_each(StoreThread::keep_what_is_wiped);
+        state.send(Task::Wipe);
+        drop(state);
+        if loaded {
+            tracing::error!(collection, %error, "rewriting the collection's corrupt storage from memory");
+            (self.report)(Event::Input(Input::StoreFailed));
+        } else {
+            tracing::error!(
+                collection,
+                %error,
+                "the collection's storage is corrupt; it starts empty and is refilled by its peers. \
+                 Writes that no peer had received are lost"
+            );
+        }
+    }
+
+    fn recover(&self) {
+        let mut failed = false;
+        self.progress.change_if(|progress| {
+            failed = std::mem::take(&mut progress.failed);
+            false
+        });
+        if failed {
+            tracing::info!(collection = self.title, "the collection's storage works again");
+            lock(&self.state).pause = Duration::ZERO;
+            (self.report)(Event::Fault(None));
+        }
+    }
+
+    fn retry(self: &Arc<Self>, again: fn(&Arc<Self>)) {
+        let mut state = lock(&self.state);
+        let pause = (state.pause * 2).clamp(limits::STORE_RETRY_MIN, limits::STORE_RETRY_MAX);
+        state.pause = pause;
+        drop(state);
+        self.after(pause, again);
+    }
+
+    /// Calls `call` after `time`, unless the store is closed first.
+    fn after(self: &Arc<Self>, time: Duration, call: fn(&Arc<Self>)) {
+        let (this, at) = (Arc::clone(self), self.background.now() + time);
+        self.background.call_at(at, Arc::clone(self).closed(), move || call(&this));
+    }
+}
+
+impl State {
+    fn perform(&mut self, job: Job) {
+        match (&self.phase, job) {
+            (Phase::Snapshot(..), job) => self.backlog.push_back(job),
+            (Phase::Appending, Job::Record(ticket, data)) => {
+                self.last += 1;
+                let (first, origin) = (LogIndex(self.last), Origin::default());
+                let run = Run { term: TERM, first, count: 1, kind: Kind::Commands, origin, data };
+                let write = Write { runs: vec![run], ..Write::default() };
+                self.send(Task::Write(Ticket(ticket), write));
+            }
+            (Phase::Appending | Phase::Interrupted, Job::Snapshot(ticket, state)) => {
+                self.last += 1;
+                self.phase = Phase::Snapshot(ticket, Some(state.snapshot()));
+                self.send(Task::BeginSnapshot(self.base()));
+                // The report of each chunk encodes the next one, off the event loop.
+                self.send(Task::SnapshotChunk(Bytes::new()));
+            }
+            // The snapshot that follows `StoreReady` covers the job.
+            _ => {}
+        }
+    }
+
+    /// Makes the staged snapshot the base of the log, and continues with the jobs behind it.
+    fn commit_snapshot(&mut self) {
+        let Phase::Snapshot(ticket, _) = self.phase else { return };
+        self.phase = Phase::Appending;
+        let reset = Write { reset: Some(self.base()), ..Write::default() };
+        self.send(Task::Write(Ticket(ticket), reset));
+        std::mem::take(&mut self.backlog).into_iter().for_each(|job| self.perform(job));
+    }
+
+    /// Returns the metadata of a snapshot that covers the whole log.
+    fn base(&self) -> Snapshot {
+        let last = Position { term: TERM, index: LogIndex(self.last) };
+        Snapshot { lineage: LINEAGE, last, commands: self.last, ..Snapshot::default() }
+    }
+
+    /// Queues a task. The core keeps its unconfirmed jobs below half of the queue's limits, so only
+    /// a closed store refuses it.
+    fn send(&self, task: Task) {
+        if let Some(thread) = &self.thread {
+            let _ = thread.submit(task);
+        }
+    }
+}
+
+/// Merges a snapshot and the records after it.
+fn read(
+    snapshot: Option<&dyn SnapshotReader>,
+    runs: &[Run],
+) -> Result<eventual::State, StoreError> {
+    let corrupt =
+        |_| StoreError::Damaged { file: "the log".into(), at: 0, damage: Damage::Sequence };
+    let mut loader = Loader::default();
+    for chunk in (0..).map_while(|number| snapshot?.chunk(number).transpose()) {
+        loader.feed(&chunk?).map_err(corrupt)?;
+    }
+    runs.iter().try_for_each(|run| loader.feed(&run.data)).map_err(corrupt)?;
+    loader.finish().map_err(corrupt)
+}

@@ -1,0 +1,381 @@
+//! The writes of one collection on this node, from the call until they are durable.
+//!
+//! All writes between two turns of the event loop form one batch. A batch is one step of the core,
+//! one delta to each neighbor and one log record.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, OnceLock},
+    task::Waker,
+    time::Duration,
+};
+
+use mosaik_proto::{
+    eventual::{Dot, Write, WriteError, Written},
+    groups::Rejection,
+    ids::GroupId,
+    limits,
+    time::Instant,
+};
+
+use crate::{
+    groups::{UnreportedFailure, WakeBatch},
+    sync::{
+        event_source::{Inbox, Source},
+        inbox::Queued,
+        watch::lock,
+    },
+};
+
+/// The bytes that a write counts for, in addition to its keys and values.
+const WRITE_COST: u64 = 160;
+/// The size at which a batch is full. It bounds the work of one turn.
+const BATCH_BYTES: u64 = 256 * 1024;
+/// The bytes of batches that may wait for the disk. Further ones stay queued, so that the core
+/// refuses writes only if the disk has failed.
+const IN_FLIGHT_BYTES: u64 = limits::STORE_BACKLOG_BYTES as u64 / 4;
+
+/// The reason why a write failed. Nothing changed, except after [`Unknown`](Self::Unknown).
+#[derive(Clone, Debug)]
+pub enum Failure {
+    /// The write has this many bytes, which exceeds the limit.
+    TooLarge(usize),
+    /// The collection has reached the limit that the text names.
+    Full(String),
+    /// The index is greater than the length of the vector.
+    OutOfRange,
+    /// The rules on write order refuse the write.
+    Refused(Rejection),
+    /// This node has no usable replica, for the reason in the text.
+    Unavailable(String),
+    /// The write may be applied, but the disk has not confirmed it, or an earlier write failed.
+    Unknown,
+    /// The node has shut down.
+    Closed,
+}
+
+pub(super) type Outcome = Result<Dot, Failure>;
+
+/// The queue of one collection's writes.
+#[derive(Debug)]
+pub(super) struct WriteQueue {
+    id: GroupId,
+    inbox: Arc<Inbox>,
+    /// True while the collection is in the inbox, or the event loop has deferred it.
+    pub(super) queued: Queued,
+    pub(super) gap: Arc<UnreportedFailure>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The batches that the event loop has not taken. The last one is open.
+    queued: VecDeque<Batch>,
+    queued_bytes: u64,
+    /// The batches that the core has not answered.
+    sent: VecDeque<Batch>,
+    /// The batches that are applied and wait for the disk.
+    unsynced: VecDeque<Unsynced>,
+    in_flight_bytes: u64,
+    /// The highest ticket that the store has synced.
+    synced: u64,
+    /// The number of writes that were accepted.
+    accepted: u64,
+    /// The number of writes that were refused because of an unreported failure.
+    gap_refusals: u64,
+    /// True from an overflow until a caller has received that error.
+    overflowed: bool,
+    /// The error of every new write, while the replica is unavailable or closed.
+    refusal: Option<Failure>,
+    woken: WakeBatch,
+}
+
+#[derive(Debug)]
+struct Batch {
+    writes: Vec<Write>,
+    bytes: u64,
+    outcomes: Arc<Outcomes>,
+}
+
+#[derive(Debug)]
+struct Unsynced {
+    batch: Batch,
+    results: Vec<Outcome>,
+    ticket: u64,
+    since: Instant,
+}
+
+/// The outcomes of one batch, shared with the futures of its writes.
+#[derive(Debug, Default)]
+pub(super) struct Outcomes {
+    /// The number of the batch's first write.
+    pub(super) first: u64,
+    /// Set while `waiters` is locked. Writes beyond its end share the outcome of the last one.
+    results: OnceLock<Vec<Outcome>>,
+    pub(super) waiters: Mutex<Waiters>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    pub(super) wakers: Vec<Waker>,
+    /// The writes whose futures were dropped without being polled.
+    abandoned: Vec<usize>,
+}
+
+/// The immediate result of submitting a write.
+#[derive(Debug)]
+pub(super) enum Submitted {
+    /// The write has this index in a batch.
+    Queued(Arc<Outcomes>, usize),
+    /// The write reports an earlier failure if it is awaited. The number counts such refusals.
+    AfterGap(Box<Write>, u64),
+    Failed(Failure),
+}
+
+/// What the queue has for the event loop.
+pub(super) enum Next {
+    Writes(Vec<Write>),
+    /// Callers that were just woken are about to add to the open batch.
+    Later,
+    Nothing,
+}
+
+impl WriteQueue {
+    pub(super) fn new(id: GroupId, inbox: Arc<Inbox>) -> Self {
+        let gap = Arc::new(UnreportedFailure::new(id));
+        Self { id, inbox, queued: Queued::default(), gap, state: Mutex::default() }
+    }
+
+    /// Gives the collection a turn of the event loop.
+    pub(super) fn notify(&self) {
+        if self.queued.set() {
+            self.inbox.push(Source::Eventual(self.id));
+        }
+    }
+
+    // --- callers ---------------------------------------------------------------------------
+
+    /// Queues a write. `readmitted` is the number of its earlier refusal, if it had one.
+    pub(super) fn submit(&self, write: Write, readmitted: Option<u64>) -> Submitted {
+        let bytes = payload(&write);
+        if bytes > limits::COMMAND_BYTES {
+            return Submitted::Failed(Failure::TooLarge(bytes));
+        }
+        let mut state = lock(&self.state);
+        if let Some(refusal) = &state.refusal {
+            return Submitted::Failed(refusal.clone());
+        }
+        if !state.overflowed && state.queued_bytes >= limits::COMMANDS_QUEUED_BYTES {
+            state.overflowed = true;
+            self.gap.on_overflow(limits::COMMANDS_QUEUED_BYTES);
+        }
+        if state.overflowed {
+            return Submitted::Failed(Failure::Refused(Rejection::QueueFull));
+        }
+        match readmitted {
+            // A refused write keeps its place in the order only if no other was made since.
+            Some(refusal) if refusal == state.gap_refusals && self.gap.is_open() => {}
+            Some(_) => return Submitted::Failed(Failure::Refused(Rejection::EarlierWriteFailed)),
+            None if self.gap.is_open() => {
+                state.gap_refusals += 1;
+                return Submitted::AfterGap(Box::new(write), state.gap_refusals);
+            }
+            None => {}
+        }
+        let submitted = state.push(write, bytes as u64 + WRITE_COST);
+        drop(state);
+        self.notify();
+        submitted
+    }
+
+    /// Returns the number that the next write gets.
+    pub(super) fn next_number(&self) -> u64 {
+        lock(&self.state).accepted
+    }
+
+    /// Accepts writes again, because a caller has received the error of an overflow.
+    pub(super) fn on_overflow_reported(&self) {
+        lock(&self.state).overflowed = false;
+    }
+
+    // --- event loop ------------------------------------------------------------------------
+
+    /// Takes the next batch for the core.
+    pub(super) fn take(&self) -> Next {
+        let state = &mut *lock(&self.state);
+        let open = match state.queued.front() {
+            Some(batch) if state.in_flight_bytes < IN_FLIGHT_BYTES => batch.writes.len(),
+            _ => return Next::Nothing,
+        };
+        if state.queued.len() == 1 && state.woken.expects_more(open) {
+            return Next::Later;
+        }
+        let Some(mut batch) = state.queued.pop_front() else { return Next::Nothing };
+        state.woken.on_batch();
+        state.queued_bytes -= batch.bytes;
+        state.in_flight_bytes += batch.bytes;
+        let writes = std::mem::take(&mut batch.writes);
+        state.sent.push_back(batch);
+        if !state.queued.is_empty() {
+            self.notify();
+        }
+        Next::Writes(writes)
+    }
+
+    /// Returns true if the core has not answered all writes.
+    pub(super) fn has_unapplied(&self) -> bool {
+        let state = lock(&self.state);
+        !state.queued.is_empty() || !state.sent.is_empty()
+    }
+
+    /// Records the core's answer to the oldest batch. Returns true if writes wait for the disk.
+    pub(super) fn on_written(
+        &self,
+        results: Vec<Result<Written, WriteError>>,
+        ticket: u64,
+        now: Instant,
+    ) -> bool {
+        let results = results.into_iter().map(|result| Ok(result?.dot)).collect();
+        self.settle(|state| {
+            let batch = state.sent.pop_front();
+            state.unsynced.extend(batch.map(|batch| Unsynced {
+                batch,
+                results,
+                ticket,
+                since: now,
+            }));
+        })
+    }
+
+    /// Completes the writes up to a ticket that the store has synced.
+    pub(super) fn on_synced(&self, ticket: u64) {
+        self.settle(|state| state.synced = state.synced.max(ticket));
+    }
+
+    /// Gives up on the writes that have waited for the disk for `patience`, or on all without a
+    /// time. Returns true if others still wait.
+    pub(super) fn expire(&self, limit: Option<(Instant, Duration)>) -> bool {
+        self.settle(|state| {
+            let is_late = |it: &&mut Unsynced| {
+                limit.is_none_or(|(now, patience)| now.since(it.since) >= patience)
+            };
+            for late in state.unsynced.iter_mut().take_while(is_late) {
+                let applied = late.results.iter_mut().filter(|result| result.is_ok());
+                applied.for_each(|result| *result = Err(Failure::Unknown));
+                late.ticket = 0;
+            }
+        })
+    }
+
+    /// Fails queued and future writes with `refusal`, or accepts writes again if it is `None`.
+    pub(super) fn refuse(&self, refusal: Option<Failure>) {
+        let mut failed = Vec::new();
+        {
+            let state = &mut *lock(&self.state);
+            if matches!(state.refusal, Some(Failure::Closed)) {
+                return;
+            }
+            if matches!(refusal, Some(Failure::Closed)) {
+                failed.extend(state.sent.drain(..).map(|batch| (batch, Failure::Unknown)));
+            }
+            if let Some(refusal) = &refusal {
+                failed.extend(state.queued.drain(..).map(|batch| (batch, refusal.clone())));
+                state.queued_bytes = 0;
+            }
+            state.refusal = refusal;
+        }
+        for (batch, failure) in failed {
+            batch.outcomes.resolve(vec![Err(failure)], &self.gap).into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Applies `change`, and completes the batches that are durable. Returns true if others wait.
+    fn settle(&self, change: impl FnOnce(&mut State)) -> bool {
+        let (mut wakers, mut state) = (Vec::new(), lock(&self.state));
+        change(&mut state);
+        let (synced, was_full) = (state.synced, state.in_flight_bytes >= IN_FLIGHT_BYTES);
+        while let Some(done) = state.unsynced.pop_front_if(|it| it.ticket <= synced) {
+            state.in_flight_bytes -= done.batch.bytes;
+            wakers.append(&mut done.batch.outcomes.resolve(done.results, &self.gap));
+        }
+        state.woken.on_woken(wakers.len());
+        let waits = !state.unsynced.is_empty();
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+        if was_full {
+            self.notify();
+        }
+        waits
+    }
+}
+
+impl State {
+    fn push(&mut self, write: Write, bytes: u64) -> Submitted {
+        if self.queued.back().is_none_or(|batch| batch.bytes >= BATCH_BYTES) {
+            let outcomes = Arc::new(Outcomes { first: self.accepted, ..Outcomes::default() });
+            self.queued.push_back(Batch { writes: Vec::new(), bytes: 0, outcomes });
+        }
+        let batch = self.queued.back_mut().expect("a batch is open");
+        batch.writes.push(write);
+        batch.bytes += bytes;
+        self.queued_bytes += bytes;
+        self.accepted += 1;
+        self.woken.on_call();
+        Submitted::Queued(Arc::clone(&batch.outcomes), batch.writes.len() - 1)
+    }
+}
+
+impl Outcomes {
+    /// Returns the outcome of a write, once the batch is complete.
+    pub(super) fn of(&self, index: usize) -> Option<&Outcome> {
+        let results = self.results.get()?;
+        results.get(index).or_else(|| results.last())
+    }
+
+    /// Notes that a write is not awaited. If it fails, the next awaited write reports that.
+    pub(super) fn abandon(&self, index: usize, gap: &UnreportedFailure) {
+        lock(&self.waiters).abandoned.push(index);
+        if let Some(Err(failure)) = self.of(index) {
+            gap.open(self.first + index as u64, &format_args!("{failure:?}"));
+        }
+    }
+
+    /// Completes the batch, and returns the tasks to wake.
+    fn resolve(&self, results: Vec<Outcome>, gap: &UnreportedFailure) -> Vec<Waker> {
+        let waiters = &mut *lock(&self.waiters);
+        // The failure must be known before a later write of the batch can see its own outcome.
+        for &index in &waiters.abandoned {
+            if let Some(Err(failure)) = results.get(index).or_else(|| results.last()) {
+                gap.open(self.first + index as u64, &format_args!("{failure:?}"));
+            }
+        }
+        self.results.get_or_init(|| results);
+        std::mem::take(&mut waiters.wakers)
+    }
+}
+
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::TooLarge { size, .. } => Self::TooLarge(size),
+            WriteError::OutOfRange { .. } => Self::OutOfRange,
+            WriteError::Full { .. } | WriteError::NoPosition | WriteError::TooManyReplicas => {
+                Self::Full(error.to_string())
+            }
+            WriteError::Closed => Self::Closed,
+            WriteError::Incompatible(why) => Self::Unavailable(why),
+            _ => Self::Unavailable(error.to_string()),
+        }
+    }
+}
+
+/// Returns the size of a write's keys and values.
+fn payload(write: &Write) -> usize {
+    match write {
+        Write::Insert(key, value) => key.len() + value.len(),
+        Write::Extend(pairs) => pairs.iter().map(|(key, value)| key.len() + value.len() + 1).sum(),
+        Write::Remove(key) => key.len(),
+        Write::RemoveMany(all) | Write::InsertAt(_, all) => all.iter().map(|it| it.len() + 1).sum(),
+        _ => 0,
+    }
+}

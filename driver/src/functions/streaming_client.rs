@@ -1,0 +1,183 @@
+//! The caller's side of streaming calls: response streams and uploads.
+
+use std::{
+    convert::Infallible,
+    fmt,
+    future::poll_fn,
+    marker::PhantomData,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures_util::{
+    Stream, StreamExt as _,
+    future::{Either, select},
+    stream::FusedStream,
+};
+use mosaik_proto::{
+    functions::{Flow, Form, Returned},
+    ids::CallId,
+};
+
+use super::{
+    byte_pipe::{PipeEnd, ReadError, Reader, Unsendable},
+    caller::{Caller, Registration, decode_result},
+    error::CallError,
+    registry::Pending,
+};
+use crate::datum::Datum;
+
+impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
+    /// Calls a function that responds with a stream
+    /// ([`serve_stream`](super::handler::Builder::serve_stream)). The call starts immediately.
+    ///
+    /// The stream applies backpressure: the handler produces items only as fast as they are read
+    /// here. An error is always the last item. Dropping the stream cancels the function.
+    ///
+    /// The caller's timeout covers only the time until a handler starts; the stream itself may take
+    /// any time. If the handler disconnects, the stream ends with [`CallError::Transport`] and does
+    /// not fail over to another handler.
+    pub fn stream(&self, request: Req) -> Answers<Res, E> {
+        let argument = self.encode_request(&request);
+        let state = match argument {
+            Ok(argument) => {
+                let call =
+                    self.start_streaming_call(argument, Form { streamed: true, ..Form::PLAIN });
+                State::Reading(Reader::new(Arc::clone(&call.end)), call)
+            }
+            Err(error) => State::Failed(error),
+        };
+        Answers { state, types: PhantomData }
+    }
+
+    /// Calls a function that takes a stream of requests
+    /// ([`serve_upload`](super::handler::Builder::serve_upload)), and resolves to its response.
+    ///
+    /// Requests are sent as fast as the function reads them. If it responds before the last
+    /// request, the remaining ones are dropped. The caller's timeout covers only the time until a
+    /// handler starts. After that, the upload does not fail over to another handler.
+    ///
+    /// # Cancel safety
+    /// Dropping the future aborts the upload and cancels the function, which may already have read
+    /// some requests.
+    ///
+    /// # Errors
+    /// As for [`call`](Self::call). A request that cannot be encoded aborts the upload with
+    /// [`CallError::Transport`], because the function may have read earlier ones.
+    pub async fn upload(
+        &self,
+        requests: impl Stream<Item = Req> + Send,
+    ) -> Result<Res, CallError<E>> {
+        let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
+        let answer = poll_fn(|cx| call.pending.poll(cx));
+        let sends = async {
+            let Ok(()) = call.end.send_all(requests.map(Ok::<_, Infallible>)).await?;
+            call.end.finish().await;
+            Ok(())
+        };
+        match select(answer, pin!(sends)).await {
+            Either::Left((answer, _)) => decode_result(answer),
+            Either::Right((Ok(()), answer)) => decode_result(answer.await),
+            Either::Right((Err(error), _)) => {
+                Err(CallError::Transport(Box::new(UploadAborted(error))))
+            }
+        }
+    }
+
+    fn start_streaming_call(&self, argument: Bytes, form: Form) -> StreamingCall {
+        let (open, registry) = (Arc::clone(&self.open), &self.open.registry);
+        let call = registry.next_call_id();
+        // Register the pipe before the call, so that the event loop finds it when the first bytes
+        // arrive.
+        let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
+        let pending = registry.call(call, &self.state, argument, self.terms(form), None);
+        StreamingCall { call, pending, end, open }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the upload was aborted, and the function may have read a part of it: {0}")]
+struct UploadAborted(#[source] Unsendable);
+
+/// A streaming call in progress. Dropping it before the call completes cancels the call.
+struct StreamingCall {
+    call: CallId,
+    pending: Arc<Pending>,
+    end: Arc<PipeEnd>,
+    /// Keeps the caller registered even if its handle is dropped.
+    open: Arc<Registration>,
+}
+
+impl Drop for StreamingCall {
+    fn drop(&mut self) {
+        self.open.registry.cancel(self.call);
+    }
+}
+
+/// The stream of responses to one call, in order. An error is always the last item. Dropping the
+/// stream cancels the function.
+#[must_use = "dropping the response stream cancels the call"]
+pub struct Answers<Res, E = ()> {
+    state: State<E>,
+    types: PhantomData<fn() -> Res>,
+}
+
+enum State<E> {
+    Reading(Reader, StreamingCall),
+    Failed(CallError<E>),
+    Done,
+}
+
+impl<Res: Datum, E: Datum> Stream for Answers<Res, E> {
+    type Item = Result<Res, CallError<E>>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let answer = match &mut self.state {
+            State::Reading(reader, call) => match reader.poll(cx) {
+                Poll::Ready(Some(Ok(bytes))) => {
+                    Some(Res::decode(&bytes).map_err(|error| CallError::Decode(Box::new(error))))
+                }
+                // Prefer the error that ended the call, which is more informative than the
+                // truncation.
+                Poll::Ready(Some(Err(error @ ReadError::Truncated))) => match call.pending.poll(cx)
+                {
+                    Poll::Ready(Err(failure)) => Some(Err(failure.into())),
+                    _ => Some(Err(CallError::Decode(Box::new(error)))),
+                },
+                Poll::Ready(Some(Err(error))) => Some(Err(CallError::Decode(Box::new(error)))),
+                Poll::Ready(None) => match call.pending.poll(cx) {
+                    Poll::Ready(Ok(Returned::Ok(_))) => None,
+                    Poll::Ready(result) => decode_result::<Res, E>(result).err().map(Err),
+                    Poll::Pending => return Poll::Pending,
+                },
+                Poll::Pending => return Poll::Pending,
+            },
+            State::Failed(_) => match std::mem::replace(&mut self.state, State::Done) {
+                State::Failed(error) => Some(Err(error)),
+                _ => None,
+            },
+            State::Done => None,
+        };
+        if !matches!(answer, Some(Ok(_))) {
+            self.state = State::Done;
+        }
+        Poll::Ready(answer)
+    }
+}
+
+impl<Res: Datum, E: Datum> FusedStream for Answers<Res, E> {
+    fn is_terminated(&self) -> bool {
+        matches!(self.state, State::Done)
+    }
+}
+
+// Only the error in `State::Failed` could be `!Unpin`, and it is never pinned.
+impl<Res, E> Unpin for Answers<Res, E> {}
+
+impl<Res, E> fmt::Debug for Answers<Res, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Answers").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,84 @@
+//! Futures that wait until a caller's handlers are available or unavailable.
+
+use std::{future::Future, sync::Arc};
+
+use event_listener::EventListener;
+use mosaik_proto::{discovery::PeerEntry, streams::Condition};
+
+pub use crate::streams::ChannelConditions as HandlerConditions;
+use crate::{
+    shared::SearchTrigger,
+    sync::{peer_condition::Peers, watch::Watched},
+};
+
+/// The handlers that are available to a caller, and whether the caller counts as online.
+#[derive(Debug, Default)]
+pub(crate) struct Status {
+    pub(crate) online: bool,
+    pub(crate) handlers: Vec<PeerEntry>,
+}
+
+impl Peers for Watched<Status> {
+    fn listen(&self) -> EventListener {
+        self.listen()
+    }
+
+    fn entries(&self) -> Vec<PeerEntry> {
+        self.read(|status| status.handlers.clone())
+    }
+}
+
+/// Makes futures that resolve when a caller reaches a state. They hold no borrow of the caller and do not keep it
+/// alive.
+#[derive(Clone, Debug)]
+pub struct When {
+    status: Arc<Watched<Status>>,
+    search: SearchTrigger,
+}
+
+impl When {
+    pub(crate) const fn new(status: Arc<Watched<Status>>, search: SearchTrigger) -> Self {
+        Self { status, search }
+    }
+
+    /// Resolves when the caller's [`online_when`](super::caller::Builder::online_when) is met; by default when there is
+    /// a handler. Cancel safe.
+    pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+        let Self { status, search } = self.clone();
+        async move {
+            if !status.read(|status| status.online) {
+                search.start();
+            }
+            status.until(|status| status.online.then_some(())).await;
+        }
+    }
+
+    /// Resolves when the caller's `online_when` condition is not met. Cancel safe.
+    pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+        let status = Arc::clone(&self.status);
+        async move { status.until(|status| (!status.online).then_some(())).await }
+    }
+
+    /// Returns `true` if the caller's `online_when` condition is currently met.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.status.read(|status| status.online)
+    }
+
+    /// Returns a future that resolves when at least one handler is available. The condition can be
+    /// refined.
+    #[must_use]
+    pub fn available(&self) -> HandlerConditions {
+        HandlerConditions::new(
+            Condition::at_least(1),
+            Some(Arc::clone(&self.status) as _),
+            self.search.clone(),
+        )
+    }
+
+    /// The opposite of [`available`](Self::available).
+    #[must_use]
+    pub fn unavailable(&self) -> HandlerConditions {
+        self.available().unmet()
+    }
+}

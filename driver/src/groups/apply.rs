@@ -1,0 +1,13 @@
+//! Applies committed commands to the state machine, outside the event loop.
+
+pub(super) mod blocking_limit;
+pub(super) mod environment;
+pub(super) mod executor;
+pub(super) mod jobs;
+pub(super) mod latency;
+pub(super) mod machine_lock;
+mod maintenance_timers;
+pub(super) mod panics;
+pub(super) mod response_cache;
+pub(super) mod runner;
+mod time_slice;

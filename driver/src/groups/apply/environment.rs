@@ -1,0 +1,65 @@
+//! The environment in which the executor runs a state machine.
+
+use std::sync::Arc;
+
+use metrics::Gauge;
+use mosaik_proto::{
+    NetworkId,
+    groups::{Cursor, Input},
+    raft::LogIndex,
+    time::Instant,
+};
+
+use super::jobs::Jobs;
+use crate::{
+    groups::{
+        client::Client,
+        member::{outbox::Outbox, view::Published},
+        persist::snapshots::Snapshots,
+    },
+    runtime::{blocking::Background, clock::Clock},
+};
+
+/// The clock, and the parts of the member to which a running state machine reports its progress.
+pub(crate) struct Environment {
+    pub(crate) network: NetworkId,
+    pub(crate) clock: Clock,
+    pub(crate) background: Background,
+    pub(crate) out: Arc<Outbox>,
+    pub(crate) published: Arc<Published>,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) callers: Arc<Client>,
+    pub(crate) jobs: Arc<Jobs>,
+    /// The gauge for the log index of the last applied command.
+    pub(crate) committed: Gauge,
+}
+
+impl Environment {
+    /// The node's monotonic time.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.mono()
+    }
+
+    /// Publishes that the state machine has applied another `bytes` of log, up to the entry
+    /// `through`.
+    pub(crate) fn applied(&self, at: Cursor, through: LogIndex, bytes: usize) {
+        self.published.applied(at);
+        self.committed.set(at.index().0 as f64);
+        self.out.applied(through, bytes);
+    }
+
+    /// Reads a snapshot chunk for another member, on a blocking thread because it may be on disk.
+    pub(crate) fn read_chunk(&self, read: u64, last: LogIndex, chunk: u64) {
+        let (snapshots, out) = (Arc::clone(&self.snapshots), Arc::clone(&self.out));
+        self.background.run(move || {
+            let data = snapshots.chunk(last, chunk);
+            out.report(Input::Chunk { read, data });
+        });
+    }
+
+    /// Publishes that the state machine was reset to its empty state.
+    pub(crate) fn reset(&self) {
+        self.out.reset();
+        self.published.reset();
+    }
+}

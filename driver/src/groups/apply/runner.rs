@@ -1,0 +1,483 @@
+//! Calls a group's state machine to apply commands, take snapshots and restore them.
+
+use std::{
+    cell::{Cell, RefCell},
+    marker::PhantomData,
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use mosaik_proto::{
+    Digest, NetworkId,
+    groups::{Applying, Cursor, Index, Input, InstallFault},
+    ids::GroupId,
+    limits,
+    raft::{LogIndex, Snapshot, Term},
+    streams::item,
+    time::Instant,
+};
+
+use super::{
+    environment::Environment,
+    jobs::{FullSnapshot, Work},
+    machine_lock::{MachineLock, State},
+    maintenance_timers::UpkeepTimers,
+    panics::guarded,
+    response_cache::{EncodedResponse, ResponseCache},
+    time_slice::TimeSlice,
+};
+use crate::{
+    datum::Datum,
+    groups::{
+        member::outbox::Outbox,
+        persist::snapshots,
+        state_machine::{ApplyContext, StateMachine, StateSync},
+    },
+    telemetry::trace::{Entered, Operation},
+};
+
+/// The result of running one piece of work.
+pub(crate) enum WorkResult {
+    /// The work is done.
+    Done,
+    /// The time slice ran out. The remaining work runs next, after yielding to other tasks.
+    Yielded(Work),
+    /// The work did not start, because a query holds the lock and the caller may not block.
+    LockBusy(Work),
+}
+
+/// A type-erased [`Runner`].
+pub(crate) trait Run: Send {
+    /// Runs one piece of work. Waits for slow queries only if `may_block` is true.
+    fn perform(&mut self, work: Work, env: &Environment, may_block: bool) -> WorkResult;
+
+    /// Returns the state machine's response to the command at this log index, if it is cached.
+    fn answer(&self, at: Index) -> Option<EncodedResponse>;
+}
+
+/// Drives a state machine: applies commands, takes and restores snapshots, and resets it.
+pub(crate) struct Runner<M: StateMachine> {
+    machine_lock: Arc<MachineLock<M>>,
+    sync: M::StateSync,
+    fresh: Option<M>,
+    /// True if the state machine has applied nothing since it was created.
+    untouched: bool,
+    /// A state machine restored from a fetched snapshot, until the store has written that snapshot.
+    restored: Option<Restored<M>>,
+    slice: TimeSlice,
+    answers: ResponseCache,
+    /// True if the last batch was interrupted. Its responses must stay cached until its outcome is
+    /// delivered.
+    interrupted: bool,
+    timers: UpkeepTimers,
+}
+
+/// A state machine that was restored from a snapshot.
+struct Restored<M> {
+    machine: M,
+    last: LogIndex,
+    at: Cursor,
+    answers: ResponseCache,
+}
+
+impl<M: StateMachine> Runner<M> {
+    pub(crate) fn new(
+        machine_lock: Arc<MachineLock<M>>,
+        sync: M::StateSync,
+        fresh: Option<M>,
+    ) -> Self {
+        let slice = TimeSlice::new();
+        let (restored, answers) = (None, ResponseCache::default());
+        let (untouched, interrupted) = (true, false);
+        let timers = UpkeepTimers::default();
+        Self { machine_lock, sync, fresh, untouched, restored, slice, answers, interrupted, timers }
+    }
+
+    /// Applies commands until the time slice runs out, and returns the remainder.
+    fn apply(&mut self, run: Applying, env: &Environment, may_block: bool) -> WorkResult {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let state = if may_block { Some(machine_lock.write()) } else { machine_lock.try_write() };
+        let Some(mut state) = state else { return WorkResult::LockBusy(Work::Apply(run)) };
+        let rest = self.apply_to(&mut state, run, env);
+        rest.map_or(WorkResult::Done, |rest| WorkResult::Yielded(Work::Apply(rest)))
+    }
+
+    fn apply_to(
+        &mut self,
+        state: &mut State<M>,
+        run: Applying,
+        env: &Environment,
+    ) -> Option<Applying> {
+        if state.failed.is_some() {
+            return None;
+        }
+        if run.void {
+            if run.first > state.applied.index().next() {
+                env.snapshots.store.set_gap_end(run.first);
+            }
+            state.applied = Cursor::new(run.term, Index(run.first.0 + u64::from(run.count) - 1));
+            // The size of skipped commands is unknown here, so count the maximum.
+            env.applied(state.applied, run.through(), limits::APPLY_BYTES);
+            return None;
+        }
+        self.untouched = false;
+        if !std::mem::take(&mut self.interrupted) {
+            self.answers.trim();
+        }
+        let context = Context {
+            before: Cell::new(state.applied),
+            at: Cell::new(Cursor::new(run.term, run.first)),
+            group: env.out.group,
+            network: env.network,
+            responses: RefCell::default(),
+        };
+        self.slice.begin(env.now());
+        let mut commands = Commands {
+            data: &run.data,
+            at: 0,
+            next: run.first,
+            over: false,
+            context: &context,
+            slice: &mut self.slice,
+            env,
+            decode_error: None,
+            span: Entered::default(),
+            command: PhantomData,
+        };
+        let machine = &mut state.machine;
+        let applied = guarded(|| machine.apply_batch(&mut commands, &context));
+        commands.leave_span();
+        let (at, decode_error) = (commands.at, commands.decode_error.take());
+        context.responses.take().into_iter().for_each(|(at, it)| self.answers.push(at, it));
+        let idle = || (at == 0).then(|| "`apply_batch` consumed no command".to_owned());
+        if let Some(why) = applied.err().or(decode_error).or_else(idle) {
+            let at = LogIndex(run.entry.0 + (context.index().0 - run.first.0));
+            tracing::error!(group = %env.out.group, ?at, %why, "the state machine failed");
+            state.failed = Some(why.as_str().into());
+            env.published.fence(&why);
+            env.out.report(Input::MachineFailed { at, what: why });
+            return None;
+        }
+        let rest = remaining_commands(&run, at, context.index());
+        let left = rest.as_ref().map_or(0, |rest| u64::from(rest.count));
+        let last = run.first.0 + u64::from(run.count) - 1 - left;
+        let through = LogIndex(run.through().0 - left);
+        let bytes = run.cost() - rest.as_ref().map_or(0, Applying::cost);
+        state.applied = Cursor::new(run.term, Index(last));
+        env.applied(state.applied, through, bytes);
+        self.interrupted = rest.is_some();
+        if rest.is_none() {
+            self.timers.run_upkeep(&mut state.machine, env);
+        }
+        rest
+    }
+
+    /// Calls the state machine's `upkeep`, because the timer for `at` has fired.
+    fn run_upkeep(&mut self, at: Instant, env: &Environment, may_block: bool) -> WorkResult {
+        let machine_lock = Arc::clone(&self.machine_lock);
+        let state = if may_block { Some(machine_lock.write()) } else { machine_lock.try_write() };
+        let Some(mut state) = state else { return WorkResult::LockBusy(Work::Upkeep(at)) };
+        self.timers.on_fired(at);
+        if state.failed.is_none() {
+            self.timers.run_upkeep(&mut state.machine, env);
+        }
+        WorkResult::Done
+    }
+
+    /// Replaces the state machine with an empty one, because this member's log was discarded.
+    fn reset(&mut self, env: &Environment) {
+        self.restored = None;
+        self.answers = ResponseCache::default();
+        let state = &mut *self.machine_lock.write();
+        state.applied = Cursor::default();
+        env.snapshots.store.set_gap_end(Index::ZERO);
+        env.reset();
+        self.timers.reset(env);
+        if self.untouched && state.failed.is_none() {
+            return;
+        }
+        let Some(fresh) = self.fresh.take() else {
+            let why = "the log was discarded to join another cluster, and `StateMachine::fresh` returned `None`; join the group again";
+            state.failed.get_or_insert_with(|| why.into());
+            return env.published.fence(why);
+        };
+        let old = std::mem::replace(&mut state.machine, fresh);
+        let next = guarded(|| {
+            drop(old);
+            state.machine.fresh()
+        });
+        self.fresh = next.ok().flatten();
+        self.untouched = true;
+        state.failed = None;
+        env.published.unfence();
+    }
+
+    /// Takes a snapshot of the state machine, and serializes it on a blocking thread.
+    fn take_snapshot(&mut self, epoch: u64, snapshot: Snapshot, head: &Bytes, env: &Environment) {
+        let last = snapshot.last.index;
+        let image = {
+            let state = self.machine_lock.read();
+            match &state.failed {
+                Some(why) => Err(why.to_string()),
+                None => guarded(|| self.sync.freeze(&state.machine)).and_then(|image| image),
+            }
+        };
+        let refuse = move |out: &Outbox, why: String| {
+            tracing::warn!(group = %out.group, %why, "failed to take a snapshot; the log is not compacted");
+            out.report(Input::FreezeFailed(last));
+        };
+        let image = match image {
+            Ok(image) => image,
+            Err(why) => return refuse(&env.out, why),
+        };
+        let (mut bytes, snapshots) = (head.to_vec(), Arc::downgrade(&env.snapshots));
+        let mut answers = Vec::new();
+        self.answers.trim();
+        self.answers.write(&mut answers);
+        env.background.run(move || {
+            let Some(snapshots) = snapshots.upgrade() else { return };
+            match guarded(|| image.write(&mut bytes)) {
+                Ok(()) => {
+                    bytes.extend_from_slice(&answers);
+                    let digest = snapshots::digest_of(&bytes);
+                    snapshots.frozen(epoch, FullSnapshot { snapshot, bytes: bytes.into(), digest });
+                }
+                Err(why) => refuse(&snapshots.out, why),
+            }
+        });
+    }
+
+    /// Creates a state machine from a snapshot.
+    fn restore(&self, snapshot: &Snapshot, bytes: &Bytes) -> Result<Restored<M>, String> {
+        let (part, answers) = ResponseCache::split(snapshots::machine_part(bytes)?)?;
+        let state = self.machine_lock.read();
+        let machine = guarded(|| self.sync.restore(&state.machine, &part)).and_then(|it| it)?;
+        let at = Cursor::new(snapshot.last.term, Index(snapshot.commands));
+        Ok(Restored { machine, last: snapshot.last.index, at, answers })
+    }
+
+    /// Replaces the current state machine with the restored one.
+    fn replace(&mut self, restored: Restored<M>, env: &Environment) {
+        let Restored { machine, last, at, answers } = restored;
+        self.answers = answers;
+        let old = {
+            let state = &mut *self.machine_lock.write();
+            state.applied = at;
+            let old = std::mem::replace(&mut state.machine, machine);
+            self.timers.run_upkeep(&mut state.machine, env);
+            old
+        };
+        self.untouched = false;
+        // The application's `drop` may panic.
+        let _ = guarded(|| drop(old));
+        env.applied(at, last, 0);
+    }
+
+    fn install(
+        &mut self,
+        epoch: u64,
+        snapshot: &Snapshot,
+        (bytes, digest): (u64, Digest),
+        env: &Environment,
+    ) {
+        let last = snapshot.last.index;
+        let fetched = env.snapshots.fetched(epoch);
+        let restored = fetched
+            .ok_or_else(|| InstallFault::Refused("the snapshot download was cancelled".into()))
+            .and_then(|fetched| {
+                snapshots::compare(&fetched, bytes, digest)?;
+                let restored = self.restore(snapshot, &fetched).map_err(InstallFault::Refused)?;
+                Ok((restored, fetched))
+            });
+        match restored {
+            Ok((restored, fetched)) => {
+                self.restored = Some(restored);
+                if env.snapshots.install(epoch, last, fetched) {
+                    self.installed(Ok(()), env);
+                }
+            }
+            Err(why) => env.out.report(Input::InstallFailed { last, why }),
+        }
+    }
+
+    /// Finishes installing a snapshot after the store has written or rejected it.
+    fn installed(&mut self, staged: Result<(), String>, env: &Environment) {
+        let Some(restored) = self.restored.take() else { return };
+        let last = restored.last;
+        env.out.report(match staged {
+            Ok(()) => {
+                self.replace(restored, env);
+                Input::Installed(last)
+            }
+            Err(why) => Input::InstallFailed { last, why: InstallFault::Refused(why) },
+        });
+    }
+
+    fn digest(&self, at: LogIndex, env: &Environment) {
+        let digest = {
+            let state = self.machine_lock.read();
+            let digest = || guarded(|| state.machine.digest()).ok().flatten();
+            state.failed.is_none().then(digest).flatten()
+        };
+        if let Some(digest) = digest {
+            env.out.report(Input::StateDigest { at, digest });
+        }
+    }
+}
+
+impl<M: StateMachine> Run for Runner<M> {
+    fn perform(&mut self, work: Work, env: &Environment, may_block: bool) -> WorkResult {
+        match work {
+            Work::Apply(run) => {
+                let result = self.apply(run, env, may_block);
+                self.machine_lock.yield_to_readers();
+                return result;
+            }
+            Work::TakeSnapshot { epoch, snapshot, head } => {
+                self.take_snapshot(epoch, *snapshot, &head, env);
+                // Run upkeep, so that the state machine can resubmit commands that compaction
+                // removes.
+                self.timers.set(env.now(), env);
+            }
+            Work::Install { epoch, snapshot, bytes, digest } => {
+                self.install(epoch, &snapshot, (bytes, digest), env);
+            }
+            Work::Staged(staged) => self.installed(staged, env),
+            Work::Restore(loaded) => {
+                let (loaded, whole) = *loaded;
+                match self.restore(&whole.snapshot, &whole.bytes) {
+                    Ok(restored) => {
+                        self.replace(restored, env);
+                        snapshots::report_loaded(loaded, Some(&whole), &env.snapshots);
+                    }
+                    Err(why) => snapshots::refused(&why, &env.out),
+                }
+            }
+            Work::Upkeep(at) => return self.run_upkeep(at, env, may_block),
+            Work::Digest(at) => self.digest(at, env),
+            Work::ReadChunk { read, last, chunk } => env.read_chunk(read, last, chunk),
+            Work::Reset => self.reset(env),
+        }
+        WorkResult::Done
+    }
+
+    fn answer(&self, at: Index) -> Option<EncodedResponse> {
+        self.answers.get(at)
+    }
+}
+
+/// Returns the commands of `run` that remain after byte offset `at` and log index `last`.
+fn remaining_commands(run: &Applying, at: usize, last: Index) -> Option<Applying> {
+    let taken = last.0 + 1 - run.first.0;
+    (at < run.data.len()).then(|| Applying {
+        entry: LogIndex(run.entry.0 + taken),
+        first: last.next(),
+        count: run.count - taken as u32,
+        data: run.data.slice(at..),
+        ..*run
+    })
+}
+
+/// An iterator that decodes committed commands until the time slice runs out.
+struct Commands<'a, C> {
+    data: &'a [u8],
+    at: usize,
+    next: Index,
+    over: bool,
+    context: &'a Context,
+    slice: &'a mut TimeSlice,
+    env: &'a Environment,
+    /// The error, if a command could not be decoded.
+    decode_error: Option<String>,
+    /// The tracing span of the command that was returned last.
+    span: Entered,
+    command: PhantomData<fn() -> C>,
+}
+
+impl<C> Commands<'_, C> {
+    fn leave_span(&mut self) {
+        self.span = Entered::default();
+    }
+}
+
+impl<C: Datum> Iterator for Commands<'_, C> {
+    type Item = C;
+
+    fn next(&mut self) -> Option<C> {
+        self.leave_span();
+        self.over |= self.at == self.data.len();
+        // Each time slice applies at least one command.
+        self.over |= self.at > 0 && self.slice.is_over(|| self.env.now());
+        if self.over {
+            return None;
+        }
+        self.context.step(self.next);
+        self.span = self.env.callers.tracer.resume(Operation::Apply, 0, self.next.0).enter();
+        self.next = self.next.next();
+        let decoded = item::locate(self.data, self.at).map_err(|error| error.to_string()).and_then(
+            |(start, length)| {
+                self.at = start + length;
+                let bytes = &self.data[start..self.at];
+                C::decode(bytes)
+                    .map_err(|error| format!("a committed command cannot be decoded: {error}"))
+            },
+        );
+        match decoded {
+            Ok(command) => Some(command),
+            Err(why) => {
+                self.over = true;
+                self.decode_error = Some(why);
+                None
+            }
+        }
+    }
+}
+
+/// The [`ApplyContext`] that tracks the current command and collects responses.
+struct Context {
+    before: Cell<Cursor>,
+    at: Cell<Cursor>,
+    group: GroupId,
+    network: NetworkId,
+    responses: RefCell<Vec<(Index, EncodedResponse)>>,
+}
+
+impl Context {
+    fn step(&self, index: Index) {
+        let at = self.at.get();
+        if index > at.index() {
+            self.before.set(at);
+            self.at.set(Cursor::new(at.term(), index));
+        }
+    }
+}
+
+impl ApplyContext for Context {
+    fn index(&self) -> Index {
+        self.at.get().index()
+    }
+
+    fn committed(&self) -> Cursor {
+        self.before.get()
+    }
+
+    fn log_position(&self) -> Cursor {
+        self.at.get()
+    }
+
+    fn current_term(&self) -> Term {
+        self.at.get().term()
+    }
+
+    fn group_id(&self) -> &GroupId {
+        &self.group
+    }
+
+    fn network_id(&self) -> &NetworkId {
+        &self.network
+    }
+
+    fn say(&self, answer: EncodedResponse) {
+        self.responses.borrow_mut().push((self.index(), answer));
+    }
+}

@@ -1,0 +1,165 @@
+//! The client side of a group: this node's pending writes, reads and admin requests.
+
+pub(super) mod call;
+pub(super) mod command_queue;
+pub(super) mod encoding;
+pub(super) mod execute;
+pub(super) mod query;
+pub(super) mod read_barrier;
+pub(super) mod read_queue;
+pub(crate) mod wake_batch;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    task::Waker,
+};
+
+use mosaik_proto::{
+    groups::{Index, Input, OperatorError, Outcome, Rejection},
+    ids::RequestId,
+    limits,
+    time::Instant,
+};
+
+use self::{
+    command_queue::{Batch, CommandQueue, NextPoll, RangeOutcome},
+    read_queue::Reads,
+};
+use super::{
+    apply::response_cache::EncodedResponse,
+    member::{
+        metrics::GroupMetrics,
+        outbox::{Message, Outbox},
+        view::{Published, View},
+    },
+};
+use crate::{
+    runtime::clock::Clock,
+    sync::watch::{Watched, lock},
+    telemetry::trace::Tracer,
+};
+
+/// The slot that receives the result of an admin request.
+pub(crate) type Answer = Arc<Watched<Option<Result<(), OperatorError>>>>;
+
+#[derive(Debug, Default)]
+struct Requests {
+    last: u64,
+    waiting: BTreeMap<RequestId, Answer>,
+}
+
+/// This node's pending writes, reads and admin requests in one group.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) commands: CommandQueue,
+    pub(crate) reads: Reads,
+    pub(crate) metrics: GroupMetrics,
+    requests: Mutex<Requests>,
+    published: Arc<Published>,
+    out: Arc<Outbox>,
+    clock: Clock,
+    pub(crate) tracer: Tracer,
+}
+
+impl Client {
+    pub(super) fn new(
+        (metrics, tracer): (GroupMetrics, Tracer),
+        published: Arc<Published>,
+        out: Arc<Outbox>,
+        clock: Clock,
+    ) -> Self {
+        let (commands, reads) = (CommandQueue::new(out.group), Reads::default());
+        Self { tracer, commands, reads, metrics, requests: Mutex::default(), published, out, clock }
+    }
+
+    /// Takes the next read request or batch of commands for the protocol core.
+    pub(super) fn take(&self, now: Instant) -> Option<Input> {
+        if let Some(read) = self.reads.take() {
+            return Some(Input::Read(read));
+        }
+        let Batch { first, count, data } = self.commands.take(now)?;
+        self.metrics.taken(first, count, now);
+        Some(Input::Execute { first, count, data })
+    }
+
+    /// Returns when the event loop should poll again for reads and commands that it delayed.
+    pub(super) fn next_poll(&self) -> Option<NextPoll> {
+        if self.reads.has_waiting() { Some(NextPoll::NextTurn) } else { self.commands.next_poll() }
+    }
+
+    /// Completes `feed` calls whose commands the leader has appended to its log.
+    pub(super) fn taken(&self, first: u64, count: u32, index: Index) {
+        let mut wakers = Vec::new();
+        self.commands.taken(first, count, index, &mut wakers);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Sets the flow-control window: the cumulative number of commands and bytes that the core
+    /// accepts.
+    pub(super) fn open_window(&self, commands: u64, bytes: u64) {
+        if self.commands.open_window(commands, bytes) {
+            self.out.notify();
+        }
+    }
+
+    /// Records the outcome of a range of commands. `answer` looks up the state machine's response
+    /// by log index. The caller must wake the tasks that are added to `wakers`.
+    pub(super) fn ended(
+        &self,
+        (first, count): (u64, u32),
+        outcome: Outcome,
+        answer: impl Fn(Index) -> Option<EncodedResponse>,
+        wakers: &mut Vec<Waker>,
+    ) {
+        let why = |view: &View| if view.closed { None } else { view.fenced() };
+        let closed = matches!(outcome, Outcome::Rejected(Rejection::Closed));
+        let closed = closed.then(|| self.published.view.read(why)).flatten();
+        let fenced = self.published.view.read(|view| view.fenced.is_some());
+        let range = RangeOutcome { outcome, fenced, closed };
+        if self.commands.ended(first, count, &range, answer, wakers) {
+            self.out.notify();
+        }
+        self.metrics.ended(first, count, outcome, self.clock.mono());
+    }
+
+    /// Queues an admin request for the core, and returns the slot for its result.
+    pub(super) fn request(&self, message: impl FnOnce(RequestId) -> Message) -> Answer {
+        let answer = Answer::default();
+        {
+            let requests = &mut *lock(&self.requests);
+            let closed = self.published.view.read(|view| view.closed);
+            if closed || requests.waiting.len() >= limits::REQUESTS {
+                let why = if closed { OperatorError::Closed } else { OperatorError::TimedOut };
+                answer.change(|answer| *answer = Some(Err(why)));
+                return answer;
+            }
+            requests.last += 1;
+            let id = RequestId(requests.last);
+            requests.waiting.insert(id, Arc::clone(&answer));
+            self.out.request(message(id));
+        }
+        self.out.notify();
+        answer
+    }
+
+    /// Delivers the core's result to the caller of an admin request.
+    pub(super) fn answer(&self, request: RequestId, result: Result<(), OperatorError>) {
+        let waiting = lock(&self.requests).waiting.remove(&request);
+        if let Some(answer) = waiting {
+            answer.change(|answer| *answer = Some(result));
+        }
+    }
+
+    /// Fails all pending operations, because the node left the group or shut down. Idempotent.
+    pub(super) fn end(&self) {
+        self.commands.end();
+        self.reads.end();
+        // Close the view first, so that no request is added after the others have failed.
+        self.published.close();
+        let waiting = std::mem::take(&mut lock(&self.requests).waiting);
+        for answer in waiting.into_values() {
+            answer.change(|answer| *answer = Some(Err(OperatorError::Closed)));
+        }
+    }
+}

@@ -1,0 +1,484 @@
+//! The queue of this node's commands in one group, from submission until their outcome is known.
+
+mod proposal;
+pub(crate) mod unreported_failure;
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    task::Waker,
+};
+
+use bytes::{Bytes, BytesMut};
+use mosaik_proto::{
+    groups::{Index, Outcome, Rejection},
+    ids::GroupId,
+    limits,
+    streams::item,
+    time::Instant,
+};
+
+pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
+use self::unreported_failure::UnreportedFailure;
+pub use self::unreported_failure::UnsentWrite;
+use super::wake_batch::WakeBatch;
+use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
+
+/// The open batch gets a new buffer when it has fewer free bytes than this.
+const ROOM: usize = 512;
+/// The size of a batch's buffer.
+const BUFFER: usize = limits::BATCH_BYTES as usize + ROOM;
+/// The maximum number of commands in a batch. The core opens its flow-control window in quarters,
+/// so a batch of this size always fits.
+const BATCH_COMMANDS: u32 = limits::COMMANDS_IN_FLIGHT as u32 / 4;
+/// Memory that a queued command needs besides its encoding.
+const OVERHEAD: u64 = 160;
+
+/// A batch of encoded commands, which the event loop proposes together.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) first: u64,
+    pub(crate) count: u32,
+    pub(crate) data: Bytes,
+}
+
+/// When the event loop should poll the queue again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextPoll {
+    /// After yielding to other ready tasks.
+    NextTurn,
+    /// At this time, unless the group notifies the event loop earlier.
+    At(Instant),
+}
+
+/// The reason why a command was not queued.
+#[derive(Debug)]
+pub(crate) enum Refused<E> {
+    /// The group no longer accepts commands, for this reason.
+    Ended(Rejection),
+    /// The queue overflowed, and no caller has received that error yet.
+    Full,
+    /// An earlier write failed unnoticed. Holds the count of such refusals, this one included.
+    Gap(u64),
+    /// The command could not be encoded.
+    Unwritten(E),
+}
+
+/// Consecutive commands that belong to one proposal.
+#[derive(Debug)]
+struct Part {
+    first: u64,
+    count: u32,
+    /// The proposal that waits for these commands; `None` once it has been completed.
+    call: Option<Arc<Proposal>>,
+}
+
+impl Part {
+    const fn end(&self) -> u64 {
+        self.first + self.count as u64
+    }
+
+    /// Returns the log indexes of this part's first and last command, given that command number
+    /// `first` has log index `index`.
+    const fn indexes(&self, first: u64, index: Index) -> (Index, Index) {
+        let offset = index.0 + (self.first - first);
+        (Index(offset), Index(offset + self.count as u64 - 1))
+    }
+}
+
+/// The batch that is being filled.
+#[derive(Debug, Default)]
+struct Open {
+    data: BytesMut,
+    count: u32,
+    /// True if the last command was large. The next one probably is too, so it starts with a long
+    /// length prefix.
+    long: bool,
+}
+
+impl Open {
+    fn is_full(&self) -> bool {
+        self.data.len() >= limits::BATCH_BYTES as usize || self.count >= BATCH_COMMANDS
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Full batches, oldest first.
+    full: VecDeque<Batch>,
+    open: Open,
+    /// Cumulative commands and bytes: those accepted from callers, and those that the event loop
+    /// took.
+    accepted: (u64, u64),
+    taken: (u64, u64),
+    /// The number of commands whose outcome is known.
+    ended_commands: u64,
+    /// The flow-control window: the cumulative commands and bytes that the core accepts.
+    window: (u64, u64),
+    /// Commands without an outcome, oldest first. Bounded by the window and the queue's limit.
+    parts: VecDeque<Part>,
+    /// An empty vector that `ended` reuses to avoid an allocation.
+    spare: Vec<Part>,
+    /// One past the sequence number of the last command that was submitted with `feed`.
+    fed: u64,
+    batching: Batching,
+    ended: Option<Rejection>,
+    /// True from an overflow until a caller has received the error.
+    overflowed: bool,
+    /// The total number of proposals refused because of an unreported failure.
+    gap_refusals: u64,
+}
+
+/// The state that decides whether the event loop delays the open batch to let it grow.
+#[derive(Debug, Default)]
+struct Batching {
+    woken: WakeBatch,
+    /// True if the batch was delayed by one turn because more callers are expected.
+    deferred: bool,
+    /// The latest time until which the open batch is delayed.
+    held: Option<Instant>,
+}
+
+/// The commands of one node in one group, numbered from 0 in submission order.
+#[derive(Debug)]
+pub(crate) struct CommandQueue {
+    state: Mutex<State>,
+    gap: Arc<UnreportedFailure>,
+    /// The memory limit, in bytes, for commands that the core has not taken yet.
+    limit: u64,
+}
+
+impl CommandQueue {
+    pub(crate) fn new(group: GroupId) -> Self {
+        let gap = Arc::new(UnreportedFailure::new(group));
+        Self { state: Mutex::default(), gap, limit: limits::COMMANDS_QUEUED_BYTES }
+    }
+
+    // --- called by the event loop ----------------------------------------------------------
+
+    /// Takes the next batch, if it is ready and fits the flow-control window.
+    pub(crate) fn take(&self, now: Instant) -> Option<Batch> {
+        let state = &mut *lock(&self.state);
+        state.batching.deferred = false;
+        if state.full.is_empty() && state.open.count > 0 {
+            state.batching.deferred = state.batching.woken.expects_more(state.open.count as usize);
+            if state.batching.deferred || state.hold(now) {
+                return None;
+            }
+            // Closing the batch here sends a lone command at once and forms larger batches under
+            // load.
+            state.close_batch();
+        }
+        let next = state.full.front()?;
+        let (count, bytes) = (u64::from(next.count), next.data.len() as u64);
+        let alone = state.taken.0 == state.ended_commands;
+        let fits = state.taken.1 + bytes <= state.window.1 || alone;
+        if state.taken.0 + count > state.window.0 || !fits {
+            return None;
+        }
+        state.taken.0 += count;
+        state.taken.1 += bytes;
+        state.full.pop_front()
+    }
+
+    /// Returns when the event loop should poll again for commands that it delayed.
+    pub(crate) fn next_poll(&self) -> Option<NextPoll> {
+        let state = lock(&self.state);
+        if state.batching.deferred {
+            Some(NextPoll::NextTurn)
+        } else {
+            state.batching.held.map(NextPoll::At)
+        }
+    }
+
+    /// Sets the flow-control window. Returns true if commands are queued.
+    pub(crate) fn open_window(&self, commands: u64, bytes: u64) -> bool {
+        let mut state = lock(&self.state);
+        state.window = (commands, bytes);
+        state.accepted.0 > state.taken.0
+    }
+
+    /// Completes `feed` proposals whose commands the leader has appended to its log.
+    pub(crate) fn taken(&self, first: u64, count: u32, index: Index, wakers: &mut Vec<Waker>) {
+        let state = &mut *lock(&self.state);
+        if first >= state.fed || self.gap.is_open() {
+            return;
+        }
+        let end = first + u64::from(count);
+        // A part that was only partly appended is completed later, by its outcome.
+        let from = state.parts.partition_point(|part| part.first < first);
+        let to = state.parts.partition_point(|part| part.end() <= end);
+        for part in state.parts.range_mut(from..to.max(from)) {
+            if let Some(call) = part.call.take_if(|call| call.until == Until::Taken) {
+                let (from, to) = part.indexes(first, index);
+                wakers.extend(call.note(part.count as usize, Completion::Committed(from, to)));
+            }
+        }
+    }
+
+    // --- called by the executor ------------------------------------------------------------
+
+    /// Completes the proposals of a range of commands. Returns true if the event loop must be
+    /// notified because a delayed batch is now ready.
+    pub(crate) fn ended(
+        &self,
+        first: u64,
+        count: u32,
+        range: &RangeOutcome,
+        answer: impl Fn(Index) -> Option<EncodedResponse>,
+        wakers: &mut Vec<Waker>,
+    ) -> bool {
+        let end = first + u64::from(count);
+        let mut parts = {
+            let state = &mut *lock(&self.state);
+            state.ended_commands += u64::from(count);
+            let mut parts = std::mem::take(&mut state.spare);
+            state.remove_parts(first, end, &mut parts);
+            parts
+        };
+        // Complete the proposals without holding the queue's lock, so that other callers can
+        // submit.
+        let before = wakers.len();
+        for part in parts.drain(..) {
+            let Some(call) = &part.call else { continue };
+            if !matches!(range.outcome, Outcome::Committed { .. }) {
+                call.fail(&self.gap, part.first);
+            }
+            let completion = match range.completion(|index| part.indexes(first, index)) {
+                // The caller must not conclude that its earlier writes succeeded too.
+                Completion::Committed(..) if self.gap.precedes(part.first) => Completion::Unknown,
+                Completion::Committed(at, _) if call.until == Until::Answered => {
+                    Completion::Answered(Box::new((at, answer(at))))
+                }
+                completion => completion,
+            };
+            wakers.extend(call.note(part.count as usize, completion));
+        }
+        let state = &mut *lock(&self.state);
+        state.batching.woken.on_woken(wakers.len() - before);
+        state.spare = parts;
+        state.end_hold()
+    }
+
+    /// Fails all proposals, because the node left the group or shut down. Commands that never
+    /// reached the core are rejected; the outcome of the others is unknown.
+    pub(crate) fn end(&self) {
+        let (parts, taken) = {
+            let state = &mut *lock(&self.state);
+            state.ended.get_or_insert(Rejection::Closed);
+            state.full.clear();
+            state.open.data.clear();
+            (std::mem::take(&mut state.parts), state.taken.0)
+        };
+        for part in parts {
+            let Some(call) = part.call else { continue };
+            call.fail(&self.gap, part.first);
+            let refused = part.first >= taken;
+            let completion = if refused { Completion::Closed(None) } else { Completion::Unknown };
+            if let Some(waker) = call.note(part.count as usize, completion) {
+                waker.wake();
+            }
+        }
+    }
+
+    /// Refuses all commands of a group that never starts.
+    pub(crate) fn refuse(&self, why: Rejection) {
+        lock(&self.state).ended = Some(why);
+    }
+
+    // --- called by handles -----------------------------------------------------------------
+
+    /// Queues a background command, which is exempt from the unreported-failure check.
+    ///
+    /// `write` appends the length-prefixed command to the batch, with a long prefix if its flag is
+    /// set, and returns the payload's length. The returned flag is true if the event loop must be
+    /// notified.
+    pub(crate) fn call<E>(
+        &self,
+        until: Until,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<(Arc<Proposal>, bool), Refused<E>> {
+        let call = Proposal::new(1, until);
+        call.set_awaited();
+        let state = &mut *lock(&self.state);
+        if state.queued_bytes() >= self.limit {
+            return Err(Refused::Full);
+        }
+        let first = state.push(&call, write)?;
+        Ok((call, first))
+    }
+
+    /// Queues the first command of an application's proposal, like [`call`](Self::call).
+    #[inline]
+    pub(crate) fn submit<E>(
+        &self,
+        call: &Arc<Proposal>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        let state = &mut *lock(&self.state);
+        if state.ended.is_none() {
+            self.admit(state)?;
+            if self.gap.is_open() {
+                state.gap_refusals += 1;
+                return Err(Refused::Gap(state.gap_refusals));
+            }
+        }
+        state.push(call, write)
+    }
+
+    /// Queues a further command of a proposal. The limit applies to whole proposals, so it is not
+    /// checked.
+    pub(crate) fn push<E>(
+        &self,
+        call: &Arc<Proposal>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        lock(&self.state).push(call, write)
+    }
+
+    /// Returns true if a proposal that got [`Refused::Gap`] and was dropped unawaited may be queued
+    /// after all. That keeps the order only if no other proposal was made since.
+    pub(crate) fn readmit(&self, refusal: u64) -> bool {
+        let state = &mut *lock(&self.state);
+        state.gap_refusals == refusal && self.gap.is_open() && self.admit::<()>(state).is_ok()
+    }
+
+    /// Refuses all proposals after an overflow, so that no write is accepted after a lost one.
+    fn admit<E>(&self, state: &mut State) -> Result<(), Refused<E>> {
+        if !state.overflowed && state.queued_bytes() >= self.limit {
+            state.overflowed = true;
+            self.gap.on_overflow(self.limit);
+        }
+        if state.overflowed { Err(Refused::Full) } else { Ok(()) }
+    }
+
+    /// Records that a caller has received this error, so later writes are accepted again.
+    pub(crate) fn on_reported(&self, why: Rejection) {
+        match why {
+            Rejection::QueueFull => lock(&self.state).overflowed = false,
+            Rejection::EarlierWriteFailed => self.gap.close(),
+            _ => {}
+        }
+    }
+
+    /// Returns a guard for a write that failed before it was queued.
+    pub(crate) fn unsent(&self) -> UnsentWrite {
+        UnsentWrite::new(&self.gap, lock(&self.state).accepted.0)
+    }
+
+    /// Returns true if commands are waiting for the event loop.
+    pub(crate) fn has_waiting(&self) -> bool {
+        let state = lock(&self.state);
+        state.accepted.0 > state.taken.0
+    }
+}
+
+impl State {
+    /// The memory of the commands that the core has not taken yet.
+    const fn queued_bytes(&self) -> u64 {
+        self.accepted.1.saturating_sub(self.taken.1) + (self.accepted.0 - self.taken.0) * OVERHEAD
+    }
+
+    #[inline]
+    fn push<E>(
+        &mut self,
+        call: &Arc<Proposal>,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<bool, Refused<E>> {
+        if let Some(why) = self.ended {
+            return Err(Refused::Ended(why));
+        }
+        let first = self.accepted.0 == self.taken.0;
+        self.write(write).map_err(Refused::Unwritten)?;
+        self.accept(call);
+        let ripe = self.end_hold();
+        if self.open.is_full() {
+            self.close_batch();
+        }
+        Ok(first || ripe)
+    }
+
+    fn write<E>(
+        &mut self,
+        write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
+    ) -> Result<(), E> {
+        let long = self.open.long;
+        if self.open.data.capacity() - self.open.data.len() < ROOM {
+            self.open.data.reserve(BUFFER);
+        }
+        let payload = write(&mut self.open.data, long)?;
+        self.open.long = payload >= item::LONG_FROM;
+        let form = if self.open.long || long { item::LONG } else { item::SHORT };
+        self.accepted.1 += (payload + form) as u64;
+        Ok(())
+    }
+
+    /// Adds the command that was just encoded to its proposal.
+    fn accept(&mut self, call: &Arc<Proposal>) {
+        let number = self.accepted.0;
+        self.accepted.0 += 1;
+        self.open.count += 1;
+        if call.until == Until::Taken {
+            self.fed = self.accepted.0;
+        }
+        let same =
+            |part: &&mut Part| part.call.as_ref().is_some_and(|last| Arc::ptr_eq(last, call));
+        if let Some(part) = self.parts.back_mut().filter(same) {
+            part.count += 1;
+        } else {
+            self.batching.woken.on_call();
+            self.parts.push_back(Part { first: number, count: 1, call: Some(Arc::clone(call)) });
+        }
+    }
+
+    /// Returns true if the open batch should wait for more commands or for in-flight ones to
+    /// complete.
+    fn hold(&mut self, now: Instant) -> bool {
+        self.is_small() && now < *self.batching.held.get_or_insert(now + limits::COMMANDS_HOLD)
+    }
+
+    /// Returns true if the open batch has fewer commands than are in flight.
+    fn is_small(&self) -> bool {
+        let in_flight = self.taken.0.saturating_sub(self.ended_commands);
+        !self.open.is_full() && (self.open.count as u64) < in_flight
+    }
+
+    /// Ends the delay of an open batch that is no longer small. Returns true if it did.
+    fn end_hold(&mut self) -> bool {
+        self.batching.held.is_some() && !self.is_small() && self.batching.held.take().is_some()
+    }
+
+    fn close_batch(&mut self) {
+        let count = std::mem::take(&mut self.open.count);
+        self.batching.woken.on_batch();
+        self.batching.held = None;
+        if count > 0 {
+            let data = self.open.data.split().freeze();
+            self.full.push_back(Batch { first: self.accepted.0 - u64::from(count), count, data });
+        }
+    }
+
+    /// Moves the parts of the commands `first..end` to `into`.
+    fn remove_parts(&mut self, first: u64, end: u64, into: &mut Vec<Part>) {
+        self.cut_at(first);
+        self.cut_at(end);
+        // Outcomes arrive in order, except for commands that timed out or were rejected.
+        let from = self.parts.partition_point(|part| part.first < first);
+        let to = self.parts.partition_point(|part| part.first < end);
+        into.extend(self.parts.drain(from..to));
+    }
+
+    /// Splits the part that contains command `number`, so that a part starts at that command.
+    fn cut_at(&mut self, number: u64) {
+        let at = self.parts.partition_point(|part| part.end() <= number);
+        if let Some(part) = self.parts.get_mut(at).filter(|part| part.first < number) {
+            let count = (part.end() - number) as u32;
+            part.count -= count;
+            let call = part.call.clone();
+            self.parts.insert(at + 1, Part { first: number, count, call });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,155 @@
+//! A proposal of one or more commands, and its result.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Waker},
+};
+
+use mosaik_proto::groups::{Index, Outcome, Rejection};
+
+use super::unreported_failure::UnreportedFailure;
+use crate::{
+    groups::apply::response_cache::IndexedResponse, sync::multipart_result::MultipartResult,
+};
+
+/// The result of a proposal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Completion {
+    /// Committed, from the first index to the last.
+    Committed(Index, Index),
+    /// Committed at this index, with the state machine's result if that is known.
+    Answered(Box<IndexedResponse>),
+    /// The commands were rejected and not committed.
+    Rejected(Rejection),
+    /// Not committed: the group was left, or its state machine failed for the given reason.
+    Closed(Option<Arc<str>>),
+    /// Some of the commands may have been committed.
+    Unknown,
+    /// Committed, but not applied by this member's state machine.
+    Fenced(Index, Index),
+}
+
+impl Completion {
+    /// Returns the result as an error for a tracing span, or `None` on success.
+    pub(crate) fn error(&self) -> Option<&dyn std::fmt::Debug> {
+        (!matches!(self, Self::Committed(..) | Self::Answered(_))).then_some(self)
+    }
+
+    /// Combines the results of two consecutive parts of a proposal.
+    fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Committed(first, _), Self::Committed(_, last)) => Self::Committed(first, last),
+            (
+                first @ (Self::Rejected(_) | Self::Closed(_)),
+                Self::Rejected(_) | Self::Closed(_),
+            ) => first,
+            (
+                Self::Fenced(first, _) | Self::Committed(first, _),
+                Self::Fenced(_, last) | Self::Committed(_, last),
+            ) => Self::Fenced(first, last),
+            _ => Self::Unknown,
+        }
+    }
+}
+
+/// The event that completes a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Until {
+    /// The leader has appended the command to its log.
+    Taken,
+    /// The command has been applied or has failed.
+    Applied,
+    /// Like `Applied`, and the caller also wants the state machine's response.
+    Answered,
+}
+
+/// One or more commands that were submitted together. Dropping a proposal does not cancel them.
+///
+/// The result has its own uncontended lock, so callers take the queue's lock only to submit.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    pub(super) until: Until,
+    answer: MultipartResult<Completion>,
+    /// True once the caller has polled. A caller that then stops waiting knows that the outcome is
+    /// unknown.
+    awaited: AtomicBool,
+    /// Where to record a failure if the proposal is dropped without having been awaited.
+    failed: OnceLock<(Arc<UnreportedFailure>, u64)>,
+}
+
+impl Proposal {
+    pub(crate) fn new(commands: usize, until: Until) -> Arc<Self> {
+        let (answer, awaited) = (MultipartResult::new(commands), AtomicBool::new(false));
+        Arc::new(Self { until, answer, awaited, failed: OnceLock::new() })
+    }
+
+    /// Polls for the result, which is ready when all commands have completed.
+    pub(crate) fn poll(&self, cx: &mut Context<'_>) -> Poll<Completion> {
+        self.set_awaited();
+        self.answer.poll(cx)
+    }
+
+    /// Marks the proposal as awaited, so that its failure is not reported to a later write.
+    pub(super) fn set_awaited(&self) {
+        self.awaited.store(true, Ordering::Relaxed);
+    }
+
+    /// Records the result of this many commands. Returns the caller's waker if they were the last.
+    pub(super) fn note(&self, commands: usize, completion: Completion) -> Option<Waker> {
+        self.answer.add(commands, completion, Completion::and)
+    }
+
+    /// Fails this many commands that could not be queued because the group is closed.
+    pub(crate) fn close(&self, commands: usize) {
+        // The only one to wake is the caller itself.
+        drop(self.note(commands, Completion::Closed(None)));
+    }
+
+    /// Records that the command with this number failed.
+    pub(super) fn fail(&self, gap: &Arc<UnreportedFailure>, number: u64) {
+        self.failed.get_or_init(|| (Arc::clone(gap), number));
+    }
+}
+
+impl Drop for Proposal {
+    fn drop(&mut self) {
+        if let Some((gap, number)) = self.failed.get()
+            && !*self.awaited.get_mut()
+        {
+            gap.open(*number, &"it was rejected or timed out");
+        }
+    }
+}
+
+/// The outcome of a range of commands.
+#[derive(Clone, Debug)]
+pub(crate) struct RangeOutcome {
+    pub(crate) outcome: Outcome,
+    /// True if this member's state machine has failed and did not apply the commands.
+    pub(crate) fenced: bool,
+    /// The reason why the group takes no more commands, if that is the outcome.
+    pub(crate) closed: Option<Arc<str>>,
+}
+
+impl RangeOutcome {
+    /// Converts the outcome to the result of one part. `indexes` gives its first and last log
+    /// index.
+    pub(super) fn completion(&self, indexes: impl FnOnce(Index) -> (Index, Index)) -> Completion {
+        match self.outcome {
+            Outcome::Committed { index } => {
+                let (first, last) = indexes(index);
+                if self.fenced {
+                    Completion::Fenced(first, last)
+                } else {
+                    Completion::Committed(first, last)
+                }
+            }
+            Outcome::Rejected(Rejection::Closed) => Completion::Closed(self.closed.clone()),
+            Outcome::Rejected(why) => Completion::Rejected(why),
+            Outcome::Unknown => Completion::Unknown,
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! The futures returned by `execute`, `feed` and their variants.
+
+use std::{
+    fmt,
+    future::Future,
+    pin::Pin,
+    slice,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use mosaik_proto::groups::{Index, IndexRange, Rejection};
+
+use super::{
+    command_queue::{Completion, Proposal, Refused, UnsentWrite, Until},
+    encoding::{Unsendable, write},
+};
+use crate::{
+    groups::{
+        apply::response_cache::IndexedResponse, error::CommandError, member::LocalMember,
+        state_machine::StateMachine,
+    },
+    telemetry::trace::{Operation, Span},
+};
+
+/// A submitted command. Resolves to its log index.
+///
+/// Dropping it does not cancel the command.
+#[must_use = "await it to learn whether the command was committed"]
+pub struct ExecuteFuture<M: StateMachine> {
+    command: Option<M::Command>,
+    stage: Stage<M>,
+    span: Span,
+}
+
+impl<M: StateMachine> ExecuteFuture<M> {
+    pub(crate) fn new(
+        member: &Arc<LocalMember>,
+        writes: bool,
+        until: Until,
+        command: M::Command,
+    ) -> Self {
+        let span = member.callers.tracer.begin(Operation::Execute);
+        let stage = {
+            let _entered = span.enter();
+            Stage::new(member, writes, until, slice::from_ref(&command))
+        };
+        Self { command: Some(command), stage, span }
+    }
+
+    /// Polls for the command's log index and, if it was requested, the state machine's response.
+    pub(crate) fn poll_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<IndexedResponse, CommandError<M>>> {
+        let commands = || self.command.take().into_iter().collect();
+        self.stage.poll(cx, &self.span, commands).map_ok(|(response, _)| response)
+    }
+}
+
+impl<M: StateMachine> Future for ExecuteFuture<M> {
+    type Output = Result<Index, CommandError<M>>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.poll_answer(cx).map_ok(|(at, _)| at)
+    }
+}
+
+/// Several submitted commands. Resolves to the range of their log indexes.
+///
+/// Dropping it does not cancel the commands.
+#[must_use = "await it to learn whether the commands were committed"]
+pub struct ExecuteManyFuture<M: StateMachine> {
+    commands: Vec<M::Command>,
+    stage: Stage<M>,
+    span: Span,
+}
+
+impl<M: StateMachine> ExecuteManyFuture<M> {
+    pub(crate) fn new(
+        member: &Arc<LocalMember>,
+        writes: bool,
+        until: Until,
+        commands: Vec<M::Command>,
+    ) -> Self {
+        let span = member.callers.tracer.begin(Operation::Execute);
+        let stage = {
+            let _entered = span.enter();
+            Stage::new(member, writes, until, &commands)
+        };
+        Self { commands, stage, span }
+    }
+}
+
+impl<M: StateMachine> Future for ExecuteManyFuture<M> {
+    type Output = Result<IndexRange, CommandError<M>>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Self { commands, stage, span } = &mut *self;
+        stage.poll(cx, span, || std::mem::take(commands)).map_ok(|((first, _), last)| first..=last)
+    }
+}
+
+/// The state of a write future.
+enum Stage<M: StateMachine> {
+    /// The commands are queued or in flight. This does not hold the group, because callers on
+    /// several threads would contend for its reference count.
+    Queued(Arc<Proposal>),
+    /// The commands were not queued.
+    Rejected(Rejection),
+    /// The queue overflowed.
+    Full(Arc<LocalMember>),
+    /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
+    /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
+    AfterGap { member: Arc<LocalMember>, refusal: u64 },
+    /// The command at this position cannot be sent. Those before it are queued.
+    Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
+    /// There are no commands.
+    Empty,
+    /// The result was returned.
+    Done,
+}
+
+impl<M: StateMachine> Stage<M> {
+    #[inline]
+    fn new(member: &Arc<LocalMember>, writes: bool, until: Until, commands: &[M::Command]) -> Self {
+        if commands.is_empty() {
+            Self::Empty
+        } else if writes {
+            Self::submit(member, until, commands, true)
+        } else {
+            Self::Rejected(Rejection::ReadOnly)
+        }
+    }
+
+    /// Queues the commands in order. `checked` is false for a call that was admitted already.
+    #[inline]
+    fn submit(
+        member: &Arc<LocalMember>,
+        until: Until,
+        commands: &[M::Command],
+        checked: bool,
+    ) -> Self {
+        let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
+        let call = Proposal::new(commands.len(), until);
+        let mut wake = false;
+        let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
+            let encode = |batch: &mut _, long| write(command, batch, long, tracer);
+            let pushed = if checked && at == 0 {
+                queue.submit(&call, encode)
+            } else {
+                queue.push(&call, encode)
+            };
+            pushed.map(|first| wake |= first).map_err(|why| (at, why))
+        });
+        if wake {
+            member.out.notify();
+        }
+        match queued {
+            Ok(()) => Self::Queued(call),
+            Err((0, Refused::Ended(why))) => Self::Rejected(why),
+            Err((at, Refused::Ended(_))) => {
+                call.close(commands.len() - at);
+                Self::Queued(call)
+            }
+            Err((_, Refused::Full)) => Self::Full(Arc::clone(member)),
+            Err((_, Refused::Gap(refusal))) => {
+                Self::AfterGap { member: Arc::clone(member), refusal }
+            }
+            Err((at, Refused::Unwritten(why))) => {
+                Self::Unsendable(Box::new((at, why, queue.unsent())))
+            }
+        }
+    }
+
+    /// Polls for the log index and response of the first command, and the log index of the last.
+    #[inline]
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        span: &Span,
+        commands: impl FnOnce() -> Vec<M::Command>,
+    ) -> Poll<Result<(IndexedResponse, Index), CommandError<M>>> {
+        if let Self::Queued(call) = self {
+            let completion = ready!(call.poll(cx));
+            *self = Self::Done;
+            span.end(completion.error());
+            return Poll::Ready(result(completion, commands));
+        }
+        let reported = |member: &LocalMember, why| {
+            member.callers.commands.on_reported(why);
+            why
+        };
+        let why = match std::mem::replace(self, Self::Done) {
+            Self::Queued(_) | Self::Done => return Poll::Pending,
+            Self::Empty => return Poll::Ready(Err(CommandError::NoCommands)),
+            Self::Rejected(Rejection::Closed) => {
+                return Poll::Ready(Err(CommandError::GroupTerminated));
+            }
+            Self::Unsendable(failure) => {
+                let (at, why, unsent) = *failure;
+                unsent.report();
+                return Poll::Ready(Err(unsendable(commands().split_off(at), why)));
+            }
+            Self::Rejected(why) => why,
+            Self::Full(member) => reported(&member, Rejection::QueueFull),
+            Self::AfterGap { member, .. } => reported(&member, Rejection::EarlierWriteFailed),
+        };
+        Poll::Ready(Err(CommandError::Rejected(commands(), why)))
+    }
+
+    /// Called when the future is dropped. Queues commands that were held back only to report an
+    /// earlier failure.
+    #[inline]
+    fn abandon(&self, commands: &[M::Command]) {
+        if let Self::AfterGap { member, refusal } = self
+            && member.callers.commands.readmit(*refusal)
+        {
+            drop(Self::submit(member, Until::Applied, commands, false));
+        }
+    }
+}
+
+fn unsendable<M: StateMachine>(
+    commands: Vec<M::Command>,
+    why: Unsendable<M::Command>,
+) -> CommandError<M> {
+    match why {
+        Unsendable::Encoding(error) => CommandError::Encoding(commands, error),
+        Unsendable::Decoding(error) => CommandError::Decoding(commands, error),
+        Unsendable::TooLarge(bytes) => CommandError::TooLarge(commands, bytes),
+    }
+}
+
+fn result<M: StateMachine>(
+    completion: Completion,
+    commands: impl FnOnce() -> Vec<M::Command>,
+) -> Result<(IndexedResponse, Index), CommandError<M>> {
+    match completion {
+        Completion::Committed(first, last) => Ok(((first, None), last)),
+        Completion::Answered(answer) => {
+            let last = answer.0;
+            Ok((*answer, last))
+        }
+        Completion::Fenced(first, last) => Err(CommandError::Fenced(first..=last)),
+        Completion::Rejected(Rejection::Offline) => Err(CommandError::Offline(commands())),
+        Completion::Closed(None) => Err(CommandError::GroupTerminated),
+        Completion::Closed(Some(why)) => {
+            Err(CommandError::MachineFailed(commands(), String::from(&*why)))
+        }
+        Completion::Rejected(why) => Err(CommandError::Rejected(commands(), why)),
+        Completion::Unknown => Err(CommandError::Unknown(commands())),
+    }
+}
+
+impl<M: StateMachine> Drop for ExecuteFuture<M> {
+    fn drop(&mut self) {
+        self.stage.abandon(self.command.as_slice());
+    }
+}
+
+impl<M: StateMachine> Drop for ExecuteManyFuture<M> {
+    fn drop(&mut self) {
+        self.stage.abandon(&self.commands);
+    }
+}
+
+impl<M: StateMachine> Unpin for ExecuteFuture<M> {}
+
+impl<M: StateMachine> Unpin for ExecuteManyFuture<M> {}
+
+impl<M: StateMachine> fmt::Debug for ExecuteFuture<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ExecuteFuture").finish_non_exhaustive()
+    }
+}
+
+impl<M: StateMachine> fmt::Debug for ExecuteManyFuture<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ExecuteManyFuture").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,42 @@
+//! The read barrier that makes a local read linearizable.
+
+use std::future::poll_fn;
+
+use mosaik_proto::groups::{Blocked, Index};
+
+use super::read_queue::{ReadOutcome, Refused};
+use crate::groups::member::{LocalMember, view::View};
+
+/// A member could not confirm that its state is current. Local reads may be stale.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SyncError {
+    /// No quorum confirmed the read in time, or this member cannot serve reads.
+    #[error("linearizable read failed: {0}")]
+    Unavailable(Blocked),
+    /// Too many linearizable reads are waiting.
+    #[error("linearizable read failed: too many reads are waiting; retry later")]
+    Busy,
+    /// The node has left the group or has shut down.
+    #[error("linearizable read failed: this node has left the group or has shut down")]
+    Closed,
+}
+
+/// Waits until this member has applied every write that was committed before the call.
+pub(crate) async fn sync(member: &LocalMember) -> Result<Index, SyncError> {
+    let (mut waiter, first) = member.callers.reads.join().map_err(|refused| match refused {
+        Refused::Ended => SyncError::Closed,
+        Refused::Full => SyncError::Busy,
+    })?;
+    if first {
+        member.out.notify();
+    }
+    let view = &member.published.view;
+    match poll_fn(|cx| waiter.poll(cx)).await {
+        ReadOutcome::Ready if view.read(View::fenced).is_none() => {
+            Ok(member.published.applied.read(|at| at.index()))
+        }
+        ReadOutcome::Ended => Err(SyncError::Closed),
+        _ => Err(SyncError::Unavailable(view.read(View::blocked).unwrap_or(Blocked::NoLeader))),
+    }
+}

@@ -1,0 +1,129 @@
+//! The read-only configuration of a member, as [`Group::config`](super::Group::config) returns it.
+
+use std::{fmt, sync::Arc};
+
+use mosaik_proto::{
+    Short,
+    discovery::SignedPeerEntry,
+    groups::{ConsensusConfig, GroupKey, Schema},
+    ids::GroupId,
+    inspect::Topic,
+    raft::Founders,
+    tickets::{Expiration, InvalidTicket, TicketValidator, validate_all},
+};
+
+use crate::runtime::clock::Clock;
+
+/// The configuration with which this node joined a group.
+#[derive(Clone)]
+pub struct GroupConfig {
+    pub(crate) id: GroupId,
+    /// The legacy id by which first-release members with the same settings know the group. For a
+    /// group with a schema, which that release lacked, it is the id that all versions of the types
+    /// share.
+    pub(crate) former: GroupId,
+    /// The structure of the group's types, if they can change between deployments.
+    pub(crate) schema: Option<Arc<Schema>>,
+    pub(crate) key: GroupKey,
+    /// The name for logs and tools.
+    pub(crate) name: Option<Arc<str>>,
+    /// The member gives up its vote whenever it leaves.
+    pub(crate) retires_on_leave: bool,
+    pub(crate) timing: ConsensusConfig,
+    pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) max_voters: usize,
+    pub(crate) founders: Founders,
+    pub(crate) durable: bool,
+    pub(crate) clock: Clock,
+    /// Creates the group's entry for monitoring reports; `None` for a group in a zone.
+    pub(crate) reported: Option<fn(GroupId) -> Topic>,
+}
+
+impl GroupConfig {
+    /// The id of the group.
+    #[must_use]
+    pub const fn group_id(&self) -> &GroupId {
+        &self.id
+    }
+
+    /// The escaped name and the short id, for logs and errors.
+    pub(crate) fn title(&self) -> String {
+        let id = Short(&self.id);
+        self.name.as_ref().map_or_else(|| id.to_string(), |name| format!("{name:?}#{id}"))
+    }
+
+    /// The id that all versions of the group's types share, if they can change.
+    pub(crate) fn family(&self) -> Option<GroupId> {
+        self.schema.as_ref().map(|_| self.former)
+    }
+
+    /// True for the same collection with another version of its types.
+    pub(crate) fn is_other_version(&self, other: &Self) -> bool {
+        self.former == other.former && self.id != other.id
+    }
+
+    /// The key of the group.
+    #[must_use]
+    pub const fn key(&self) -> &GroupKey {
+        &self.key
+    }
+
+    /// Returns the heartbeat interval and timeouts.
+    #[must_use]
+    pub const fn consensus(&self) -> &ConsensusConfig {
+        &self.timing
+    }
+
+    /// Returns the validators of the tickets that members must present.
+    #[must_use]
+    pub fn auth(&self) -> &[Arc<dyn TicketValidator>] {
+        &self.validators
+    }
+
+    /// Returns the maximum number of voters.
+    #[must_use]
+    pub const fn max_voters(&self) -> usize {
+        self.max_voters
+    }
+
+    /// Returns the initial members that are needed to bootstrap the group.
+    #[must_use]
+    pub const fn founders(&self) -> &Founders {
+        &self.founders
+    }
+
+    /// Returns true if this member's log survives a restart of the process.
+    #[must_use]
+    pub const fn is_durable(&self) -> bool {
+        self.durable
+    }
+
+    /// Checks that a peer has the tickets that members need. Returns when they expire, or `None` if
+    /// the group requires no tickets.
+    ///
+    /// # Errors
+    /// [`InvalidTicket`] if a ticket is missing, invalid or expired.
+    pub fn authorize_peer(
+        &self,
+        peer: &SignedPeerEntry,
+    ) -> Result<Option<Expiration>, InvalidTicket> {
+        if self.validators.is_empty() {
+            return Ok(None);
+        }
+        let now = self.clock.now().wall;
+        validate_all(&self.validators, peer.entry(), now).map(Some)
+    }
+}
+
+impl fmt::Debug for GroupConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupConfig")
+            .field("id", &self.id)
+            .field("key", &self.key)
+            .field("consensus", &self.timing)
+            .field("max_voters", &self.max_voters)
+            .field("founders", &self.founders)
+            .field("durable", &self.durable)
+            .finish_non_exhaustive()
+    }
+}

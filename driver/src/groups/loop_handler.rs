@@ -1,0 +1,313 @@
+//! The event loop's handler for groups: passes their inputs to the core and executes its outputs.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    future::Future,
+    sync::Arc,
+};
+
+use mosaik_proto::{
+    groups::{Blocked, Counter, Fact, Input, Output, Report},
+    ids::GroupId,
+    limits::BATCH_BYTES,
+    node::Event,
+    time::Instant,
+};
+
+use super::{
+    client::command_queue::NextPoll,
+    member::{LocalMember, metrics::group_of, outbox::Message},
+    persist::store::Store,
+    registry::Registry,
+};
+use crate::runtime::Runtime;
+
+/// The maximum number of inputs taken from one group per turn of the event loop.
+const INPUTS_PER_TURN: usize = 64;
+
+/// The event loop's state for all groups that have been started.
+pub(crate) struct LoopHandler<R> {
+    runtime: Arc<R>,
+    registry: Arc<Registry>,
+    groups: BTreeMap<GroupId, Arc<LocalMember>>,
+    /// Groups to poll again after yielding to other tasks.
+    deferred: Vec<GroupId>,
+    /// Groups with a delayed batch, to poll again at `held_until`.
+    held: BTreeSet<GroupId>,
+    held_until: Option<Instant>,
+    /// The stores of groups that were left, until they are closed.
+    leaving: BTreeMap<GroupId, Arc<Store>>,
+    /// Groups that wait until another version of their types is closed.
+    waiting: BTreeSet<GroupId>,
+}
+
+/// The state of one group's turn in the event loop.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    group: GroupId,
+    /// Events to return before taking more: those that start a group, or a batch after its tracing
+    /// spans.
+    first: VecDeque<Event>,
+    /// The number of inputs that the group may still give in this turn.
+    inputs: usize,
+    /// True if the last batch emptied the command queue.
+    emptied: bool,
+}
+
+impl<R: Runtime> LoopHandler<R> {
+    pub(crate) fn new(runtime: &Arc<R>, registry: Arc<Registry>) -> Self {
+        super::control::spawn(runtime, &registry);
+        Self {
+            runtime: Arc::clone(runtime),
+            registry,
+            groups: BTreeMap::new(),
+            deferred: Vec::new(),
+            held: BTreeSet::new(),
+            held_until: None,
+            leaving: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+        }
+    }
+
+    // --- turns -----------------------------------------------------------------------------
+
+    /// Begins the turn of a group that was joined or left, or has commands, reads or reports.
+    pub(crate) fn turn(&mut self, group: GroupId) -> Option<Turn> {
+        let known = self.groups.contains_key(&group);
+        let first = if known { VecDeque::new() } else { self.open(group)? };
+        Some(Turn { group, first, inputs: INPUTS_PER_TURN, emptied: false })
+    }
+
+    /// Starts a member. Returns `None` if it has left, or must wait for a previous member to close.
+    fn open(&mut self, group: GroupId) -> Option<VecDeque<Event>> {
+        let member = self.registry.find(&group)?;
+        if member.is_over() {
+            member.shut_down();
+            return None;
+        }
+        if self.leaving.get(&group).is_some_and(|store| store.is_open()) {
+            // The new member is notified again when the previous member's store is closed.
+            return None;
+        }
+        if self.waits_for_other_version(&member) {
+            return None;
+        }
+        let runtime = Arc::clone(&self.runtime);
+        // A member that has left may still be in the inbox; it is not started again.
+        let join = member.start(Arc::new(move |executor| runtime.spawn(executor)))?;
+        let former = member.settings.former;
+        let alias = match member.settings.schema.clone() {
+            Some(schema) => Fact::Schema { group, family: former, schema },
+            None => Fact::FormerId { group, former },
+        };
+        self.groups.insert(group, member);
+        Some([Event::Groups(alias), Event::Group { group, input: join }].into())
+    }
+
+    /// Returns true if the group must wait until another version of its types is closed. A node is
+    /// one member of a group, so it opens only one version at a time.
+    fn waits_for_other_version(&mut self, member: &LocalMember) -> bool {
+        let settings = &member.settings;
+        let waits = settings.family().is_some()
+            && self.groups.values().any(|other| other.settings.is_other_version(settings));
+        if waits && self.waiting.insert(*member.id()) {
+            let why = "this node has the collection open with another version of its types; it \
+                       opens when those handles are dropped";
+            tracing::warn!(group = %settings.title(), "{why}");
+            let why = Some(Blocked::InUse(why.into()));
+            member.published.view.change(|view| Arc::make_mut(&mut view.status).blocked = why);
+        }
+        waits
+    }
+
+    /// Returns the group's next event for the core. Handling any event may close the group.
+    pub(crate) fn next(&mut self, turn: &mut Turn, now: Instant) -> Option<Event> {
+        if let Some(event) = turn.first.pop_front() {
+            return Some(event);
+        }
+        let group = turn.group;
+        let member = self.groups.get(&group)?;
+        // The command queue is empty, and the next caller will notify the event loop.
+        if turn.emptied && !member.out.has_pending() {
+            self.deferred.extend(member.callers.reads.has_waiting().then_some(group));
+            return None;
+        }
+        if turn.inputs == 0 {
+            member.out.notify();
+            return None;
+        }
+        turn.inputs -= 1;
+        let Some(message) = member.take(now) else {
+            match member.callers.next_poll() {
+                Some(NextPoll::NextTurn) => self.deferred.push(group),
+                Some(NextPoll::At(moment)) => {
+                    self.held.insert(group);
+                    self.held_until = self.held_until.into_iter().chain([moment]).min();
+                }
+                None => {}
+            }
+            return None;
+        };
+        turn.emptied = false;
+        if let Message::Input(Input::Execute { data, .. }) = &message {
+            turn.emptied =
+                data.len() < BATCH_BYTES as usize && !member.callers.commands.has_waiting();
+            // These commands may come from a handle that was opened after `take` checked the role.
+            while let Some(role) = member.next_role() {
+                turn.first.extend(event(member, role));
+            }
+            let spans = member.callers.tracer.outgoing();
+            turn.first.extend(spans.map(|spans| Event::Groups(Fact::Spans { group, spans })));
+        }
+        match event(member, message) {
+            Some(event) if turn.first.is_empty() => Some(event),
+            event => {
+                turn.first.extend(event);
+                self.next(turn, now)
+            }
+        }
+    }
+
+    // --- time ------------------------------------------------------------------------------
+
+    /// Returns the time at which [`on_time`](Self::on_time) must be called.
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.held_until
+    }
+
+    /// Requeues all groups with a delayed batch once the earliest is due. Polling one early is
+    /// harmless.
+    pub(crate) fn on_time(&mut self, now: Instant) {
+        if self.held_until.is_some_and(|at| at <= now) {
+            self.held_until = None;
+            let held = std::mem::take(&mut self.held);
+            held.iter().for_each(|group| {
+                self.notify(group);
+            });
+        }
+    }
+
+    /// Requeues the groups that yielded to other tasks. Returns true if there were any.
+    pub(crate) fn reschedule(&mut self) -> bool {
+        if self.deferred.is_empty() {
+            return false;
+        }
+        let mut deferred = std::mem::take(&mut self.deferred);
+        let announced = deferred.drain(..).filter(|group| self.notify(group)).count();
+        self.deferred = deferred;
+        announced > 0
+    }
+
+    /// Adds a group to the event loop's inbox. Returns false if the node has left it.
+    fn notify(&self, group: &GroupId) -> bool {
+        self.groups.get(group).inspect(|member| member.out.notify()).is_some()
+    }
+
+    // --- actions ---------------------------------------------------------------------------
+
+    pub(crate) fn report(&self, report: Report) {
+        if let Report::SchemaMismatch { group, why, withdrawn } = &report
+            && let Some(member) = self.groups.get(group)
+        {
+            member.status_log.on_mismatch(why);
+            if *withdrawn {
+                self.registry.withdraw(member);
+            }
+        } else if let Report::Committed { group, point } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.store.save_commit(point);
+        } else if let Report::Silence { group, peer, silence } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.published.probes.on_report(&peer, silence);
+        } else if let Report::Spans { group, spans } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.callers.tracer.arrived(0, spans);
+        }
+    }
+
+    pub(crate) fn output(&mut self, group: GroupId, output: Output) {
+        let Some(member) = self.groups.get(&group) else { return };
+        if !member.output(output) {
+            return;
+        }
+        // The node has left the group. If it rejoins, the new member waits until the store is
+        // closed.
+        let Some(member) = self.groups.remove(&group) else { return };
+        self.registry.left(&member);
+        self.waiting.retain(|id| {
+            let next = self.registry.find(id);
+            next.is_some_and(|next| {
+                let released = next.settings.is_other_version(&member.settings);
+                if released {
+                    next.out.notify_again();
+                }
+                !released
+            })
+        });
+        self.leaving.retain(|_, store| store.is_open());
+        self.leaving.insert(group, Arc::clone(&member.store));
+        let registry = Arc::clone(&self.registry);
+        self.runtime.spawn(async move {
+            member.store.closed().await;
+            if let Some(next) = registry.find(&group) {
+                next.out.notify_again();
+            }
+        });
+    }
+
+    pub(crate) fn count(&self, counter: Counter) {
+        if let Some(member) = self.groups.get(&group_of(&counter)) {
+            member.callers.metrics.count(counter);
+        }
+    }
+
+    // --- shutdown --------------------------------------------------------------------------
+
+    /// Returns true if any group has commands waiting for its flow-control window.
+    pub(crate) fn has_queued_commands(&self) -> bool {
+        self.groups.values().any(|member| member.callers.commands.has_waiting())
+    }
+
+    /// Closes all groups at shutdown. The future resolves when all stores are closed.
+    pub(crate) fn stop(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R> {
+        // The registry also closes groups that the event loop has not started.
+        self.registry.end();
+        let mut stores: Vec<_> = std::mem::take(&mut self.leaving).into_values().collect();
+        for member in std::mem::take(&mut self.groups).into_values() {
+            member.shut_down();
+            stores.push(Arc::clone(&member.store));
+        }
+        async move {
+            for store in stores {
+                store.closed().await;
+            }
+        }
+    }
+}
+
+/// Converts a message to an event for the core, or handles it if it is not for the core.
+fn event(member: &LocalMember, message: Message) -> Option<Event> {
+    match message {
+        Message::Input(input) => Some(Event::Group { group: *member.id(), input }),
+        Message::Fact(fact) => Some(Event::Groups(fact)),
+        Message::StoreRead => {
+            member.report_restore();
+            member.published.on_store_read();
+            None
+        }
+    }
+}
+
+impl<R> LoopHandler<R> {
+    /// Closes all groups immediately, because the event loop is being dropped.
+    pub(crate) fn end(&self) {
+        self.registry.end();
+        for member in self.groups.values() {
+            member.shut_down();
+            member.end();
+        }
+    }
+}

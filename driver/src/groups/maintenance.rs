@@ -1,0 +1,92 @@
+//! The argument and result of [`StateMachine::upkeep`](super::StateMachine::upkeep).
+
+use std::{
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use mosaik_proto::{PeerId, groups::Fact, time::Instant};
+
+use super::{apply::environment::Environment, member::view::View};
+
+/// The local member's clock and role, passed to [`upkeep`](super::StateMachine::upkeep). Unlike the
+/// apply context, it differs between members.
+#[derive(Clone, Copy)]
+#[doc(alias = "UpkeepContext")]
+pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a AtomicBool);
+
+impl Here<'_> {
+    /// Returns this node's monotonic time.
+    #[must_use]
+    pub fn now(&self) -> Instant {
+        self.0.now()
+    }
+
+    /// Returns true if this member is the leader. Use it for work that only one member should do.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.0.published.view.read(|view| view.leads())
+    }
+
+    /// True if this member has caught up and can reach a quorum.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.0.published.view.read(View::is_online)
+    }
+
+    /// Sends a liveness probe to a writer, and returns for how long it has been unresponsive to
+    /// earlier probes. Call it every [`limits::MEMBER_PROBE`](mosaik_proto::limits::MEMBER_PROBE);
+    /// a longer pause resets the count.
+    #[must_use]
+    pub fn probe(&self, peer: &PeerId) -> Duration {
+        let Environment { out, published, .. } = self.0;
+        let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
+        published.probes.probe(peer, self.now(), send)
+    }
+
+    /// Declares that released versions cannot read this state machine's log or snapshots.
+    #[doc(hidden)]
+    pub fn require_upgraded(&self) {
+        if !self.1.swap(true, Ordering::Relaxed) {
+            self.0.out.fact(Fact::RequireUpgraded { group: self.0.out.group, required: true });
+        }
+    }
+
+    /// Returns this node's id, or `None` while the member is still starting.
+    #[must_use]
+    pub fn peer(&self) -> Option<PeerId> {
+        self.0.published.view.read(|view| view.status.seat.map(|seat| seat.peer))
+    }
+
+    /// Returns true if `peer` is this node or a connected member of the group.
+    #[must_use]
+    pub fn has_member(&self, peer: &PeerId) -> bool {
+        self.0.published.view.read(|view| {
+            let status = &view.status;
+            status.bonds.contains(peer) || status.seat.is_some_and(|seat| seat.peer == *peer)
+        })
+    }
+}
+
+/// The background work that a state machine requests. The default requests nothing.
+#[derive(Clone, Debug)]
+pub struct Upkeep<C> {
+    /// Commands to submit. They may fail, so return them again if they are still needed. Failures
+    /// are logged, and `upkeep` is called again after each.
+    pub commands: Vec<C>,
+    /// The time at which to call `upkeep` again, unless a command is applied earlier.
+    pub again: Option<Instant>,
+}
+
+impl<C> Default for Upkeep<C> {
+    fn default() -> Self {
+        Self { commands: Vec::new(), again: None }
+    }
+}
+
+impl fmt::Debug for Here<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Here").field("group", &self.0.out.group).finish_non_exhaustive()
+    }
+}

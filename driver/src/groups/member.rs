@@ -1,0 +1,316 @@
+//! This node's member of one group: the state that its handles share with the event loop.
+
+mod backup;
+pub(super) mod handle_counts;
+pub(super) mod metrics;
+pub(super) mod outbox;
+mod probes;
+pub(super) mod problem;
+pub(super) mod status_log;
+pub(super) mod view;
+
+use std::{
+    any::Any,
+    fmt,
+    sync::{Arc, Mutex},
+};
+
+use mosaik_proto::{
+    PeerId,
+    groups::{Fact, GroupConfig, Input, Notice, Output, StoreFault},
+    ids::GroupId,
+    raft::{LogIndex, Ticket, Write},
+    tickets::Zone,
+    time::Instant,
+};
+
+use self::{
+    handle_counts::{Access, HandleCounts},
+    outbox::{Message, Outbox},
+    status_log::StatusLog,
+    view::Published,
+};
+use super::{
+    apply::{
+        environment::Environment,
+        executor::{Executor, Resources, Spawner},
+        jobs::{Job, Jobs, Work},
+        latency::Queries,
+        runner::Run,
+    },
+    client::Client,
+    config::GroupConfig as Settings,
+    persist::{snapshots::Snapshots, store::Store, store_reports},
+};
+use crate::{
+    runtime::blocking::Background,
+    shared::Shared,
+    storage::{self, LogStore},
+    sync::watch::lock,
+    telemetry::trace::Tracer,
+};
+
+/// The settings, state machine and storage that a member is started with.
+pub(crate) struct Start {
+    pub(crate) config: GroupConfig,
+    pub(crate) settings: Settings,
+    pub(crate) machine_lock: Arc<dyn Any + Send + Sync>,
+    pub(crate) runner: Box<dyn Run>,
+    pub(crate) store: Option<Box<dyn LogStore>>,
+    /// The group's zone. A group in a zone is not listed in this node's public discovery record.
+    pub(crate) zone: Option<Zone>,
+}
+
+/// The state machine runner and storage of a member that the event loop has not started yet.
+struct Idle {
+    runner: Box<dyn Run>,
+    env: Environment,
+    store: Option<Box<dyn LogStore>>,
+}
+
+/// This node's member of one group, shared by its handles and the event loop.
+pub(crate) struct LocalMember {
+    pub(crate) settings: Settings,
+    config: GroupConfig,
+    /// The state machine: a type-erased [`MachineLock`](super::apply::machine_lock::MachineLock).
+    pub(crate) machine_lock: Arc<dyn Any + Send + Sync>,
+    pub(crate) queries: Queries,
+    pub(crate) published: Arc<Published>,
+    pub(crate) callers: Arc<Client>,
+    pub(crate) out: Arc<Outbox>,
+    pub(crate) store: Arc<Store>,
+    snapshots: Arc<Snapshots>,
+    jobs: Arc<Jobs>,
+    idle: Mutex<Option<Idle>>,
+    handles: Mutex<HandleCounts>,
+    pub(super) status_log: Arc<StatusLog>,
+    pub(super) me: PeerId,
+    pub(super) background: Background,
+}
+
+impl LocalMember {
+    pub(crate) fn new(start: Start, shared: &Shared) -> Self {
+        let Start { config, settings, machine_lock, runner, store, zone: _ } = start;
+        let clock = &shared.clock;
+        let metrics = shared.metrics.group(&config.id);
+        let committed = metrics.committed();
+        let published = Arc::new(Published::new(&config));
+        let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
+        let log = Arc::new(Store::new(shared.background.clone()));
+        let jobs = Arc::<Jobs>::default();
+        let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
+        let snapshots = Arc::new(snapshots);
+        let tracer = Tracer::new(shared.me, config.id);
+        let callers =
+            Client::new((metrics, tracer), Arc::clone(&published), Arc::clone(&out), clock.clone());
+        let callers = Arc::new(callers);
+        let env = Environment {
+            network: shared.network,
+            clock: clock.clone(),
+            background: shared.background.clone(),
+            out: Arc::clone(&out),
+            published: Arc::clone(&published),
+            snapshots: Arc::clone(&snapshots),
+            callers: Arc::clone(&callers),
+            jobs: Arc::clone(&jobs),
+            committed,
+        };
+        let status_log =
+            StatusLog::new(settings.title(), Arc::clone(&published), shared.background.clone());
+        Self {
+            status_log: Arc::new(status_log),
+            me: shared.me,
+            background: shared.background.clone(),
+            settings,
+            config,
+            machine_lock,
+            queries: Queries::new(shared.machines, clock.clone(), shared.background.clone()),
+            published,
+            callers,
+            out,
+            store: log,
+            snapshots,
+            jobs,
+            idle: Mutex::new(Some(Idle { runner, env, store })),
+            handles: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn id(&self) -> &GroupId {
+        &self.out.group
+    }
+
+    // --- called by the event loop ----------------------------------------------------------
+
+    /// Starts the executor and the store, and returns the `Join` input for the core. Returns `None`
+    /// if the member was already started.
+    pub(crate) fn start(&self, spawner: Spawner) -> Option<Input> {
+        let Idle { runner, env, store } = lock(&self.idle).take()?;
+        let resources = Resources { store: Arc::clone(&self.store), env };
+        Executor::start(resources, runner, self.queries.machines, spawner);
+        let mut config = self.config.clone();
+        config.can_vote = lock(&self.handles).next_vote().unwrap_or(false);
+        if let Some(store) = store {
+            store_reports::open(store, &self.snapshots);
+        }
+        Some(Input::Join(Box::new(config)))
+    }
+
+    /// Takes the next message for the core. Call it until it returns `None`.
+    pub(crate) fn take(&self, now: Instant) -> Option<Message> {
+        self.out.clear_queued();
+        self.out.next(|| self.next_role()).or_else(|| {
+            let queued = || self.callers.commands.has_waiting();
+            let leave = || lock(&self.handles).next_leave(queued).then_some(Input::Leave);
+            self.callers.take(now).or_else(leave).map(Message::Input)
+        })
+    }
+
+    /// Returns true if this node has left the group.
+    pub(crate) fn is_over(&self) -> bool {
+        self.published.view.read(|view| view.closed)
+    }
+
+    /// Returns the next change to the member's options or voting status. Options come first, so
+    /// that writes continue.
+    pub(super) fn next_role(&self) -> Option<Message> {
+        let handles = &mut *lock(&self.handles);
+        if let Some(options) = handles.next_options(self.settings.retires_on_leave) {
+            self.published
+                .view
+                .change(|view| view.writes_without_vote = options.writes_without_vote);
+            return Some(Message::Fact(Fact::Options { group: *self.id(), options }));
+        }
+        handles.next_vote().map(|can_vote| Message::Input(Input::CanVote(can_vote)))
+    }
+
+    /// Executes one output of the core. Returns true if the member has left the group.
+    pub(crate) fn output(&self, output: Output) -> bool {
+        match output {
+            Output::Persist { ticket, write } => self.persist(ticket, *write),
+            Output::RememberBoot { seat, boot } => self.store.remember_boot(seat, boot),
+            Output::Wipe => {
+                self.snapshots.reset();
+                self.store.wipe();
+            }
+            Output::Apply(run) => self.work(Work::Apply(run)),
+            Output::Outcome { first, count, outcome } => {
+                self.jobs.push(Job::Outcome { first, count, outcome });
+            }
+            Output::ReadReady(read) => self.jobs.push(Job::ReadReady(read)),
+            Output::ReadFailed(read) => self.jobs.push(Job::ReadFailed(read)),
+            Output::Freeze { snapshot, head } => {
+                let epoch = self.snapshots.epoch();
+                self.work(Work::TakeSnapshot { epoch, snapshot, head });
+            }
+            Output::Install { snapshot, head: _, bytes, digest } => {
+                let epoch = self.snapshots.epoch();
+                self.work(Work::Install { epoch, snapshot, bytes, digest });
+            }
+            Output::Reset => {
+                self.snapshots.reset();
+                self.work(Work::Reset);
+            }
+            Output::TakeDigest(at) => self.work(Work::Digest(at)),
+            Output::Compact(last) => self.snapshots.compact(last),
+            Output::FetchBegin { snapshot, bytes: _ } => self.snapshots.fetch_begin(*snapshot),
+            Output::FetchChunk(chunk) => self.snapshots.fetch_chunk(chunk),
+            Output::FetchCancel => self.snapshots.fetch_cancel(),
+            Output::ReadChunk { read, last, chunk } => {
+                self.work(Work::ReadChunk { read, last, chunk });
+            }
+            Output::Taken { first, count, index } => self.callers.taken(first, count, index),
+            Output::Window { commands, bytes } => self.callers.open_window(commands, bytes),
+            Output::Reply { request, result } => self.callers.answer(request, result),
+            Output::Status(status) => {
+                self.callers.metrics.status(&status);
+                self.status_log.on_status(&status);
+                self.published.show(*status);
+            }
+            Output::LogPosition(at) => self.published.log.change(|log| *log = at),
+            Output::Notice(notice) => {
+                if self.loses_store(&notice) {
+                    self.store.keep_what_is_wiped();
+                }
+                self.status_log.on_notice(&notice);
+                self.published.notices.send(notice);
+            }
+            Output::Closed => {
+                self.jobs.push(Job::End);
+                return true;
+            }
+        }
+        false
+    }
+
+    fn work(&self, work: Work) {
+        self.jobs.push(Job::Work(work));
+    }
+
+    /// Returns true if the wipe that follows this notice discards data whose files should be kept.
+    fn loses_store(&self, notice: &Notice) -> bool {
+        match notice {
+            Notice::StoreLost(fault) => matches!(fault, StoreFault::Damaged(_)),
+            Notice::WritesDiscarded { .. } => true,
+            Notice::RolledBack(peer) => {
+                let seat = self.published.view.read(|view| view.status.seat);
+                seat.is_some_and(|seat| seat.peer == *peer)
+            }
+            _ => false,
+        }
+    }
+
+    fn persist(&self, ticket: Ticket, write: Write) {
+        let begins = write.reset.as_ref().is_some_and(|base| base.last.index > LogIndex(0));
+        self.store.write(ticket, write);
+        if begins {
+            // The log now starts at a different snapshot, so open that one.
+            self.store.submit(storage::Task::OpenSnapshot);
+        }
+    }
+
+    /// Fails all pending operations once the executor has finished its queued jobs.
+    pub(crate) fn shut_down(&self) {
+        if lock(&self.idle).take().is_some() {
+            self.end();
+        } else {
+            self.jobs.push(Job::End);
+        }
+    }
+
+    /// Fails all pending operations immediately. Idempotent.
+    pub(crate) fn end(&self) {
+        self.callers.end();
+        self.store.close();
+    }
+
+    // --- called by handles -----------------------------------------------------------------
+
+    /// Counts a handle from a new `join`. Returns false if the member is already leaving.
+    pub(crate) fn adopt(&self, access: Access) -> bool {
+        lock(&self.handles).adopt(access)
+    }
+
+    /// Counts a clone of a live handle.
+    pub(crate) fn join(&self, access: Access) {
+        *lock(&self.handles).count(access) += 1;
+    }
+
+    /// Counts a dropped handle.
+    pub(crate) fn leave(&self, access: Access) {
+        self.change_handles(|handles| *handles.count(access) -= 1);
+    }
+
+    /// Updates the handle counts and wakes the event loop, which informs the core.
+    pub(super) fn change_handles<R>(&self, change: impl FnOnce(&mut HandleCounts) -> R) -> R {
+        let result = change(&mut lock(&self.handles));
+        self.out.notify();
+        result
+    }
+}
+
+impl fmt::Debug for LocalMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupCell").field("id", self.id()).finish_non_exhaustive()
+    }
+}

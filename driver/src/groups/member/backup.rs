@@ -1,0 +1,66 @@
+//! Support for backup and restore in running groups: flushing to disk and reporting a restore.
+
+use std::{pin::pin, sync::Arc};
+
+use futures_util::future::{Either, join_all, select};
+use mosaik_proto::{
+    groups::{Index, Notice, Output},
+    ids::GroupId,
+    limits,
+};
+
+use super::LocalMember;
+use crate::{
+    groups::{admin::Admin, registry::Registry},
+    sync::watch::Watched,
+};
+
+impl LocalMember {
+    /// Raises [`Notice::Restored`] if the store that was just loaded comes from a backup or a copy.
+    pub(crate) fn report_restore(&self) {
+        if let Some(through) = self.store.take_restored() {
+            self.output(Output::Notice(Notice::Restored { through }));
+        }
+    }
+
+    /// Waits until every write acknowledged so far, by any member, is on this member's disk.
+    pub(crate) async fn flush(self: &Arc<Self>) -> bool {
+        // A member may apply entries that only the others have written yet.
+        Admin { member: Arc::clone(self) }.sync().await.is_ok() && self.store.flushed().await
+    }
+}
+
+impl Admin {
+    /// Returns two log indexes for watchers of collections. Indexes below the first precede a
+    /// restore, and indexes above the second may have been used twice.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restore_marks(&self) -> (Index, Option<Index>) {
+        self.member.store.restore_marks()
+    }
+}
+
+impl Registry {
+    /// STORE-24: brings the stores of all groups up to date. Returns the groups for which that failed.
+    pub(crate) async fn backup_barrier(&self) -> Vec<GroupId> {
+        let (background, over) = (&self.shared.background, Arc::new(Watched::new(false)));
+        let timed_out = || {
+            let over = Arc::clone(&over);
+            async move { over.until(|over| over.then_some(())).await }
+        };
+        let (deadline, alarm) = (background.now() + limits::BACKUP_BARRIER, Arc::clone(&over));
+        background.call_at(deadline, timed_out(), move || alarm.change(|over| *over = true));
+        let mut flushes = Vec::new();
+        for member in self.members().into_iter().filter(|member| member.settings.durable) {
+            let (id, timed_out) = (*member.id(), timed_out());
+            flushes.push(async move {
+                let (flush, timed_out) = (pin!(member.flush()), pin!(timed_out));
+                let flushed = matches!(select(flush, timed_out).await, Either::Left((true, _)));
+                (!flushed).then_some(id)
+            });
+        }
+        let failed = join_all(flushes).await;
+        over.change(|over| *over = true);
+        failed.into_iter().flatten().collect()
+    }
+}

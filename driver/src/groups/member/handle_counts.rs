@@ -1,0 +1,94 @@
+//! Counts a group's handles on this node. They decide whether the member votes, writes and stays.
+
+use mosaik_proto::groups::MemberOptions;
+
+/// The access level of a handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    /// The handle can write, but does not make the member a voter.
+    Write,
+    Vote,
+}
+
+/// The number of handles of each access level, and the role that was last sent to the core.
+#[derive(Debug, Default)]
+pub(crate) struct HandleCounts {
+    readers: usize,
+    writers: usize,
+    voters: usize,
+    /// Calls of `Admin::retire` in progress. They keep the member in the group.
+    pub(crate) retirements: usize,
+    /// Retirements that have asked to give up the vote.
+    pub(crate) demotions: usize,
+    /// Set by `Group::retire`: the member neither votes nor writes.
+    pub(crate) read_only: bool,
+    /// Set by `Admin::retire`: the member leaves although handles exist.
+    pub(crate) retired: bool,
+    /// Stays set after a non-voting writer is dropped, because its writes may still be queued.
+    had_writer: bool,
+    can_vote: bool,
+    options: MemberOptions,
+    left: bool,
+}
+
+impl HandleCounts {
+    /// Counts a handle from a new `join`. Returns false if the member is leaving.
+    pub(crate) const fn adopt(&mut self, access: Access) -> bool {
+        if self.left || self.retired {
+            return false;
+        }
+        self.read_only = false;
+        self.had_writer |= matches!(access, Access::Write);
+        *self.count(access) += 1;
+        true
+    }
+
+    pub(crate) const fn count(&mut self, access: Access) -> &mut usize {
+        match access {
+            Access::Read => &mut self.readers,
+            Access::Write => &mut self.writers,
+            Access::Vote => &mut self.voters,
+        }
+    }
+
+    /// Whether the member may vote, if that changed. Initially it may not.
+    pub(crate) fn next_vote(&mut self) -> Option<bool> {
+        let can_vote = self.votes();
+        (std::mem::replace(&mut self.can_vote, can_vote) != can_vote).then_some(can_vote)
+    }
+
+    /// The member's options, if they changed.
+    pub(crate) fn next_options(&mut self, retires_on_leave: bool) -> Option<MemberOptions> {
+        let mut options = self.options;
+        options.retires_on_leave = retires_on_leave;
+        // A retiring voter writes until it has left or has its vote back.
+        let retiring = self.demotions > 0 || options.writes_without_vote && !self.can_vote;
+        options.writes_without_vote =
+            !self.read_only && (self.had_writer || self.voters > 0 && retiring);
+        (std::mem::replace(&mut self.options, options) != options).then_some(options)
+    }
+
+    /// Returns true once, when the member has to leave.
+    pub(crate) fn next_leave(&mut self, has_queued_writes: impl FnOnce() -> bool) -> bool {
+        let unused = self.all() == 0 && self.retirements == 0;
+        let leaves = !self.left && (self.retired || unused && !has_queued_writes());
+        self.left |= leaves;
+        leaves
+    }
+
+    const fn votes(&self) -> bool {
+        if self.demotions > 0 || self.retired {
+            false
+        } else if self.all() == 0 {
+            // A member without handles leaves in the role that it had.
+            self.can_vote
+        } else {
+            self.voters > 0 && !self.read_only
+        }
+    }
+
+    const fn all(&self) -> usize {
+        self.readers + self.writers + self.voters
+    }
+}

@@ -1,0 +1,175 @@
+//! Metrics of one group on a node.
+
+use std::{collections::VecDeque, sync::Mutex};
+
+use metrics::{Counter, Gauge, Histogram, SharedString, counter, gauge, histogram};
+use mosaik_proto::{
+    Short,
+    groups::{self, Outcome, Status},
+    ids::GroupId,
+    raft::Role,
+    time::Instant,
+};
+
+use crate::{sync::watch::lock, telemetry::metrics::NodeMetrics};
+
+/// The metrics of one group.
+#[derive(Debug)]
+pub(crate) struct GroupMetrics {
+    bonds: BondMetrics,
+    raft: RaftMetrics,
+    commands: CommandMetrics,
+    snapshots_fetched: Counter,
+}
+
+#[derive(Debug)]
+struct BondMetrics {
+    active: Gauge,
+    refused: Counter,
+    violations: Counter,
+    bytes_sent: Counter,
+    bytes_received: Counter,
+    messages_sent: Counter,
+    messages_received: Counter,
+}
+
+#[derive(Debug)]
+struct RaftMetrics {
+    elections: Counter,
+    leader_changes: Counter,
+    committed: Gauge,
+    voters: Gauge,
+    non_voters: Gauge,
+    size: Gauge,
+}
+
+#[derive(Debug)]
+struct CommandMetrics {
+    rejected: Counter,
+    unknown: Counter,
+    /// Seconds from when a batch is passed to the core until it is committed and applied on this
+    /// node.
+    commit_seconds: Histogram,
+    /// The number of commands per batch.
+    batch: Histogram,
+    /// For each in-flight batch, the number after its last command and the time it was passed to
+    /// the core.
+    under_way: Mutex<VecDeque<(u64, Instant)>>,
+}
+
+impl NodeMetrics {
+    /// Registers the metrics of one group.
+    pub(crate) fn group(&self, group: &GroupId) -> GroupMetrics {
+        let group = SharedString::from(Short(group).to_string());
+        let label = || [("group", group.clone()), ("network", self.network.clone())];
+        GroupMetrics {
+            bonds: BondMetrics {
+                active: gauge!("mosaik.groups.bonds.active", &label()),
+                refused: counter!("mosaik.groups.bonds.refused", &label()),
+                violations: counter!("mosaik.groups.violations", &label()),
+                bytes_sent: counter!("mosaik.groups.bonds.bytes.sent", &label()),
+                bytes_received: counter!("mosaik.groups.bonds.bytes.received", &label()),
+                messages_sent: counter!("mosaik.groups.bonds.messages.sent", &label()),
+                messages_received: counter!("mosaik.groups.bonds.messages.received", &label()),
+            },
+            raft: RaftMetrics {
+                elections: counter!("mosaik.groups.raft.elections", &label()),
+                leader_changes: counter!("mosaik.groups.raft.leader.changes", &label()),
+                committed: gauge!("mosaik.groups.raft.committed", &label()),
+                voters: gauge!("mosaik.groups.raft.committee.voters", &label()),
+                non_voters: gauge!("mosaik.groups.raft.committee.non_voters", &label()),
+                size: gauge!("mosaik.groups.raft.committee.size", &label()),
+            },
+            commands: CommandMetrics {
+                rejected: counter!("mosaik.groups.commands.rejected", &label()),
+                unknown: counter!("mosaik.groups.commands.unknown", &label()),
+                commit_seconds: histogram!("mosaik.groups.commit.seconds", &label()),
+                batch: histogram!("mosaik.groups.batch.commands", &label()),
+                under_way: Mutex::default(),
+            },
+            snapshots_fetched: counter!("mosaik.groups.snapshots.fetched", &label()),
+        }
+    }
+}
+
+impl GroupMetrics {
+    /// Returns the gauge for the log index of the last applied command.
+    pub(crate) fn committed(&self) -> Gauge {
+        self.raft.committed.clone()
+    }
+
+    /// Records that a batch of commands was passed to the core.
+    pub(crate) fn taken(&self, first: u64, count: u32, now: Instant) {
+        self.commands.batch.record(f64::from(count));
+        lock(&self.commands.under_way).push_back((first + u64::from(count), now));
+    }
+
+    /// Records the outcome of a range of commands.
+    pub(crate) fn ended(&self, first: u64, count: u32, outcome: Outcome, now: Instant) {
+        match outcome {
+            Outcome::Committed { .. } => {}
+            Outcome::Rejected(_) => self.commands.rejected.increment(u64::from(count)),
+            Outcome::Unknown => self.commands.unknown.increment(u64::from(count)),
+        }
+        let end = first + u64::from(count);
+        let under_way = &mut *lock(&self.commands.under_way);
+        while let Some((last, taken)) = under_way.front().copied().filter(|(last, _)| *last <= end)
+        {
+            under_way.pop_front();
+            let _ = last;
+            if matches!(outcome, Outcome::Committed { .. }) {
+                self.commands.commit_seconds.record(now.since(taken).as_secs_f64());
+            }
+        }
+    }
+
+    /// Updates the membership gauges from a new status.
+    pub(crate) fn status(&self, status: &Status) {
+        // Only the leader knows all members.
+        if status.role == Role::Leader {
+            let (voters, others) = (status.voters.len(), status.learners.len());
+            self.raft.voters.set(voters as f64);
+            self.raft.non_voters.set(others as f64);
+            self.raft.size.set((voters + others) as f64);
+        }
+    }
+
+    pub(crate) fn count(&self, counter: groups::Counter) {
+        match counter {
+            groups::Counter::Bonds(_, bonds) => self.bonds.active.set(bonds as f64),
+            groups::Counter::BondRefused(group, code) => {
+                tracing::debug!(%group, %code, "refused a connection to a group member");
+                self.bonds.refused.increment(1);
+            }
+            groups::Counter::Violation(group) => {
+                tracing::warn!(%group, "a peer violated the group protocol");
+                self.bonds.violations.increment(1);
+            }
+            groups::Counter::Election(_) => self.raft.elections.increment(1),
+            groups::Counter::LeaderChanged(_) => self.raft.leader_changes.increment(1),
+            groups::Counter::Sent(_, bytes) => {
+                self.bonds.messages_sent.increment(1);
+                self.bonds.bytes_sent.increment(u64::from(bytes));
+            }
+            groups::Counter::Received(_, bytes) => {
+                self.bonds.messages_received.increment(1);
+                self.bonds.bytes_received.increment(u64::from(bytes));
+            }
+            groups::Counter::SnapshotFetched(_) => self.snapshots_fetched.increment(1),
+        }
+    }
+}
+
+/// Returns the group that a counter belongs to.
+pub(crate) const fn group_of(counter: &groups::Counter) -> GroupId {
+    match counter {
+        groups::Counter::Bonds(group, _)
+        | groups::Counter::BondRefused(group, _)
+        | groups::Counter::Violation(group)
+        | groups::Counter::Election(group)
+        | groups::Counter::LeaderChanged(group)
+        | groups::Counter::Sent(group, _)
+        | groups::Counter::Received(group, _)
+        | groups::Counter::SnapshotFetched(group) => *group,
+    }
+}

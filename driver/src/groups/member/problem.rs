@@ -1,0 +1,75 @@
+//! Derives a problem description for operators from a group's status.
+
+use std::fmt;
+
+use mosaik_proto::{
+    PeerId,
+    groups::{Blocked, Status},
+};
+
+/// A condition that needs an operator if it lasts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Problem {
+    /// The group works without these voters.
+    MissingVoters(Vec<PeerId>),
+    /// Too few voters are reachable.
+    NoQuorum {
+        voters: usize,
+        missing: Vec<PeerId>,
+    },
+    /// A member that cannot bootstrap the group has not found one that can.
+    NoVoters,
+    Blocked(Blocked),
+}
+
+impl Problem {
+    pub(crate) fn of(status: &Status) -> Option<Self> {
+        use Blocked::{Alone, CatchingUp, Leaving, Loading, NeedsRecovery, NoLeader, NoQuorum};
+        let (voters, missing) = (status.voters.len(), unreachable_voters(status));
+        match &status.blocked {
+            Some(Loading | Leaving) => None,
+            Some(Alone) => (!status.can_vote).then_some(Self::NoVoters),
+            None | Some(CatchingUp) => {
+                (!missing.is_empty()).then_some(Self::MissingVoters(missing))
+            }
+            Some(NoQuorum { .. } | NeedsRecovery { .. }) if !missing.is_empty() => {
+                Some(Self::NoQuorum { voters, missing })
+            }
+            // Learners and readers report lost quorum as a missing leader.
+            Some(NoLeader) if voters > 0 && 2 * missing.len() >= voters => {
+                Some(Self::NoQuorum { voters, missing })
+            }
+            Some(blocked) => Some(Self::Blocked(blocked.clone())),
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::MissingVoters(missing) => write!(
+                f,
+                "voter unreachable: {}; restart it, start a replacement, or call `admin().remove_member`",
+                list(missing)
+            ),
+            Self::NoQuorum { voters, missing } => write!(
+                f,
+                "no quorum: {} of {voters} voters reachable, missing {}; writes fail until they return. If \
+                 they are permanently lost, call `admin().recover` or run `mosaik recover`",
+                voters - missing.len(),
+                list(missing)
+            ),
+            Self::NoVoters => f.write_str("waiting for a voting member; none has been found"),
+            Self::Blocked(blocked) => blocked.fmt(f),
+        }
+    }
+}
+
+pub(crate) fn unreachable_voters(status: &Status) -> Vec<PeerId> {
+    status.voters.iter().filter(|voter| !voter.linked).map(|voter| voter.seat.peer).collect()
+}
+
+/// Formats peers with their full ids, which `recover` and `remove_member` need.
+pub(crate) fn list(peers: &[PeerId]) -> String {
+    peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}

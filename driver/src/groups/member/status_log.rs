@@ -1,0 +1,105 @@
+//! Logs a group's leader changes, notices and persistent problems.
+
+use std::sync::{Arc, Mutex};
+
+use mosaik_proto::{
+    groups::{Blocked, Notice, Status},
+    limits,
+    time::Instant,
+};
+
+use super::{problem::Problem, view::Published};
+use crate::{runtime::blocking::Background, sync::watch::lock};
+
+/// Logs the state of one group. Problems are logged after [`limits::PROBLEM_GRACE`].
+pub(crate) struct StatusLog {
+    title: String,
+    published: Arc<Published>,
+    background: Background,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The current problem and the time to log it, unless it has been logged.
+    pending: Option<(Problem, Instant)>,
+    logged: Option<Problem>,
+    timer_armed: bool,
+    mismatch_logged: bool,
+}
+
+impl StatusLog {
+    pub(crate) fn new(title: String, published: Arc<Published>, background: Background) -> Self {
+        Self { title, published, background, state: Mutex::default() }
+    }
+
+    pub(crate) fn on_notice(&self, notice: &Notice) {
+        let group = &self.title;
+        if matches!(notice, Notice::WritesDiscarded { .. } | Notice::Stopped(_)) {
+            tracing::error!(%group, "{notice}");
+        } else {
+            tracing::warn!(%group, "{notice}");
+        }
+    }
+
+    /// Logs the first member with incompatible types. Bonds with it are retried.
+    pub(crate) fn on_mismatch(&self, why: &str) {
+        if !std::mem::replace(&mut lock(&self.state).mismatch_logged, true) {
+            tracing::error!(group = %self.title, "{why}");
+        }
+    }
+
+    /// Logs the differences between a new status and the one that is still published to handles.
+    pub(crate) fn on_status(self: &Arc<Self>, status: &Status) {
+        let (group, before) =
+            (&self.title, self.published.view.read(|view| Arc::clone(&view.status)));
+        if let Some(leader) = status.leader
+            && (before.leader, before.term) != (status.leader, status.term)
+        {
+            tracing::info!(%group, %leader, term = status.term.0, "leader elected");
+        }
+        let state = &mut *lock(&self.state);
+        if status.online && !before.online {
+            if state.logged.take_if(|logged| matches!(logged, Problem::NoQuorum { .. })).is_some() {
+                tracing::info!(%group, "quorum restored");
+            }
+            tracing::info!(%group, "group is online");
+        }
+        let problem = Problem::of(status);
+        if problem.is_none() && status.online && state.logged.take().is_some() {
+            tracing::info!(%group, "group is healthy: all voters are reachable");
+        }
+        // A problem that turns into another keeps its deadline, so that flapping cannot hide it.
+        let due = state.pending.take().map(|(_, due)| due);
+        if let Some(problem) = problem.filter(|problem| state.logged.as_ref() != Some(problem)) {
+            let due = due.unwrap_or_else(|| self.background.now() + limits::PROBLEM_GRACE);
+            state.pending = Some((problem, due));
+            self.arm(state);
+        }
+    }
+
+    fn arm(self: &Arc<Self>, state: &mut State) {
+        if let Some((_, due)) = state.pending
+            && !std::mem::replace(&mut state.timer_armed, true)
+        {
+            let (this, published) = (Arc::clone(self), Arc::clone(&self.published));
+            let closed =
+                async move { published.view.until(|view| view.closed.then_some(())).await };
+            self.background.call_at(due, closed, move || this.on_timer(due));
+        }
+    }
+
+    fn on_timer(self: &Arc<Self>, now: Instant) {
+        let (group, state) = (&self.title, &mut *lock(&self.state));
+        state.timer_armed = false;
+        let Some((problem, _)) = state.pending.take_if(|(_, due)| *due <= now) else {
+            return self.arm(state);
+        };
+        if matches!(problem, Problem::Blocked(Blocked::Stopped(_))) {
+            tracing::error!(%group, "{problem}");
+        } else {
+            tracing::warn!(%group, "{problem}");
+        }
+        state.logged = Some(problem);
+    }
+}

@@ -1,0 +1,208 @@
+//! The state of a group that is published to its handles.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use mosaik_proto::{
+    groups::{Blocked, Cursor, GroupConfig, Index, Notice, Status},
+    limits,
+    raft::{Role, Term},
+};
+
+use super::probes::Probes;
+use crate::sync::{broadcast::Broadcast, watch::Watched};
+
+/// The values that a group's handles can read and wait on.
+#[derive(Debug)]
+pub(crate) struct Published {
+    pub(crate) view: Watched<View>,
+    /// The position of the last command that the state machine applied.
+    pub(crate) applied: Watched<Cursor>,
+    /// The end of the log.
+    pub(crate) log: Watched<Cursor>,
+    pub(crate) notices: Broadcast<Notice>,
+    pub(crate) probes: Probes,
+}
+
+impl Published {
+    pub(crate) fn new(config: &GroupConfig) -> Self {
+        Self {
+            view: Watched::new(View::new(config)),
+            applied: Watched::default(),
+            log: Watched::default(),
+            notices: Broadcast::new(limits::GROUP_NOTICES),
+            probes: Probes::default(),
+        }
+    }
+
+    /// Publishes a new status from the core.
+    pub(crate) fn show(&self, status: Status) {
+        let log = status.log;
+        self.log.change_if(|known| std::mem::replace(known, log) != log);
+        let applied = self.applied.read(|at| at.index());
+        self.view.change(|view| {
+            // Report the group as online only once everything committed at that point is applied.
+            if status.online && !view.status.online && applied < status.committed {
+                view.awaits = Some(status.committed);
+            }
+            if status.online && view.load == Load::Unknown {
+                view.load = Load::Applying(status.committed);
+            }
+            view.status = Arc::new(status);
+        });
+        // The executor may have applied up to there already.
+        self.note_applied(self.applied.read(|at| at.index()));
+    }
+
+    /// Publishes the position of the last applied command.
+    pub(crate) fn applied(&self, at: Cursor) {
+        self.applied.change(|applied| *applied = at);
+        self.note_applied(at.index());
+    }
+
+    /// Records that the status now includes the stored commit index. If the store had none, the
+    /// load state stays unknown.
+    pub(crate) fn on_store_read(&self) {
+        self.view.change(|view| {
+            if view.load == Load::Unknown && !view.status.committed.is_zero() {
+                view.load = Load::Applying(view.status.committed);
+            }
+        });
+        self.note_applied(self.applied.read(|at| at.index()));
+    }
+
+    fn note_applied(&self, index: Index) {
+        self.view.change_if(|view| {
+            let loaded = matches!(view.load, Load::Applying(target) if target <= index);
+            if loaded {
+                view.load = Load::Done;
+            }
+            view.awaits.take_if(|awaited| *awaited <= index).is_some() || loaded
+        });
+    }
+
+    /// Publishes that the state machine was reset to its empty state.
+    pub(crate) fn reset(&self) {
+        self.applied.change(|applied| *applied = Cursor::default());
+        self.view.change(|view| {
+            view.awaits = None;
+            let Status { online, committed, .. } = *view.status;
+            view.load = if online { Load::Applying(committed) } else { Load::Unknown };
+        });
+        self.note_applied(Index::ZERO);
+    }
+
+    /// Publishes that the state machine no longer serves reads, and why.
+    pub(crate) fn fence(&self, why: &str) {
+        self.view.change(|view| view.fenced = Some(why.into()));
+    }
+
+    /// Publishes that the state machine serves reads again.
+    pub(crate) fn unfence(&self) {
+        self.view.change(|view| view.fenced = None);
+    }
+
+    /// Publishes that the node has left the group or shut down.
+    pub(crate) fn close(&self) {
+        // A closed handle must not show this node as the leader.
+        self.view.change(|view| {
+            view.closed = true;
+            let status = Arc::make_mut(&mut view.status);
+            (status.role, status.leader, status.online) = (Role::Follower, None, false);
+            status.bonds.clear();
+        });
+        self.notices.close();
+    }
+}
+
+/// The published state of a group, except for log positions.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    pub(crate) status: Arc<Status>,
+    /// The log index that must be applied before this member counts as online.
+    pub(crate) awaits: Option<Index>,
+    /// The reason why the state machine serves no reads, if it has failed.
+    pub(crate) fenced: Option<Arc<str>>,
+    /// True once the node has left the group or shut down.
+    pub(crate) closed: bool,
+    pub(crate) load: Load,
+    /// True if this member may submit writes although it is not a voter.
+    pub(crate) writes_without_vote: bool,
+}
+
+/// The state machine's progress towards a state that the group has committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// Neither the store nor a leader has provided a commit index.
+    Unknown,
+    /// The log is being applied up to this index.
+    Applying(Index),
+    Done,
+}
+
+impl View {
+    pub(crate) fn new(config: &GroupConfig) -> Self {
+        let blocked = if config.durable { Blocked::Loading } else { Blocked::Alone };
+        let status = Status {
+            role: Role::Follower,
+            can_vote: config.can_vote,
+            term: Term(0),
+            leader: None,
+            seat: None,
+            lineage: None,
+            forked_from: None,
+            voters: Vec::new(),
+            learners: Vec::new(),
+            bonds: BTreeSet::new(),
+            log: Cursor::default(),
+            committed: Index::ZERO,
+            durable: Index::ZERO,
+            online: false,
+            blocked: Some(blocked),
+            tolerates: 0,
+        };
+        Self {
+            status: Arc::new(status),
+            awaits: None,
+            fenced: None,
+            closed: false,
+            load: Load::Unknown,
+            writes_without_vote: false,
+        }
+    }
+
+    /// The reason why the member is offline, including a failure that the core has not seen yet.
+    pub(crate) fn blocked(&self) -> Option<Blocked> {
+        let fenced = self.fenced.as_deref().map(|why| Blocked::Fenced(why.into()));
+        fenced.or_else(|| self.status.blocked.clone())
+    }
+
+    /// Returns the reason why this member's state machine rejects reads and commands, if it does.
+    pub(crate) fn fenced(&self) -> Option<Arc<str>> {
+        match (&self.fenced, &self.status.blocked) {
+            (Some(why), _) => Some(Arc::clone(why)),
+            (None, Some(Blocked::Fenced(why))) => Some(why.as_str().into()),
+            _ => None,
+        }
+    }
+
+    /// Returns true if this node is the leader and, as far as it knows, has a quorum.
+    pub(crate) fn leads(&self) -> bool {
+        self.status.role == Role::Leader && self.status.online && !self.closed
+    }
+
+    /// Returns true if a retiring member may leave: it is no longer a voter, cannot participate, or
+    /// has no other member to take over.
+    pub(crate) fn is_released(&self) -> bool {
+        let status = &self.status;
+        let listed = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+        let alone = status.voters.len() == 1 && status.bonds.is_empty();
+        let idle = matches!(status.blocked, Some(Blocked::StoreFailed(_) | Blocked::Timing(_)));
+        let known = status.seat.is_some() && !status.can_vote;
+        self.closed || idle || known && (!listed || alone)
+    }
+
+    /// Returns true if this member can serve writes and linearizable reads.
+    pub(crate) fn is_online(&self) -> bool {
+        self.status.online && self.awaits.is_none() && self.fenced.is_none() && !self.closed
+    }
+}

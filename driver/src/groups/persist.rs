@@ -1,0 +1,9 @@
+//! Connects a group to its storage: log writes, snapshots and the store directory.
+
+pub(super) mod legacy_id;
+pub(crate) mod schema;
+pub(super) mod snapshots;
+pub(super) mod store;
+pub(crate) mod store_dir;
+pub(crate) mod store_label;
+pub(super) mod store_reports;

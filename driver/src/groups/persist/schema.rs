@@ -1,0 +1,98 @@
+//! Records the schema of a collection, to recognize its store after its types change. See ADR 0017.
+
+use std::{
+    fmt,
+    fs::{self, File},
+    io::{self, Write as _},
+    path::Path,
+    sync::Arc,
+};
+
+use mosaik_proto::{Digest, groups::Schema, ids::UniqueId, wire};
+use serde::{Deserialize, Serialize};
+
+use super::store_label::misplaced;
+use crate::storage::{StoreError, directory::Directory, scan::Scan};
+
+/// The file that holds a store's [`Record`].
+const FILE: &str = "schema";
+
+/// The types of a state machine whose signature depends on their fields.
+pub trait Versioned: fmt::Debug + Send + Sync {
+    /// The type as users write it, such as `Map<u32, Plan>`.
+    fn name(&self) -> &str;
+
+    /// Returns the signature that ignores the types' fields, which all versions of the types share.
+    fn family(&self) -> UniqueId;
+
+    /// Returns the schema of this version of the types.
+    fn schema(&self) -> &Arc<Schema>;
+
+    /// Returns false if the type names alone determine the schema, as for `Map<String, u64>`.
+    fn can_change(&self) -> bool;
+
+    /// The signatures that this version had with fewer enum variants, nearest first. They identify
+    /// data that was stored without a schema.
+    fn predecessors(&self) -> &[UniqueId];
+}
+
+/// The types of the data in a store, over all versions that have opened it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) name: String,
+    pub(crate) family: UniqueId,
+    schema: Schema,
+}
+
+impl Record {
+    /// Reads a store's schema record. Returns `None` if it is corrupt or missing, as it is in
+    /// stores of released versions.
+    pub(crate) fn read(store: &Path) -> Option<Self> {
+        let bytes = fs::read(store.join(FILE)).ok()?;
+        let (checksum, record) = bytes.split_first_chunk()?;
+        (Digest::hash(record).as_bytes() == checksum).then(|| wire::decode(record).ok())?
+    }
+
+    /// GRP-83: the record of a store once `types` use it. Fails if they are incompatible with its data.
+    pub(crate) fn updated(
+        stored: Option<&Self>,
+        types: &dyn Versioned,
+        store: &Path,
+    ) -> io::Result<Self> {
+        let mut schema = Schema::clone(types.schema());
+        if let Some(stored) = stored {
+            match schema.mismatch(&stored.schema) {
+                None => schema.merge(&stored.schema),
+                Some(mismatch) if has_commands(store) => {
+                    return Err(misplaced(mismatch.explain(format!("in {}", store.display()))));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(Self { name: types.name().into(), family: types.family(), schema })
+    }
+
+    /// Replaces the record atomically.
+    pub(crate) fn write(&self, store: &Path, sync: bool) -> io::Result<()> {
+        let (record, temporary) = (wire::encode(self), store.join(format!("{FILE}.tmp")));
+        let mut file = File::create(&temporary)?;
+        file.write_all(&[Digest::hash(&record).as_bytes(), &record[..]].concat())?;
+        if sync {
+            file.sync_all()?;
+        }
+        fs::rename(temporary, store.join(FILE))
+    }
+}
+
+/// Returns true unless the store is known to hold no command.
+pub(crate) fn has_commands(store: &Path) -> bool {
+    let scan = || -> Result<bool, StoreError> {
+        let Some(mut scan) = Scan::open(&Directory::read_only(store))? else { return Ok(false) };
+        let mut found = scan.base.commands > 0;
+        while !found && let Some(run) = scan.next_run()? {
+            found = run.commands() > 0;
+        }
+        Ok(found)
+    };
+    scan().unwrap_or(true)
+}

@@ -1,0 +1,218 @@
+//! A group's non-blocking handle of its store thread.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+};
+
+use mosaik_proto::{
+    groups::{CommitPoint, Index},
+    limits,
+    raft::{Seat, Ticket, Write},
+};
+
+use crate::{
+    runtime::blocking::Background,
+    storage::{Busy, Hints, Loaded, LogStore, Report, StoreThread, Task},
+    sync::watch::{Watched, lock},
+};
+
+#[derive(Debug, Default)]
+struct State {
+    thread: Option<StoreThread>,
+    /// Tasks that did not fit into the store's queue. The core bounds them, because it sends no
+    /// more entries to a store that lags (RAFT-20).
+    backlog: VecDeque<Task>,
+    /// True from the request to wipe the store until the new store is open.
+    wiping: bool,
+    hints: Hints,
+    /// The last command of a store that was just restored, until that is reported.
+    restored: Option<Index>,
+    /// The log index at which commands continued after the last gap in the log, which a restore
+    /// leaves.
+    gap_end: Index,
+}
+
+/// Counts of writes, for callers that wait for the disk.
+#[derive(Clone, Copy, Debug, Default)]
+struct Writes {
+    submitted: u64,
+    durable: u64,
+    wipes: u64,
+}
+
+/// The non-blocking handle of one group's store.
+#[derive(Debug)]
+pub(crate) struct Store {
+    background: Background,
+    state: Mutex<State>,
+    /// True until the store is closed.
+    open: Watched<bool>,
+    writes: Watched<Writes>,
+}
+
+impl Store {
+    pub(crate) fn new(background: Background) -> Self {
+        Self {
+            background,
+            state: Mutex::default(),
+            open: Watched::default(),
+            writes: Watched::default(),
+        }
+    }
+
+    /// Opens a store on a blocking thread, on which `report` is also called.
+    pub(crate) fn start(
+        &self,
+        store: Box<dyn LogStore>,
+        report: impl FnMut(Report) + Send + 'static,
+    ) {
+        self.open.change(|open| *open = true);
+        // Lock first, because a report may arrive at once and needs the thread's handle.
+        let state = &mut *lock(&self.state);
+        state.thread = Some(StoreThread::on(self.background.clone(), store, report));
+    }
+
+    /// Queues a write. Its ticket is reported when it is durable.
+    pub(crate) fn write(&self, ticket: Ticket, write: Write) {
+        self.writes.change_if(|writes| {
+            writes.submitted += 1;
+            false
+        });
+        self.submit(Task::Write(ticket, write));
+    }
+
+    /// Waits until all writes submitted so far are durable. Returns false if the store was wiped
+    /// instead.
+    pub(crate) async fn flushed(&self) -> bool {
+        let Writes { submitted, wipes, .. } = self.writes.read(|writes| *writes);
+        self.writes.until(|now| (now.durable >= submitted).then_some(now.wipes == wipes)).await
+    }
+
+    /// Stores the commit point in the background.
+    pub(crate) fn save_commit(&self, point: CommitPoint) {
+        if let Some(thread) = &lock(&self.state).thread {
+            thread.save_commit(point);
+        }
+    }
+
+    pub(crate) fn remember_boot(&self, seat: Seat, boot: u64) {
+        self.submit(Task::RememberBoot(seat, boot));
+    }
+
+    /// Makes the next wipe keep the old files, because the store was corrupt or rolled back.
+    pub(crate) fn keep_what_is_wiped(&self) {
+        if let Some(thread) = &lock(&self.state).thread {
+            thread.keep_what_is_wiped();
+        }
+    }
+
+    /// Discards all data and creates a new, empty store.
+    pub(crate) fn wipe(&self) {
+        {
+            let state = &mut *lock(&self.state);
+            state.backlog.clear();
+            state.wiping = true;
+        }
+        self.writes
+            .change(|writes| (writes.durable, writes.wipes) = (writes.submitted, writes.wipes + 1));
+        self.submit(Task::Wipe);
+    }
+
+    /// Like [`submit`](Self::submit), after [`limits::STORE_RETRY_MIN`].
+    pub(crate) fn submit_again(self: &Arc<Self>, task: Task) {
+        let (this, open) = (Arc::clone(self), Arc::clone(self));
+        let at = self.background.now() + limits::STORE_RETRY_MIN;
+        let closed = async move { open.closed().await };
+        self.background.call_at(at, closed, move || this.submit(task));
+    }
+
+    /// Queues a task for the store, after those already waiting.
+    pub(crate) fn submit(&self, task: Task) {
+        let state = &mut *lock(&self.state);
+        if state.thread.is_some() {
+            state.backlog.push_back(task);
+            state.flush_backlog();
+        }
+    }
+
+    /// Closes the store when its last writes are done.
+    pub(crate) fn close(self: &Arc<Self>) {
+        let Some(thread) = lock(&self.state).thread.take() else { return };
+        let this = Arc::clone(self);
+        thread.end(move || this.open.change(|open| *open = false));
+    }
+
+    /// Returns true until the store is closed and its directory is unlocked.
+    pub(crate) fn is_open(&self) -> bool {
+        self.open.read(|open| *open)
+    }
+
+    /// Resolves when the store is closed.
+    pub(crate) async fn closed(&self) {
+        self.open.until(|open| (!*open).then_some(())).await;
+    }
+
+    // --- restores --------------------------------------------------------------------------
+
+    /// Returns the index at which the log continued after the last restore, and the last command of
+    /// the copy that the store began as. Indexes below the first or above the second may belong to
+    /// writes that were rolled back.
+    pub(crate) fn restore_marks(&self) -> (Index, Option<Index>) {
+        let state = lock(&self.state);
+        (state.gap_end, state.hints.copied.map(|copied| copied.through))
+    }
+
+    pub(crate) fn set_gap_end(&self, index: Index) {
+        lock(&self.state).gap_end = index;
+    }
+
+    pub(crate) fn take_restored(&self) -> Option<Index> {
+        lock(&self.state).restored.take()
+    }
+
+    // --- used by the report handler --------------------------------------------------------
+
+    /// Returns true while a wipe is in progress. Reports in that time refer to the old store.
+    pub(crate) fn is_wiping(&self) -> bool {
+        lock(&self.state).wiping
+    }
+
+    /// Records that the store was opened, at startup or after a wipe.
+    pub(crate) fn opened(&self, loaded: &Loaded) {
+        let state = &mut *lock(&self.state);
+        state.wiping = false;
+        state.hints = state.thread.as_ref().map(StoreThread::hints).unwrap_or_default();
+        // Only a restore puts entries into a store before its first start.
+        let restored = loaded.fresh && !loaded.stored.runs.is_empty();
+        let copied = state.hints.copied.is_some_and(|copied| copied.first_start);
+        state.restored = (restored || copied).then(|| loaded.last_command());
+    }
+
+    /// The commit point that the store held when it was opened.
+    pub(crate) fn saved_commit(&self) -> Option<CommitPoint> {
+        lock(&self.state).hints.commit
+    }
+
+    /// Counts a write that became durable, unless a wipe has counted it already.
+    pub(crate) fn persisted(&self) {
+        self.writes.change(|writes| writes.durable = writes.submitted.min(writes.durable + 1));
+    }
+
+    /// Moves tasks from the backlog to the store's queue while that has room.
+    pub(crate) fn flush_backlog(&self) {
+        lock(&self.state).flush_backlog();
+    }
+}
+
+impl State {
+    fn flush_backlog(&mut self) {
+        let Some(thread) = &self.thread else { return };
+        while let Some(task) = self.backlog.pop_front() {
+            if let Err(Busy(task)) = thread.submit(task) {
+                self.backlog.push_front(*task);
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Routes reports from a group's store thread to the core or to the snapshot manager.
+
+use std::sync::Arc;
+
+use mosaik_proto::groups::{Input, StoreFault};
+
+use super::snapshots::Snapshots;
+use crate::storage::{LogStore, Report, StoreError};
+
+/// Opens a store on a blocking thread, and subscribes to its reports.
+pub(crate) fn open(store: Box<dyn LogStore>, snapshots: &Arc<Snapshots>) {
+    let weak = Arc::downgrade(snapshots);
+    let report = move |report| {
+        if let Some(snapshots) = weak.upgrade() {
+            route_report(report, &snapshots);
+        }
+    };
+    snapshots.store.start(store, report);
+}
+
+/// Handles one report. Called sequentially on the store's thread.
+fn route_report(report: Report, snapshots: &Snapshots) {
+    let Snapshots { store, out, .. } = snapshots;
+    match report {
+        Report::Persisted(_) if store.is_wiping() => {}
+        Report::Persisted(ticket) => {
+            out.report(Input::Persisted(ticket));
+            store.persisted();
+        }
+        Report::Loaded(Ok(loaded)) => {
+            store.opened(&loaded);
+            snapshots.on_loaded(*loaded);
+        }
+        Report::Loaded(Err(error)) | Report::Failed(error) => {
+            let fault = match error {
+                StoreError::Damaged { .. } => StoreFault::Damaged(error.to_string()),
+                _ => StoreFault::Failed(error.to_string()),
+            };
+            tracing::error!(group = %out.group, %error, "the group's storage failed");
+            out.report(Input::StoreFailed(fault));
+        }
+        // A failed write needs no report, because the core already knows that the store is corrupt.
+        Report::PersistFailed { .. } | Report::Compacted(Ok(_)) => {}
+        Report::ChunkWritten => snapshots.on_chunk_written(),
+        Report::Staged(staged) => snapshots.on_staged(staged),
+        Report::Compacted(Err(error)) => {
+            tracing::warn!(group = %out.group, %error, "log compaction failed; it is retried at the next snapshot");
+        }
+        Report::Opened(opened) => snapshots.on_opened(opened),
+    }
+    store.flush_backlog();
+}

@@ -1,0 +1,204 @@
+//! Futures that wait for a group to reach a state.
+
+use std::{fmt, future::Future, pin::Pin, sync::Arc};
+
+use mosaik_proto::{
+    PeerId,
+    groups::{Cursor, Index, Status},
+    ids::GroupId,
+};
+
+use super::member::view::{Load, Published, View};
+use crate::sync::watch::Watched;
+
+/// A boxed future that borrows nothing, so it can be spawned on any runtime.
+pub type GroupFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'static>>;
+
+/// Creates futures that resolve when a group reaches a state. Returned by
+/// [`Group::when`](crate::groups::Group::when).
+///
+/// The futures do not borrow the handle and do not keep this node in the group. They have no
+/// timeout, and unless stated otherwise they never resolve after the node has left the group. All
+/// are cancel safe.
+///
+/// A condition is checked when the future is polled. It resolves at once if the condition holds,
+/// and may miss a state that lasts only briefly.
+#[derive(Clone)]
+pub struct When {
+    group: GroupId,
+    published: Arc<Published>,
+}
+
+impl When {
+    pub(crate) const fn new(group: GroupId, published: Arc<Published>) -> Self {
+        Self { group, published }
+    }
+
+    fn until<R>(
+        &self,
+        mut ready: impl FnMut(&View) -> Option<R> + Send + Sync + 'static,
+    ) -> GroupFuture<R>
+    where
+        R: Send + Sync + 'static,
+    {
+        let published = Arc::clone(&self.published);
+        Box::pin(async move { published.view.until(|view| ready(view)).await })
+    }
+
+    fn status<R>(
+        &self,
+        mut ready: impl FnMut(&Status) -> Option<R> + Send + Sync + 'static,
+    ) -> GroupFuture<R>
+    where
+        R: Send + Sync + 'static,
+    {
+        self.until(move |view| if view.closed { None } else { ready(&view.status) })
+    }
+
+    /// Resolves when this member can serve writes and linearizable reads.
+    pub fn online(&self) -> GroupFuture<()> {
+        self.until(|view| view.is_online().then_some(()))
+    }
+
+    /// Resolves when local reads return a committed state, which may be stale. After a restart this needs
+    /// no quorum: the member applies what its store records as committed. A member without such a record
+    /// waits until it is [`online`](Self::online).
+    pub fn loaded(&self) -> GroupFuture<()> {
+        self.until(|view| (view.load == Load::Done && !view.closed).then_some(()))
+    }
+
+    /// Resolves when this member cannot serve writes or linearizable reads, including after it has
+    /// left.
+    pub fn offline(&self) -> GroupFuture<()> {
+        self.until(|view| (!view.is_online()).then_some(()))
+    }
+
+    /// Resolves when this node has left the group or shut down.
+    pub fn closed(&self) -> GroupFuture<()> {
+        self.until(|view| view.closed.then_some(()))
+    }
+
+    /// Resolves to the leader as soon as one is known.
+    pub fn leader_elected(&self) -> GroupFuture<PeerId> {
+        self.status(|status| status.leader)
+    }
+
+    /// Resolves to the leader once it differs from the leader at the time of this call.
+    pub fn leader_changed(&self) -> GroupFuture<PeerId> {
+        let before = self.published.view.read(|view| view.status.leader);
+        self.status(move |status| status.leader.filter(|leader| Some(*leader) != before))
+    }
+
+    /// Resolves when `peer` is the leader.
+    pub fn leader_is(&self, peer: PeerId) -> GroupFuture<()> {
+        self.status(move |status| (status.leader == Some(peer)).then_some(()))
+    }
+
+    /// Resolves when [`Group::is_leader`](crate::groups::Group::is_leader) is true.
+    pub fn is_leader(&self) -> GroupFuture<()> {
+        self.until(|view| view.leads().then_some(()))
+    }
+
+    /// Resolves when [`Group::is_leader`](crate::groups::Group::is_leader) is false.
+    pub fn is_follower(&self) -> GroupFuture<()> {
+        self.until(|view| (!view.closed && !view.leads()).then_some(()))
+    }
+
+    /// Resolves when this member is online and the group can lose any one voter and keep its
+    /// quorum. That needs at least three voters. In a rolling restart, await it before restarting
+    /// the next node.
+    pub fn redundant(&self) -> GroupFuture<()> {
+        self.until(|view| (view.is_online() && view.status.tolerates > 0).then_some(()))
+    }
+
+    /// Resolves when a retiring member may leave, or has left.
+    pub(crate) fn released(&self) -> GroupFuture<()> {
+        self.until(|view| view.is_released().then_some(()))
+    }
+
+    /// Calls `ready` with the current status and after each change, and resolves to its first
+    /// `Some` value.
+    pub fn status_is<R: Send + Sync + 'static>(
+        &self,
+        ready: impl FnMut(&Status) -> Option<R> + Send + Sync + 'static,
+    ) -> GroupFuture<R> {
+        self.status(ready)
+    }
+
+    /// Returns a watcher of the last log index that is committed and applied on this member.
+    #[must_use]
+    pub fn committed(&self) -> CursorWatcher<Index> {
+        CursorWatcher {
+            published: Arc::clone(&self.published),
+            of: |published| &published.applied,
+            show: |at| at.index(),
+        }
+    }
+
+    /// Returns a watcher of the end of this member's log, which may be uncommitted.
+    #[must_use]
+    pub fn log(&self) -> CursorWatcher<Cursor> {
+        CursorWatcher {
+            published: Arc::clone(&self.published),
+            of: |published| &published.log,
+            show: |at| at,
+        }
+    }
+}
+
+impl fmt::Debug for When {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("When").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+/// Creates futures that wait for a log position to change. They are cancel safe, and never resolve
+/// after the node has left the group.
+#[derive(Clone)]
+pub struct CursorWatcher<T> {
+    published: Arc<Published>,
+    of: fn(&Published) -> &Watched<Cursor>,
+    show: fn(Cursor) -> T,
+}
+
+impl<T: 'static> CursorWatcher<T> {
+    fn until(
+        &self,
+        mut ready: impl FnMut(Cursor, Cursor) -> bool + Send + Sync + 'static,
+    ) -> GroupFuture<T> {
+        let (published, of, show) = (Arc::clone(&self.published), self.of, self.show);
+        let before = of(&published).read(|at| *at);
+        Box::pin(
+            async move { of(&published).until(|at| ready(before, *at).then(|| show(*at))).await },
+        )
+    }
+
+    /// Resolves to the position once it differs from the one at the time of this call.
+    pub fn changed(&self) -> GroupFuture<T> {
+        self.until(|before, at| before != at)
+    }
+
+    /// Resolves to the position once it is ahead of the one at the time of this call.
+    pub fn advanced(&self) -> GroupFuture<T> {
+        self.until(|before, at| at.index() > before.index())
+    }
+
+    /// Resolves to the position once it is behind the one at the time of this call. That happens
+    /// when the log is truncated, or discarded after a split brain.
+    pub fn reverted(&self) -> GroupFuture<T> {
+        self.until(|before, at| at.index() < before.index())
+    }
+
+    /// Resolves to the position once it is at least `index`. For a range of indexes, its end
+    /// counts.
+    pub fn reaches(&self, index: impl Into<Index>) -> GroupFuture<T> {
+        let index = index.into();
+        self.until(move |_, at| at.index() >= index)
+    }
+}
+
+impl<T> fmt::Debug for CursorWatcher<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CursorWatcher({:?})", (self.of)(&self.published).read(|at| *at))
+    }
+}

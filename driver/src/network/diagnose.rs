@@ -1,0 +1,51 @@
+//! `network.why("name")`: diagnoses why a stream, function or group is or is not connected to
+//! peers.
+
+use mosaik_proto::{
+    groups::GroupKey,
+    why::{Question, What, Why},
+};
+
+use super::Network;
+
+impl Network {
+    /// Explains why the stream, function or group with this name is or is not connected to each
+    /// peer: for example no peer has it, the types differ, one side refused the other, or the peer
+    /// is unreachable. For a group or collection, it also explains why writes are blocked. Print
+    /// the result, or read its [topics](Why::topics).
+    ///
+    /// `name` is the name given to `with_stream_id` or `with_function_id`, the name of the item
+    /// type (`SensorReading`), the secret that a group's key was derived from, or an id.
+    ///
+    /// The result uses only local knowledge, so this does not wait for any peer. It is empty once
+    /// the node has shut down. Cancel safe.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: &mosaik_driver::Network) {
+    /// println!("{}", network.why("SensorReading").await);
+    /// # }
+    /// ```
+    pub async fn why(&self, name: impl AsRef<str>) -> Why {
+        let name = name.as_ref();
+        let key = GroupKey::from_secret(name);
+        let shared = &self.shared;
+        let mut groups = self.groups.registry.named(&key, name);
+        groups.extend(self.eventual().named(&key, name));
+        let question = Question { name: name.to_owned(), groups, key: key.trace() };
+        let mut why =
+            shared.query(move |node, now| node.why(now, &question)).await.unwrap_or_else(|| {
+                let mut nothing = Why::default();
+                name.clone_into(&mut nothing.name);
+                nothing
+            });
+        for topic in &mut why.topics {
+            if let What::Joined(group) = &topic.what {
+                topic.problem = self.groups.registry.problem(group);
+            } else if let What::Replicates(collection) = &topic.what {
+                topic.problem = self.eventual().fault(collection).or_else(|| topic.problem.take());
+            }
+        }
+        why
+    }
+}

@@ -1,0 +1,113 @@
+//! Configures which peers may inspect a node, and the names that its reports show.
+
+use std::{collections::BTreeSet, env, fmt, path::Path, str::FromStr, sync::Arc};
+
+use mosaik_proto::{PeerId, tickets::TicketValidator};
+
+use crate::shared::one_or_many::OneOrMany;
+
+/// The environment variable that applies if the application does not call `with_inspection`.
+const ENV_VAR: &str = "MOSAIK_INSPECTION";
+
+/// Selects the peers that may request status reports from a node. Pass it to
+/// [`with_inspection`](crate::NetworkBuilder::with_inspection).
+///
+/// It can be parsed from `anybody`, `nobody`, or a comma-separated list of peer ids.
+#[derive(Clone)]
+#[must_use]
+pub struct Inspection {
+    pub(super) audience: Audience,
+    name: Option<String>,
+    labels: Vec<String>,
+}
+
+#[derive(Clone)]
+pub(super) enum Audience {
+    Nobody,
+    Anybody,
+    Peers(BTreeSet<PeerId>),
+    Ticket(Arc<dyn TicketValidator>),
+}
+
+/// The error returned when a string is not a valid [`Inspection`] setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected `anybody`, `nobody`, or a comma-separated list of peer ids")]
+pub struct ParseInspectionError;
+
+impl Inspection {
+    /// Allows every peer that the node admits to inspect it.
+    pub const fn anybody() -> Self {
+        Self::of(Audience::Anybody)
+    }
+
+    /// Allows peers with a ticket that `validator` accepts. The ticket is checked on every request.
+    pub fn with_ticket(validator: impl TicketValidator) -> Self {
+        Self::of(Audience::Ticket(Arc::new(validator)))
+    }
+
+    /// Allows only the given peers to inspect the node.
+    pub fn only<V>(peers: impl OneOrMany<PeerId, V>) -> Self {
+        Self::of(Audience::Peers(peers.into_items().collect()))
+    }
+
+    /// Disables inspection, regardless of `MOSAIK_INSPECTION`.
+    pub const fn nobody() -> Self {
+        Self::of(Audience::Nobody)
+    }
+
+    /// Sets the node's name in reports. The default is the name of the executable.
+    pub fn named(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Adds names that viewers can show in place of tags and of anything opened by id.
+    ///
+    /// Reports already contain the declared names of the network, streams, functions and
+    /// collections. A group's secret grants access to the group, so list it only if viewers may
+    /// know it.
+    pub fn with_labels(mut self, texts: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.labels.extend(texts.into_iter().map(Into::into));
+        self
+    }
+
+    /// Reads the setting from `MOSAIK_INSPECTION`. An invalid value disables inspection.
+    pub(crate) fn from_env() -> Self {
+        let text = env::var_os(ENV_VAR).unwrap_or_default();
+        text.to_string_lossy().parse().unwrap_or_else(|error| {
+            tracing::warn!("inspection is disabled because {ENV_VAR} is invalid: {error}");
+            Self::nobody()
+        })
+    }
+
+    /// Returns the node's name and its labels.
+    pub(super) fn names(&self) -> (String, Vec<String>) {
+        let program = || Some(Path::new(&env::args_os().next()?).file_stem()?.to_str()?.to_owned());
+        (self.name.clone().or_else(program).unwrap_or_default(), self.labels.clone())
+    }
+
+    const fn of(audience: Audience) -> Self {
+        Self { audience, name: None, labels: Vec::new() }
+    }
+}
+
+impl FromStr for Inspection {
+    type Err = ParseInspectionError;
+
+    fn from_str(text: &str) -> Result<Self, ParseInspectionError> {
+        match text.trim_start_matches('\u{feff}').trim().to_lowercase().as_str() {
+            "anybody" | "on" | "true" | "1" => Ok(Self::anybody()),
+            "nobody" | "off" | "false" | "0" | "" => Ok(Self::nobody()),
+            peers => {
+                let peers = peers.split_terminator(',').map(str::parse).collect::<Result<_, _>>();
+                peers.map(Audience::Peers).map(Self::of).map_err(|_| ParseInspectionError)
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Inspection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inspection").field("name", &self.name).finish_non_exhaustive()
+    }
+}

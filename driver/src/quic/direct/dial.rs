@@ -1,0 +1,192 @@
+//! Dials peers for the polled transport, following the schedule of [`Race`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::SocketAddr,
+    sync::Arc,
+};
+
+use mosaik_proto::{
+    PeerId,
+    ids::LinkId,
+    links::DialError,
+    reach::race::{Pace, Race},
+    time::{Instant, TimerQueue},
+};
+use quinn::ClientConfig;
+
+use crate::{
+    quic::{direct::engine::Engine, tls},
+    sync::watch::Watched,
+};
+
+/// The purpose of a dial.
+#[derive(Debug)]
+pub(super) enum DialPurpose {
+    /// Connect to this peer. An urgent dial restarts its handshakes (LINK-19).
+    Link { peer: PeerId, urgent: bool },
+    /// Punch a hole to this peer, which dials us at the same time.
+    HolePunch(PeerId),
+    /// Connect to this peer through a relay.
+    Tunnel(PeerId),
+    /// Check that this peer accepts unsolicited connections at this address.
+    Check(PeerId, SocketAddr),
+    /// Find out which peer listens at an address, and store the result here.
+    Identify(Arc<Watched<Option<Result<PeerId, DialError>>>>),
+}
+
+impl DialPurpose {
+    /// Returns the peer if a successful dial becomes a link.
+    pub(super) const fn link(&self) -> Option<PeerId> {
+        match self {
+            Self::Link { peer, .. } | Self::HolePunch(peer) | Self::Tunnel(peer) => Some(*peer),
+            Self::Check(..) | Self::Identify(_) => None,
+        }
+    }
+
+    const fn pace(&self) -> Pace {
+        match self {
+            Self::Link { urgent: true, .. } => Pace::Urgent,
+            Self::HolePunch(_) => Pace::Simultaneous,
+            _ => Pace::Staggered,
+        }
+    }
+
+    /// Returns the TLS server name, which tells the verifier which key to expect.
+    fn server_name(&self) -> String {
+        match self {
+            Self::Link { peer, .. }
+            | Self::HolePunch(peer)
+            | Self::Tunnel(peer)
+            | Self::Check(peer, _) => tls::server_name(peer),
+            Self::Identify(_) => tls::ANY_PEER.into(),
+        }
+    }
+}
+
+/// The purpose and the error of a failed dial.
+pub(super) type Failed = (DialPurpose, DialError);
+
+/// A remote address, with the local socket and the configuration to dial it with.
+#[derive(Clone, Debug)]
+pub(super) struct DialTarget {
+    pub(super) port: usize,
+    pub(super) addr: SocketAddr,
+    pub(super) config: ClientConfig,
+}
+
+/// The dials that a node has in progress.
+#[derive(Debug, Default)]
+pub(super) struct Dials {
+    dials: BTreeMap<u64, Dial>,
+    /// The dial that each unfinished handshake belongs to.
+    running: BTreeMap<LinkId, u64>,
+    timers: TimerQueue<u64>,
+    next_number: u64,
+}
+
+/// One dial and its unfinished handshakes.
+#[derive(Debug)]
+struct Dial {
+    purpose: DialPurpose,
+    race: Race<DialTarget>,
+    running: BTreeSet<LinkId>,
+}
+
+impl Dials {
+    /// Starts a dial. Returns its failure if no attempt could be started.
+    pub(super) fn begin(
+        &mut self,
+        purpose: DialPurpose,
+        targets: VecDeque<DialTarget>,
+        engine: &mut Engine,
+        now: Instant,
+    ) -> Option<Failed> {
+        let number = self.next_number;
+        self.next_number += 1;
+        let race = Race::new(targets, purpose.pace(), now);
+        self.dials.insert(number, Dial { purpose, race, running: BTreeSet::new() });
+        self.advance(number, engine, now)
+    }
+
+    /// Completes the dial that this connection belongs to, if any, and abandons its other attempts.
+    pub(super) fn won(
+        &mut self,
+        link: LinkId,
+        engine: &mut Engine,
+        now: Instant,
+    ) -> Option<DialPurpose> {
+        let number = self.running.remove(&link)?;
+        self.dials.get_mut(&number)?.running.remove(&link);
+        self.end(number, engine, now)
+    }
+
+    /// Abandons all dials for a link to this peer.
+    pub(super) fn abandon(&mut self, peer: PeerId, engine: &mut Engine, now: Instant) {
+        let to_peer = self.dials.iter().filter(|(_, dial)| dial.purpose.link() == Some(peer));
+        for number in to_peer.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end(number, engine, now);
+        }
+    }
+
+    /// Records a failed attempt and tries the next address. Returns the dial's failure if this was
+    /// its last attempt.
+    pub(super) fn lost(
+        &mut self,
+        link: LinkId,
+        error: DialError,
+        engine: &mut Engine,
+        now: Instant,
+    ) -> Option<Failed> {
+        let number = self.running.remove(&link)?;
+        let dial = self.dials.get_mut(&number)?;
+        dial.running.remove(&link);
+        dial.race.on_failed(error);
+        self.advance(number, engine, now)
+    }
+
+    /// Starts the attempts that are due, and returns the next dial that has failed.
+    pub(super) fn next_due(&mut self, engine: &mut Engine, now: Instant) -> Option<Failed> {
+        while let Some(number) = self.timers.pop_due(now) {
+            if let Some(failed) = self.advance(number, engine, now) {
+                return Some(failed);
+            }
+        }
+        None
+    }
+
+    /// Returns the time at which [`next_due`](Self::next_due) must be called.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.timers.next()
+    }
+
+    /// Starts one dial's due attempts, or ends the dial if it has failed.
+    fn advance(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<Failed> {
+        let dial = self.dials.get_mut(&number)?;
+        loop {
+            let DialTarget { port, addr, config } = match dial.race.poll(now) {
+                Ok(Some(target)) => target,
+                Ok(None) => break,
+                Err(error) => return self.end(number, engine, now).map(|purpose| (purpose, error)),
+            };
+            if let Ok(link) = engine.connect(port, now, config, addr, &dial.purpose.server_name()) {
+                dial.running.insert(link);
+                self.running.insert(link, number);
+            } else {
+                dial.race.on_failed(DialError::Transport);
+            }
+        }
+        self.timers.set(number, Some(dial.race.deadline()));
+        None
+    }
+
+    fn end(&mut self, number: u64, engine: &mut Engine, now: Instant) -> Option<DialPurpose> {
+        self.timers.cancel(&number);
+        let dial = self.dials.remove(&number)?;
+        for link in &dial.running {
+            self.running.remove(link);
+            engine.abandon(*link, now);
+        }
+        Some(dial.purpose)
+    }
+}

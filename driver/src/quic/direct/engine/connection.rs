@@ -1,0 +1,98 @@
+//! A QUIC connection and the engine's bookkeeping for it.
+
+use std::time::Instant as StdInstant;
+
+use bytes::Bytes;
+use mosaik_proto::time::Instant;
+use quinn::VarInt;
+use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
+
+use super::handshake_timeout;
+
+/// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
+/// about as long as waking another thread.
+pub(super) const BULK: usize = 48 * 1024;
+
+/// A QUIC connection with its handshake deadline and its state in the engine's queues.
+pub(super) struct Conn {
+    pub(super) inner: Connection,
+    pub(super) port: usize,
+    /// The connection's handle in its endpoint. quinn reuses it after the connection has drained.
+    pub(super) handle: ConnectionHandle,
+    /// The deadline for completing the handshake.
+    by: Option<Instant>,
+    /// True if the handshake has timed out and this has not been reported yet.
+    timed_out: bool,
+    /// True while the connection is queued to be polled for events.
+    pub(super) eventful: bool,
+    /// True while the connection is queued to send, or waits for its socket to become writable.
+    pub(super) unsent: bool,
+    /// True once the endpoint has released the connection.
+    pub(super) drained: bool,
+    /// True if the connection's most recent send was large enough to count as bulk.
+    pub(super) busy: bool,
+    /// The stream that was last reported as readable, unless packets have arrived since.
+    pub(super) readable: Option<StreamId>,
+}
+
+impl Conn {
+    pub(super) const fn new(
+        inner: Connection,
+        port: usize,
+        handle: ConnectionHandle,
+        by: Option<Instant>,
+    ) -> Self {
+        let (timed_out, eventful, unsent, drained) = (false, false, false, false);
+        Self {
+            inner,
+            port,
+            handle,
+            by,
+            timed_out,
+            eventful,
+            unsent,
+            drained,
+            busy: false,
+            readable: None,
+        }
+    }
+
+    /// Returns the next event. If there is none, marks the connection as no longer queued for
+    /// events.
+    pub(super) fn next(&mut self) -> Option<Event> {
+        if std::mem::take(&mut self.timed_out) {
+            return Some(handshake_timeout());
+        }
+        let mut event = self.inner.poll();
+        // quinn reports a stream as readable once per packet, but one read takes all its data.
+        while let Some(Event::Stream(StreamEvent::Readable { id })) = event {
+            if self.readable.replace(id) != Some(id) {
+                break;
+            }
+            event = self.inner.poll();
+        }
+        self.eventful = event.is_some();
+        event
+    }
+
+    /// Handles the handshake deadline and QUIC's timers, if they have expired.
+    pub(super) fn on_time(&mut self, now: Instant, std: StdInstant) {
+        if !self.inner.is_handshaking() {
+            self.by = None;
+        }
+        if self.by.take_if(|by| *by <= now).is_some() {
+            self.inner.close(std, VarInt::from_u32(0), Bytes::new());
+            self.timed_out = true;
+        }
+        if self.inner.poll_timeout().is_some_and(|due| due <= std) {
+            self.inner.handle_timeout(std);
+        }
+    }
+
+    /// Returns the time of the connection's next timer, relative to `origin`.
+    pub(super) fn deadline(&mut self, origin: StdInstant) -> Option<Instant> {
+        let due = self.inner.poll_timeout();
+        let due = due.map(|due| Instant::ZERO + due.saturating_duration_since(origin));
+        due.into_iter().chain(self.by).min()
+    }
+}

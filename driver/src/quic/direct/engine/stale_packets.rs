@@ -1,0 +1,26 @@
+//! Records the senders of packets that were meant for an earlier process on this port (DISC-57).
+
+use std::net::SocketAddr;
+
+use mosaik_proto::limits;
+
+/// The first [`limits::STRAYS`] addresses that sent packets meant for an earlier process. Each is
+/// reported once.
+#[derive(Default)]
+pub(in crate::quic) struct StalePacketSources {
+    sources: Vec<SocketAddr>,
+    reported: usize,
+}
+
+impl StalePacketSources {
+    pub(in crate::quic) fn note(&mut self, source: SocketAddr) {
+        if self.sources.len() < limits::STRAYS && !self.sources.contains(&source) {
+            self.sources.push(source);
+        }
+    }
+
+    /// Returns the next sender address that has not been reported to the node yet.
+    pub(in crate::quic) fn take(&mut self) -> Option<SocketAddr> {
+        self.sources.get(self.reported).copied().inspect(|_| self.reported += 1)
+    }
+}

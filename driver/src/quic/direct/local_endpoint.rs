@@ -1,0 +1,259 @@
+//! A node's local addresses and QUIC configurations, shared between the event loop and other tasks.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt, io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::{Arc, Mutex},
+};
+
+use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError};
+use quinn::{AsyncUdpSocket as _, ClientConfig, Runtime, ServerConfig};
+
+use super::{
+    dial::{DialPurpose, DialTarget},
+    dial_requests::DialRequests,
+};
+use crate::{
+    quic::{
+        addrs::{self, InterfaceCache},
+        config::{self, PerPath, Profile, Settings},
+        direct::engine::{Engine, WorkerPool},
+        handshake_limit::Handshakes,
+        mtu::POLLED_MTU_MAX,
+        relay_socket,
+        socket::{self, ResilientSocket},
+    },
+    sync::watch::{Watched, lock},
+};
+
+/// The part of the polled transport that is shared with tasks outside the event loop. It does not
+/// keep the node's sockets open.
+pub(crate) struct LocalEndpoint {
+    /// The runtime for real sockets. It is `None` in a simulation, where one socket reaches all
+    /// peers.
+    system: Option<Arc<dyn Runtime>>,
+    simulated: Option<Simulated>,
+    pub(super) dial_requests: Arc<DialRequests>,
+    pub(super) handshakes: Arc<Handshakes>,
+    server: PerPath<Arc<ServerConfig>>,
+    client: PerPath<ClientConfig>,
+    /// The memory, in bytes, that links share for windows above their minimum size.
+    pub(super) buffer_budget: u64,
+    host: InterfaceCache,
+    /// The original address of each socket. `bound` holds the current ones.
+    original_addrs: Vec<SocketAddr>,
+    bound: Mutex<Vec<SocketAddr>>,
+}
+
+/// The replacements for OS facilities on a simulated host.
+struct Simulated {
+    /// The seed for all of QUIC's randomness except the TLS keys.
+    seed: [u8; 32],
+    /// The socket for reachability checks. Its IP address follows the node when the node moves.
+    spare: Arc<dyn quinn::AsyncUdpSocket>,
+}
+
+impl LocalEndpoint {
+    /// Binds sockets as [`QuicTransport::bind`](crate::quic::QuicTransport::bind) does.
+    pub(super) fn bind(
+        runtime: Arc<dyn Runtime>,
+        key: &SecretKey,
+        addrs: &BTreeSet<SocketAddr>,
+        settings: &Settings,
+    ) -> io::Result<(Arc<Self>, Vec<Arc<ResilientSocket>>)> {
+        let sockets = socket::bind_all(addrs)?.into_iter();
+        let wrap = |socket| Ok(Arc::new(ResilientSocket::new(runtime.wrap_udp_socket(socket)?)));
+        let sockets = sockets.map(wrap).collect::<io::Result<Vec<_>>>()?;
+        let this = Self::at(&sockets, key, settings)?;
+        Ok((Arc::new(Self { system: Some(runtime), ..this }), sockets))
+    }
+
+    /// Creates the shared state for a node on simulated sockets.
+    #[cfg(feature = "conformance")]
+    pub(super) fn simulated(
+        socket: Arc<dyn quinn::AsyncUdpSocket>,
+        spare: Arc<dyn quinn::AsyncUdpSocket>,
+        key: &SecretKey,
+        seed: [u8; 32],
+    ) -> io::Result<(Arc<Self>, Vec<Arc<ResilientSocket>>)> {
+        let sockets = vec![Arc::new(ResilientSocket::new(socket))];
+        let this = Self::at(&sockets, key, &Settings::default())?;
+        Ok((Arc::new(Self { simulated: Some(Simulated { seed, spare }), ..this }), sockets))
+    }
+
+    fn at(
+        sockets: &[Arc<ResilientSocket>],
+        key: &SecretKey,
+        settings: &Settings,
+    ) -> io::Result<Self> {
+        let profile = Profile::polled(settings.congestion, settings.provider.as_deref());
+        let original_addrs =
+            sockets.iter().map(|socket| socket.local_addr()).collect::<io::Result<Vec<_>>>()?;
+        Ok(Self {
+            system: None,
+            simulated: None,
+            dial_requests: Arc::new(DialRequests::open()),
+            handshakes: Arc::default(),
+            server: config::server(key, profile)?,
+            client: config::client(key, profile)?,
+            buffer_budget: settings.buffer_budget(),
+            host: InterfaceCache::default(),
+            bound: Mutex::new(original_addrs.clone()),
+            original_addrs,
+        })
+    }
+
+    /// Creates the QUIC engine that drives these sockets.
+    pub(super) fn engine(&self, sockets: Vec<Arc<ResilientSocket>>) -> Engine {
+        let mut endpoint = config::endpoint(POLLED_MTU_MAX);
+        endpoint.rng_seed(self.simulated.as_ref().map(|simulated| simulated.seed));
+        let mut engine = Engine::new(
+            sockets,
+            &Arc::new(endpoint),
+            &self.server.other,
+            &self.dial_requests.owner,
+        );
+        if let Some(workers) = self.system.clone().and_then(WorkerPool::on) {
+            engine.set_workers(workers);
+        }
+        engine
+    }
+
+    /// Returns the addresses at which peers can reach the node.
+    pub(super) fn local_addrs(&self) -> BTreeSet<SocketAddr> {
+        if let Some(Simulated { spare, .. }) = &self.simulated {
+            let here = spare
+                .local_addr()
+                .map(|spare| SocketAddr::new(spare.ip(), self.original_addrs[0].port()));
+            return here.into_iter().collect();
+        }
+        self.host.reachable(&lock(&self.bound))
+    }
+
+    /// Returns the configuration for an incoming connection from this address.
+    pub(super) fn server_for(&self, ip: IpAddr) -> Arc<ServerConfig> {
+        if relay_socket::at(ip).is_some() {
+            return Arc::clone(&self.server.tunnel);
+        }
+        let known = self.system.is_some();
+        Arc::clone(if known { self.server.of(ip) } else { self.server.unknown() })
+    }
+
+    // --- dials -----------------------------------------------------------------------------
+
+    /// Asks the event loop to dial a peer. The loop reports the outcome to the node.
+    ///
+    /// # Errors
+    /// Fails if there is no address to dial or the event loop has stopped.
+    pub(crate) fn dial(
+        &self,
+        peer: PeerId,
+        addrs: Vec<SocketAddr>,
+        urgent: bool,
+    ) -> Result<(), DialError> {
+        let addrs = self.host.in_dial_order(addrs);
+        if addrs.is_empty() {
+            return Err(DialError::NoAddress);
+        }
+        let targets = addrs.into_iter().filter_map(|addr| self.target(addr)).collect();
+        self.dial_requests
+            .add(DialPurpose::Link { peer, urgent }, targets)
+            .map_err(|_| DialError::Transport)
+    }
+
+    /// Asks the event loop for the id of the peer that listens at an address.
+    pub(super) async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        let target = self.target(addr).ok_or(DialError::NoAddress)?;
+        let answer = Arc::new(Watched::new(None));
+        let purpose = DialPurpose::Identify(Arc::clone(&answer));
+        self.dial_requests
+            .add(purpose, VecDeque::from([target]))
+            .map_err(|_| DialError::Transport)?;
+        answer.until(Option::take).await
+    }
+
+    /// Sorts addresses for dialling and selects a socket for each. Unroutable addresses are
+    /// omitted.
+    pub(super) fn targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
+        self.host.in_dial_order(addrs).into_iter().filter_map(|addr| self.target(addr)).collect()
+    }
+
+    /// Returns the parameters for dialling an address from a socket that was added after startup.
+    pub(super) fn target_from(&self, port: usize, addr: SocketAddr) -> DialTarget {
+        let config = if relay_socket::at(addr.ip()).is_some() {
+            &self.client.tunnel
+        } else {
+            &self.client.other
+        };
+        DialTarget { port, addr, config: config.clone() }
+    }
+
+    fn target(&self, addr: SocketAddr) -> Option<DialTarget> {
+        if self.system.is_none() {
+            return Some(DialTarget { port: 0, addr, config: self.client.unknown().clone() });
+        }
+        let port = addrs::select_socket(lock(&self.bound).iter().copied(), addr)?;
+        Some(DialTarget { port, addr, config: self.client.of(addr.ip()).clone() })
+    }
+
+    // --- sockets ---------------------------------------------------------------------------
+
+    /// Returns true if `port` is the index of a socket that was bound at startup.
+    pub(super) fn listens_at(&self, port: usize) -> bool {
+        port < self.original_addrs.len()
+    }
+
+    /// Binds a socket for reachability checks, in the address family of `remote`.
+    pub(super) fn bind_spare(&self, remote: SocketAddr) -> Option<Arc<ResilientSocket>> {
+        let any: IpAddr = if remote.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = match &self.system {
+            Some(system) => system.wrap_udp_socket(socket::bind((any, 0).into()).ok()?).ok()?,
+            None => Arc::clone(&self.simulated.as_ref()?.spare),
+        };
+        Some(Arc::new(ResilientSocket::new(socket)))
+    }
+
+    /// Adds a socket to the engine and returns its index. It accepts connections if `listens` is
+    /// true.
+    pub(super) fn add_port(
+        &self,
+        engine: &mut Engine,
+        socket: Arc<ResilientSocket>,
+        listens: bool,
+    ) -> usize {
+        engine.add_port(socket, &self.server.other, listens, &self.dial_requests.owner)
+    }
+
+    /// Returns the address to which a socket was originally bound.
+    pub(super) fn original_addr(&self, port: usize) -> SocketAddr {
+        self.original_addrs[port]
+    }
+
+    /// Binds a replacement socket: to the original port if `original_port` is true, or else to any
+    /// port.
+    pub(super) fn bind_replacement(
+        &self,
+        port: usize,
+        original_port: bool,
+    ) -> io::Result<Arc<ResilientSocket>> {
+        let mut addr = self.original_addrs[port];
+        if !original_port {
+            addr.set_port(0);
+        }
+        let system = self.system.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let socket = system.wrap_udp_socket(socket::bind(addr)?)?;
+        lock(&self.bound)[port] = socket.local_addr()?;
+        Ok(Arc::new(ResilientSocket::new(socket)))
+    }
+}
+
+impl fmt::Debug for LocalEndpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalEndpoint").field("bound", &lock(&self.bound)).finish_non_exhaustive()
+    }
+}

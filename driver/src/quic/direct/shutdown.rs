@@ -1,0 +1,68 @@
+//! Graceful shutdown of the polled transport: closes all connections and keeps the sockets open
+//! until they have drained.
+
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use mosaik_proto::{links::DialError, time::Instant, wire::CloseCode};
+
+use super::PolledDriver;
+use crate::runtime::{Runtime, Timer as _};
+
+impl PolledDriver {
+    /// Closes all links and resolves when their connections have drained. Dropping the future
+    /// releases the ports.
+    pub(crate) async fn shutdown<R: Runtime>(mut self: Box<Self>, runtime: Arc<R>) {
+        self.close_all(runtime.now().mono, CloseCode::GRACEFUL_SHUTDOWN);
+        let mut timer = runtime.timer();
+        poll_fn(|cx| {
+            loop {
+                if self.poll_drained(cx, runtime.now().mono).is_ready() {
+                    return Poll::Ready(());
+                }
+                timer.arm(self.engine.deadline());
+                if timer.poll_fired(cx).is_pending() {
+                    return Poll::Pending;
+                }
+            }
+        })
+        .await;
+    }
+
+    fn close_all(&mut self, now: Instant, code: CloseCode) {
+        for (purpose, _) in self.local.dial_requests.close() {
+            self.dial_failed(Some((purpose, DialError::Transport)));
+        }
+        self.engine.close_all(now, code);
+    }
+
+    /// Drives the closing connections and refuses new ones. It is ready once all have drained.
+    fn poll_drained(&mut self, cx: &Context<'_>, now: Instant) -> Poll<()> {
+        self.watch(cx.waker());
+        self.engine.on_timeout(now);
+        let mut more = self.engine.receive(now);
+        while let Some(attempt) = self.engine.next_attempt() {
+            self.engine.refuse(attempt);
+        }
+        while self.engine.next().is_some() {}
+        more |= self.engine.flush(now);
+        if more {
+            cx.waker().wake_by_ref();
+        }
+        if self.engine.is_idle() { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+/// Sends one close to each peer if the event loop stops without a shutdown, because of a panic or
+/// because its runtime was dropped.
+impl Drop for PolledDriver {
+    fn drop(&mut self) {
+        if !self.engine.is_idle() {
+            self.close_all(self.now, CloseCode::CANCELLED);
+            self.engine.flush(self.now);
+        }
+    }
+}

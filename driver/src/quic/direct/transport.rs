@@ -1,0 +1,143 @@
+//! The [`Transport`] handle of the polled QUIC transport, which hands its sockets to the event
+//! loop.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
+
+use mosaik_proto::{
+    PeerId,
+    crypto::SecretKey,
+    links::{DialError, LinkLimits},
+    wire::CloseCode,
+};
+use quinn::Runtime;
+
+use super::{fault_injection::FaultInjector, local_endpoint::LocalEndpoint};
+use crate::{
+    quic::{QuicLink, config::Settings, socket::ResilientSocket},
+    sync::watch::lock,
+    transport::{Refused, Transport},
+};
+
+/// The default QUIC transport. The event loop takes its sockets and drives them directly, so its
+/// links are not accessible from outside the loop.
+///
+/// It is wire-compatible with [`QuicTransport`](crate::quic::QuicTransport).
+#[derive(Debug)]
+pub struct PolledTransport {
+    local: Arc<LocalEndpoint>,
+    sockets: Mutex<Option<Sockets>>,
+}
+
+/// The bound sockets of a [`PolledTransport`], which an event loop takes over.
+#[derive(Debug)]
+pub struct Sockets {
+    pub(super) local: Arc<LocalEndpoint>,
+    pub(super) sockets: Vec<Arc<ResilientSocket>>,
+    pub(super) faults: FaultInjector,
+}
+
+#[cfg(feature = "conformance")]
+impl Sockets {
+    /// Installs a test hook that can disconnect links. `hook` builds it from the event loop's
+    /// waker.
+    pub(crate) fn with_link_hook<H: super::fault_injection::LinkHook + 'static>(
+        mut self,
+        hook: impl FnOnce(std::task::Waker) -> H,
+    ) -> Self {
+        let waker = Arc::clone(&self.local.dial_requests).into();
+        self.faults = FaultInjector(Some(Box::new(hook(waker))));
+        self
+    }
+}
+
+impl PolledTransport {
+    /// Binds sockets like [`QuicTransport::bind`](crate::quic::QuicTransport::bind). Connections
+    /// are accepted once the event loop starts.
+    ///
+    /// # Errors
+    /// Fails if one of `addrs` cannot be bound or, if `addrs` is empty, if neither family can.
+    pub fn bind(
+        runtime: Arc<dyn Runtime>,
+        key: &SecretKey,
+        addrs: &BTreeSet<SocketAddr>,
+    ) -> io::Result<Self> {
+        Self::bind_with(runtime, key, addrs, &Settings::default())
+    }
+
+    /// Like [`bind`](Self::bind), with the settings of a node.
+    pub(crate) fn bind_with(
+        runtime: Arc<dyn Runtime>,
+        key: &SecretKey,
+        addrs: &BTreeSet<SocketAddr>,
+        settings: &Settings,
+    ) -> io::Result<Self> {
+        Ok(Self::at(LocalEndpoint::bind(runtime, key, addrs, settings)?))
+    }
+
+    /// Creates a transport on simulated sockets. Its behaviour depends only on packets, time and
+    /// `seed`. Reachability checks use the `spare` socket.
+    ///
+    /// # Errors
+    /// Fails if no TLS configuration can be built from the key.
+    #[cfg(feature = "conformance")]
+    pub fn over(
+        socket: Arc<dyn quinn::AsyncUdpSocket>,
+        spare: Arc<dyn quinn::AsyncUdpSocket>,
+        key: &SecretKey,
+        seed: [u8; 32],
+    ) -> io::Result<Self> {
+        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed)?))
+    }
+
+    fn at((local, sockets): (Arc<LocalEndpoint>, Vec<Arc<ResilientSocket>>)) -> Self {
+        let sockets =
+            Sockets { local: Arc::clone(&local), sockets, faults: FaultInjector::default() };
+        Self { local, sockets: Mutex::new(Some(sockets)) }
+    }
+}
+
+impl Transport for PolledTransport {
+    type Link = QuicLink;
+
+    /// Always fails, because the event loop dials directly.
+    async fn dial(&self, _: PeerId, _: Vec<SocketAddr>) -> Result<QuicLink, DialError> {
+        Err(DialError::Transport)
+    }
+
+    async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
+        self.local.identify(addr).await
+    }
+
+    /// Always returns `None`, because the event loop accepts links directly.
+    async fn accept(&self) -> Option<QuicLink> {
+        None
+    }
+
+    fn local_addrs(&self) -> BTreeSet<SocketAddr> {
+        self.local.local_addrs()
+    }
+
+    fn set_limits(&self, limits: LinkLimits) {
+        self.local.handshakes.set_limits(limits);
+    }
+
+    fn on_refused(&self, callback: Refused) {
+        self.local.handshakes.on_refused(callback);
+    }
+
+    /// Closes the sockets if no event loop has taken them. An event loop closes its own links.
+    fn close(&self, _: CloseCode) {
+        drop(lock(&self.sockets).take());
+    }
+
+    async fn drained(&self) {}
+
+    fn polled(&self) -> Option<Sockets> {
+        lock(&self.sockets).take()
+    }
+}

@@ -1,0 +1,130 @@
+//! Type-erased access to a node's runtime, for blocking work and delayed callbacks.
+
+use std::{
+    fmt,
+    future::{Future, poll_fn},
+    pin::{Pin, pin},
+    sync::Arc,
+    thread,
+    time::Instant as StdInstant,
+};
+
+use mosaik_proto::time::Instant;
+
+use super::{Runtime, Timer};
+use crate::sync::watch::Watched;
+
+pub(crate) mod pool;
+
+/// A piece of work that may block.
+pub(crate) type Work = Box<dyn FnOnce() + Send>;
+/// A future that cancels a delayed callback when it resolves.
+pub(crate) type Cancel = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Runs blocking work and delayed callbacks on a node's runtime.
+#[derive(Clone)]
+pub(crate) struct Background(Arc<dyn Backend>);
+
+trait Backend: Send + Sync {
+    fn now(&self) -> Instant;
+    fn run(&self, work: Work);
+    fn call_at(&self, at: Instant, cancel: Cancel, call: Work);
+}
+
+impl Background {
+    /// Creates a handle that uses this runtime.
+    pub(crate) fn of<R: Runtime>(runtime: &Arc<R>) -> Self {
+        Self(Arc::new(OnRuntime(Arc::clone(runtime))))
+    }
+
+    /// Creates a handle that uses the shared blocking pool, for stores that have no node.
+    pub(crate) fn threads() -> Self {
+        Self(Arc::new(OnThreads(StdInstant::now())))
+    }
+
+    /// Returns the monotonic time.
+    pub(crate) fn now(&self) -> Instant {
+        self.0.now()
+    }
+
+    /// Runs work on a blocking thread, as [`Runtime::spawn_blocking`] does.
+    pub(crate) fn run(&self, work: impl FnOnce() + Send + 'static) {
+        self.0.run(Box::new(work));
+    }
+
+    /// Runs work as [`run`](Self::run) does, and resolves to its result.
+    pub(crate) async fn run_and_wait<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let slot = Arc::new(Watched::new(None));
+        let answer = Arc::clone(&slot);
+        self.run(move || {
+            let result = work();
+            answer.change(|answer| *answer = Some(result));
+        });
+        slot.until(Option::take).await
+    }
+
+    /// Runs `call` at the time `at`, unless `cancel` resolves first. The callback must not block.
+    pub(crate) fn call_at(
+        &self,
+        at: Instant,
+        cancel: impl Future<Output = ()> + Send + 'static,
+        call: impl FnOnce() + Send + 'static,
+    ) {
+        self.0.call_at(at, Box::pin(cancel), Box::new(call));
+    }
+}
+
+impl fmt::Debug for Background {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Background")
+    }
+}
+
+struct OnRuntime<R>(Arc<R>);
+
+impl<R: Runtime> Backend for OnRuntime<R> {
+    fn now(&self) -> Instant {
+        self.0.mono()
+    }
+
+    fn run(&self, work: Work) {
+        self.0.spawn_blocking(work);
+    }
+
+    fn call_at(&self, at: Instant, cancel: Cancel, call: Work) {
+        let mut timer = self.0.timer();
+        timer.arm(Some(at));
+        self.0.spawn(async move {
+            let time = pin!(poll_fn(|cx| timer.poll_fired(cx)));
+            if let futures_util::future::Either::Right(_) =
+                futures_util::future::select(cancel, time).await
+            {
+                call();
+            }
+        });
+    }
+}
+
+/// The backend for the shared blocking pool. A delayed callback sleeps on one of its threads.
+struct OnThreads(StdInstant);
+
+impl Backend for OnThreads {
+    fn now(&self) -> Instant {
+        Instant::ZERO + self.0.elapsed()
+    }
+
+    fn run(&self, work: Work) {
+        pool::run(work);
+    }
+
+    fn call_at(&self, at: Instant, _: Cancel, call: Work) {
+        let wait = at.since(self.now());
+        pool::run(Box::new(move || {
+            thread::sleep(wait);
+            call();
+        }));
+    }
+}

@@ -1,0 +1,68 @@
+//! Type-erased access to the runtime's clocks.
+
+use std::{fmt, sync::Arc};
+
+use mosaik_proto::time::{Instant, Now};
+
+use super::Runtime;
+
+/// A type-erased handle of the runtime's monotonic and wall clocks.
+#[derive(Clone)]
+pub(crate) struct Clock(Arc<dyn Clocks>);
+
+trait Clocks: Send + Sync {
+    fn now(&self) -> Now;
+    fn mono(&self) -> Instant;
+}
+
+impl Clock {
+    /// Creates a handle of this runtime's clocks.
+    pub(crate) fn of<R: Runtime>(runtime: &Arc<R>) -> Self {
+        Self(Arc::new(OfRuntime(Arc::clone(runtime))))
+    }
+
+    /// Creates clocks that never advance, for tests.
+    #[cfg(test)]
+    pub(crate) fn frozen() -> Self {
+        Self(Arc::new(Now::default()))
+    }
+
+    /// Reads the monotonic clock and the wall clock.
+    pub(crate) fn now(&self) -> Now {
+        self.0.now()
+    }
+
+    /// Reads only the monotonic clock, which costs half as much as reading both.
+    pub(crate) fn mono(&self) -> Instant {
+        self.0.mono()
+    }
+}
+
+impl fmt::Debug for Clock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Clock")
+    }
+}
+
+struct OfRuntime<R>(Arc<R>);
+
+impl<R: Runtime> Clocks for OfRuntime<R> {
+    fn now(&self) -> Now {
+        self.0.now()
+    }
+
+    fn mono(&self) -> Instant {
+        self.0.mono()
+    }
+}
+
+#[cfg(test)]
+impl Clocks for Now {
+    fn now(&self) -> Now {
+        *self
+    }
+
+    fn mono(&self) -> Instant {
+        self.mono
+    }
+}

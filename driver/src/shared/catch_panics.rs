@@ -1,0 +1,117 @@
+//! Catches panics in the application's predicates and ticket validators. A panic rejects the peer
+//! and does not stop the event loop.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Weak},
+};
+
+use mosaik_proto::{
+    discovery::{PeerEntry, PeerInfo},
+    ids::{TicketClass, UniqueId},
+    tickets::{Expiration, InvalidTicket, Refusal, TicketValidator, Zone},
+    time::UnixMillis,
+};
+
+use super::Shared;
+use crate::runtime::clock::Clock;
+
+/// Wraps a predicate on discovery records so that a panic returns false.
+pub(crate) fn guard(
+    test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static,
+) -> impl Fn(&PeerEntry) -> bool + Send + Sync + 'static {
+    move |peer| {
+        catch_unwind(AssertUnwindSafe(|| test(peer))).unwrap_or_else(|_| {
+            tracing::error!("a predicate panicked; the peer is rejected");
+            false
+        })
+    }
+}
+
+/// Wraps a predicate on peers so that a panic returns false and is counted in the metrics.
+pub(crate) fn guarded(
+    shared: &Arc<Shared>,
+    test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
+) -> impl Fn(&PeerInfo) -> bool + Send + Sync + 'static {
+    let shared = Arc::downgrade(shared);
+    move |peer| {
+        catch_unwind(AssertUnwindSafe(|| test(peer))).unwrap_or_else(|_| {
+            panicked(shared.upgrade().as_deref());
+            false
+        })
+    }
+}
+
+/// Wraps a zone's ticket validators so that a panic rejects the ticket.
+pub(crate) fn guarded_zone(zone: &Zone, shared: &Arc<Shared>) -> Zone {
+    zone.map(|validator| Arc::new(Guarded::new(validator, shared)))
+}
+
+fn panicked(shared: Option<&Shared>) {
+    tracing::error!("a predicate or ticket validator panicked; the peer is rejected");
+    if let Some(shared) = shared {
+        shared.metrics.panics.increment(1);
+    }
+}
+
+/// Wraps a ticket validator so that a panic rejects the ticket.
+pub(crate) struct Guarded<V> {
+    inner: V,
+    clock: Clock,
+    shared: Weak<Shared>,
+}
+
+impl<V> Guarded<V> {
+    pub(crate) fn new(inner: V, shared: &Arc<Shared>) -> Self {
+        Self { inner, clock: shared.clock.clone(), shared: Arc::downgrade(shared) }
+    }
+}
+
+impl<V: TicketValidator> TicketValidator for Guarded<V> {
+    fn class(&self) -> TicketClass {
+        self.inner.class()
+    }
+
+    fn signature(&self) -> UniqueId {
+        self.inner.signature()
+    }
+
+    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.validate_at(ticket, peer, self.clock.now().wall)
+    }
+
+    fn validate_at(
+        &self,
+        ticket: &[u8],
+        peer: &PeerEntry,
+        now: UnixMillis,
+    ) -> Result<Expiration, InvalidTicket> {
+        catch_unwind(AssertUnwindSafe(|| self.inner.validate_at(ticket, peer, now))).unwrap_or_else(
+            |_| {
+                panicked(self.shared.upgrade().as_deref());
+                Err(InvalidTicket)
+            },
+        )
+    }
+
+    fn judge(
+        &self,
+        ticket: &[u8],
+        peer: &PeerEntry,
+        now: UnixMillis,
+    ) -> Result<Expiration, Refusal> {
+        let verdict = catch_unwind(AssertUnwindSafe(|| self.inner.judge(ticket, peer, now)));
+        let verdict = verdict.unwrap_or_else(|_| {
+            panicked(self.shared.upgrade().as_deref());
+            Err(Refusal::Unnamed)
+        });
+        if let Some(shared) = self.shared.upgrade() {
+            shared.metrics.tickets.record_verdict(verdict.err());
+        }
+        verdict
+    }
+
+    fn revocable(&self) -> bool {
+        self.inner.revocable()
+    }
+}

@@ -1,0 +1,333 @@
+//! The data directory of a node, which holds its key, its stores and a lock.
+//!
+//! ```text
+//! data/one/
+//! ├── key           the secret key, readable only by its owner
+//! ├── key.pub       the node's public id
+//! ├── lock, holder  the lock, and the process that holds it
+//! └── <group>/      the store of a group
+//! ```
+//!
+//! Two processes with the same key would appear as one peer and could vote twice, so the lock is
+//! taken before the key is used. [`DataDirectory::open`] fails at once if a running process on this
+//! host holds the lock. Any other lock may be stale (a network file system keeps a dead host's lock
+//! for a while), so the node is created, reports the holder and waits.
+
+pub(crate) mod atomic_swap;
+mod lock;
+mod lock_owner;
+
+use std::{
+    fs, io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, Weak},
+    thread,
+    time::Duration,
+};
+
+use mosaik_proto::{PeerId, crypto::SecretKey};
+
+use self::{
+    lock::{Busy, Lock},
+    lock_owner::Holder,
+};
+
+use crate::{
+    runtime::blocking::pool,
+    sync::watch::{self, Watched},
+};
+
+const KEY: &str = "key";
+const PEER: &str = "key.pub";
+/// The time between two attempts to take the lock.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long to wait for a process that has just taken the lock to write the `holder` file.
+const HOLDER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for a node of this process that is shutting down to release the directory.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The polling interval during those two short waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The data directories that this process has open, to check whether one is about to be released.
+static OPEN_DIRECTORIES: Mutex<Vec<Weak<DataDirectory>>> = Mutex::new(Vec::new());
+
+/// A data directory that this node has locked or is waiting to lock.
+#[derive(Debug)]
+pub(crate) struct DataDirectory {
+    dir: PathBuf,
+    lock_state: Watched<LockState>,
+}
+
+#[derive(Debug)]
+enum LockState {
+    /// Another process holds the lock. The message names it and says what the user can do.
+    Waiting(String),
+    Held(Lock),
+    /// The node is shutting down, and may still write.
+    ShuttingDown(#[expect(dead_code, reason = "held for its drop")] Option<Lock>),
+    Released,
+}
+
+/// The reason why a data directory could not be opened.
+#[derive(Debug)]
+pub(crate) enum OpenError {
+    /// A running process on this host holds the lock.
+    Running { process: u32, data_dir: PathBuf },
+    /// The directory belongs to the peer `key_of`, but the program supplied the key of `given`.
+    OtherKey { data_dir: PathBuf, key_of: PeerId, given: PeerId },
+    /// The directory or its key cannot be read or created.
+    Io { data_dir: PathBuf, error: io::Error },
+}
+
+impl DataDirectory {
+    /// Locks a data directory and returns its key: the stored one, else `given`, else a new one.
+    ///
+    /// This runs on the shared blocking pool, because the node has no runtime yet, the disk may be
+    /// slow, and a previous node may need the caller's thread to finish its shutdown.
+    pub(crate) async fn open(
+        dir: PathBuf,
+        given: Option<SecretKey>,
+    ) -> Result<(Arc<Self>, SecretKey), OpenError> {
+        let answer = Arc::new(Watched::new(None));
+        let open = {
+            let (dir, answer) = (dir.clone(), Arc::clone(&answer));
+            move || {
+                let open = AssertUnwindSafe(|| Self::open_blocking(&dir, given.as_ref()));
+                let opened = catch_unwind(open).unwrap_or_else(|_| {
+                    let error = io::Error::other("panicked while opening the data directory");
+                    Err(OpenError::Io { data_dir: dir, error })
+                });
+                answer.change(|answer| *answer = Some(opened));
+            }
+        };
+        pool::run(Box::new(open));
+        answer.until(Option::take).await
+    }
+
+    fn open_blocking(
+        dir: &Path,
+        given: Option<&SecretKey>,
+    ) -> Result<(Arc<Self>, SecretKey), OpenError> {
+        let failed = |error| OpenError::Io { data_dir: dir.to_owned(), error };
+        create_private_dir(dir).map_err(failed)?;
+        let path = fs::canonicalize(dir).map_err(failed)?;
+        let me = Holder::me();
+        let lock_state = match take(&path, &me).map_err(failed)? {
+            Ok(lock) => LockState::Held(lock),
+            Err(Busy { holder: Some(holder), here: true, .. }) => {
+                return Err(OpenError::Running {
+                    process: holder.process(),
+                    data_dir: dir.to_owned(),
+                });
+            }
+            Err(busy) => LockState::Waiting(describe_conflict(&path, &busy)),
+        };
+        let key = load_key(&path, given)?;
+        let directory = Arc::new(Self { dir: path, lock_state: Watched::new(lock_state) });
+        {
+            let directories = &mut *watch::lock(&OPEN_DIRECTORIES);
+            directories.retain(|directory| directory.strong_count() > 0);
+            directories.push(Arc::downgrade(&directory));
+        }
+        if let Some(why) = directory.lock_conflict() {
+            tracing::warn!(%why, "the node stays offline until its data directory is unlocked");
+            directory.retry_in_background(me);
+        }
+        Ok((directory, key))
+    }
+
+    /// The path of the directory.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns a message about the process that holds the lock, if this node is waiting for it.
+    pub(crate) fn lock_conflict(&self) -> Option<String> {
+        self.lock_state.read(|lock_state| match lock_state {
+            LockState::Waiting(why) => Some(why.clone()),
+            _ => None,
+        })
+    }
+
+    /// Resolves when this node has the lock or has stopped waiting for it.
+    pub(crate) async fn lock_resolved(&self) {
+        self.lock_state
+            .until(|lock_state| (!matches!(lock_state, LockState::Waiting(_))).then_some(()))
+            .await;
+    }
+
+    /// Records that the node is shutting down, so that a new node in this process waits for the
+    /// lock.
+    pub(crate) fn begin_shutdown(&self) {
+        self.lock_state.change(|lock_state| {
+            *lock_state = match std::mem::replace(lock_state, LockState::Released) {
+                LockState::Held(lock) => LockState::ShuttingDown(Some(lock)),
+                LockState::Waiting(_) => LockState::ShuttingDown(None),
+                other => other,
+            };
+        });
+    }
+
+    /// Releases the lock. Nothing may be written to the directory afterwards.
+    pub(crate) fn release(&self) {
+        let before =
+            self.lock_state.change(|lock_state| std::mem::replace(lock_state, LockState::Released));
+        drop(before);
+    }
+
+    fn is_shutting_down(&self) -> bool {
+        self.lock_state.read(|lock_state| {
+            matches!(lock_state, LockState::ShuttingDown(_) | LockState::Released)
+        })
+    }
+
+    /// Retries the lock on a blocking thread until it is acquired or no longer needed.
+    fn retry_in_background(self: &Arc<Self>, me: Holder) {
+        let directory = Arc::downgrade(self);
+        let wait = move || {
+            loop {
+                thread::sleep(RETRY_INTERVAL);
+                let Some(directory) = directory.upgrade() else { return };
+                if directory.lock_conflict().is_none() {
+                    return;
+                }
+                let lock_state = match try_take(&directory.dir, &me) {
+                    Ok(Ok(lock)) => LockState::Held(lock),
+                    Ok(Err(busy)) => LockState::Waiting(describe_conflict(&directory.dir, &busy)),
+                    Err(error) => {
+                        LockState::Waiting(format!("{}: {error}", directory.dir.display()))
+                    }
+                };
+                let unused = directory.lock_state.change(|now| match now {
+                    LockState::Waiting(_) => std::mem::replace(now, lock_state),
+                    _ => lock_state,
+                });
+                drop(unused);
+            }
+        };
+        pool::run(Box::new(wait));
+    }
+}
+
+/// Returns the peer id of the node that owns a data directory.
+pub(crate) fn peer(dir: &Path) -> Option<PeerId> {
+    let public = fs::read_to_string(dir.join(PEER)).ok().and_then(|text| text.trim().parse().ok());
+    public.or_else(|| Some(SecretKey::load(dir.join(KEY)).ok()?.public()))
+}
+
+/// Describes the process that is using a directory.
+pub(crate) fn user(dir: &Path) -> io::Result<Option<String>> {
+    Ok(Busy::find(dir, &Holder::me())?.map(|busy| busy.name()))
+}
+
+/// Returns true if a directory contains anything besides the files of a new volume or an unused
+/// node.
+pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
+    let expected = [KEY, PEER, lock::LOCK, lock::HOLDER, atomic_swap::STAGING, "lost+found"];
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        if !expected.contains(&&*name) && !name.starts_with("control.") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn describe_conflict(dir: &Path, busy: &Busy) -> String {
+    let dir = dir.display();
+    let who = busy.name();
+    let hint = if busy.locked {
+        "; the lock of a crashed host may take several minutes to expire".to_owned()
+    } else {
+        format!("; if that process no longer exists, remove {dir}/holder")
+    };
+    format!("{dir} is in use by {who}: the node starts when the lock is released{hint}")
+}
+
+/// Creates the directory, readable by its owner only.
+fn create_private_dir(dir: &Path) -> io::Result<()> {
+    if let Some(above) = dir.parent() {
+        fs::create_dir_all(above)?;
+    }
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(dir)
+}
+
+/// Takes the lock. Waits briefly if the holder has not identified itself yet, or is a node of this
+/// process that is shutting down.
+fn take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
+    let mut waited = Duration::ZERO;
+    loop {
+        let busy = match try_take(dir, me)? {
+            Err(busy) => busy,
+            lock => return Ok(lock),
+        };
+        let timeout = match &busy.holder {
+            Some(holder) if holder == me && is_shutting_down(dir) => SHUTDOWN_TIMEOUT,
+            _ if busy.is_holder_known(me) => Duration::ZERO,
+            _ => HOLDER_WRITE_TIMEOUT,
+        };
+        if waited >= timeout {
+            return Ok(Err(busy));
+        }
+        thread::sleep(POLL_INTERVAL);
+        waited += POLL_INTERVAL;
+    }
+}
+
+/// Takes the lock if it is free, and finishes a restore that was interrupted.
+fn try_take(dir: &Path, me: &Holder) -> io::Result<Result<Lock, Busy>> {
+    let lock = Lock::take(dir, me)?;
+    if lock.is_ok() {
+        atomic_swap::finish(dir)?;
+    }
+    Ok(lock)
+}
+
+/// Returns true if every node of this process that has the directory open is shutting down.
+fn is_shutting_down(dir: &Path) -> bool {
+    let directories = watch::lock(&OPEN_DIRECTORIES).clone();
+    let mut directories =
+        directories.iter().filter_map(Weak::upgrade).filter(|directory| directory.dir == dir);
+    directories.all(|directory| directory.is_shutting_down())
+}
+
+/// Loads or creates the directory's key. It must never change, because the stores belong to that
+/// peer.
+fn load_key(dir: &Path, given: Option<&SecretKey>) -> Result<SecretKey, OpenError> {
+    let failed = |error| OpenError::Io { data_dir: dir.to_owned(), error };
+    let (path, public) = (dir.join(KEY), dir.join(PEER));
+    let name = fs::read_to_string(&public).ok();
+    let owner: Option<PeerId> = name.as_ref().and_then(|text| text.trim().parse().ok());
+    let stored = match SecretKey::load(&path) {
+        Ok(key) => Some(key),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => return Err(failed(error)),
+    };
+    let key = match (stored, given) {
+        (Some(stored), _) => stored,
+        (None, Some(given)) => given.clone(),
+        (None, None) if owner.is_none() => SecretKey::load_or_create(&path).map_err(failed)?,
+        (None, None) => {
+            let owner = owner.map_or_else(String::new, |owner| owner.to_string());
+            let text = format!(
+                "the directory belongs to peer {owner}, but its secret key is missing: restore the file `key` or pass the key to `with_secret_key`. To start as a new peer, use a different directory"
+            );
+            return Err(failed(io::Error::new(io::ErrorKind::NotFound, text)));
+        }
+    };
+    let peer = key.public();
+    let (given, owner) = (given.map_or(peer, SecretKey::public), owner.unwrap_or(peer));
+    if given != peer || owner != peer {
+        let (key_of, given) = if given == peer { (owner, peer) } else { (peer, given) };
+        return Err(OpenError::OtherKey { data_dir: dir.to_owned(), key_of, given });
+    }
+    if name.is_none_or(|text| text.trim() != peer.to_string()) {
+        lock::replace(&public, &format!("{peer}\n")).map_err(failed)?;
+    }
+    Ok(key)
+}

@@ -1,0 +1,132 @@
+//! Replaces several stores of a data directory atomically (STORE-28).
+//!
+//! The new stores are built in `restore.tmp`. Renaming that to `restore.ready` commits the swap;
+//! whoever locks the directory next can [`finish`] it. An empty directory in it removes a store.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use mosaik_proto::{PeerId, crypto::SecretKey};
+
+use super::{
+    KEY, PEER, create_private_dir,
+    lock::{LOCK, Lock},
+    lock_owner::Holder,
+    peer, take,
+};
+use crate::storage::directory::sync_directory;
+
+pub(super) const STAGING: &str = "restore.tmp";
+const READY: &str = "restore.ready";
+/// Collects the old stores until the swap is finished.
+const OLD: &str = "restore.old";
+
+/// A locked data directory. Dropping it before [`commit`](Self::commit) discards what was staged.
+pub(crate) struct Swap {
+    dir: PathBuf,
+    _lock: Lock,
+}
+
+impl Swap {
+    /// Creates and locks the directory. The inner error names the process that is using it.
+    pub(crate) fn begin(dir: &Path) -> io::Result<Result<Self, String>> {
+        create_private_dir(dir)?;
+        let dir = fs::canonicalize(dir)?;
+        let swap = match take(&dir, &Holder::me())? {
+            Ok(lock) => Self { dir, _lock: lock },
+            Err(busy) => return Ok(Err(busy.name())),
+        };
+        give_to_owner(&swap.dir.join(LOCK), &fs::metadata(&swap.dir)?)?;
+        let _ = fs::remove_dir_all(swap.dir.join(STAGING));
+        fs::create_dir(swap.dir.join(STAGING))?;
+        Ok(Ok(swap))
+    }
+
+    /// The path at which to build the replacement for `name`.
+    pub(crate) fn stage(&self, name: &str) -> PathBuf {
+        self.dir.join(STAGING).join(name)
+    }
+
+    /// Marks the store `name` for removal, even if no new store replaces it.
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        fs::create_dir(self.stage(name))
+    }
+
+    /// The id of the node. A directory without one is assigned `given`, or a new key.
+    pub(crate) fn identity(&self, given: Option<PeerId>) -> io::Result<PeerId> {
+        let peer = match (peer(&self.dir), given) {
+            (Some(peer), _) => return Ok(peer),
+            // Reports why the key is unusable instead of replacing it.
+            _ if self.dir.join(KEY).exists() => SecretKey::load(self.dir.join(KEY))?.public(),
+            (None, Some(given)) => given,
+            (None, None) => SecretKey::load_or_create(self.stage(KEY))?.public(),
+        };
+        fs::write(self.stage(PEER), format!("{peer}\n"))?;
+        Ok(peer)
+    }
+
+    pub(crate) fn commit(&self) -> io::Result<()> {
+        let staging = self.dir.join(STAGING);
+        give_to_owner(&staging, &fs::metadata(&self.dir)?)?;
+        sync_directory(&staging)?;
+        fs::rename(staging, self.dir.join(READY))
+    }
+}
+
+impl Drop for Swap {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(self.dir.join(STAGING));
+    }
+}
+
+/// Completes a committed swap in a locked directory. Returns where the replaced stores are.
+pub(crate) fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let (ready, old) = (dir.join(READY), dir.join(OLD));
+    if !ready.try_exists()? {
+        return Ok(None);
+    }
+    sync_directory(dir)?;
+    for entry in fs::read_dir(&ready)?.collect::<io::Result<Vec<_>>>()? {
+        let current = dir.join(entry.file_name());
+        if current.try_exists()? {
+            if !old.try_exists()? {
+                fs::create_dir(&old)?;
+                give_to_owner(&old, &fs::metadata(dir)?)?;
+            }
+            fs::rename(&current, old.join(entry.file_name()))?;
+        }
+        if fs::remove_dir(entry.path()).is_err() {
+            fs::rename(entry.path(), current)?;
+        }
+    }
+    let mut names = (1..u64::MAX).map(|number| dir.join(format!("replaced-{number}")));
+    let kept = names.find(|path| !path.exists()).filter(|_| old.exists());
+    if let Some(kept) = &kept {
+        sync_directory(&old)?;
+        fs::rename(old, kept)?;
+    }
+    fs::remove_dir(ready)?;
+    sync_directory(dir)?;
+    Ok(kept)
+}
+
+/// Gives files that root created to the owner of the data directory, so that the node can open them.
+#[cfg(unix)]
+fn give_to_owner(path: &Path, dir: &fs::Metadata) -> io::Result<()> {
+    use std::os::unix::fs::{MetadataExt as _, lchown};
+    let metadata = fs::symlink_metadata(path)?;
+    if metadata.uid() != 0 || dir.uid() == 0 {
+        return Ok(());
+    }
+    if metadata.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| give_to_owner(&entry?.path(), dir))?;
+    }
+    lchown(path, Some(dir.uid()), Some(dir.gid()))
+}
+
+#[cfg(not(unix))]
+fn give_to_owner(_: &Path, _: &fs::Metadata) -> io::Result<()> {
+    Ok(())
+}

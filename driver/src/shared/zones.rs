@@ -1,0 +1,128 @@
+//! Tracks the zones (ticket-protected namespaces) in which this node has streams, groups or
+//! functions.
+
+use std::collections::BTreeMap;
+
+use mosaik_proto::{
+    discovery::Presence,
+    ids::{CallerId, ConsumerId, FunctionId, GroupId, StreamId, UniqueId},
+    tickets::Zone,
+};
+
+/// A stream, group or function that this node has in a zone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ZoneResource {
+    /// A stream that this node produces.
+    Stream(StreamId),
+    /// A consumer. It is not advertised, but makes the node discover the zone's members.
+    Consumer(ConsumerId),
+    /// A group that this node has joined.
+    Group(GroupId),
+    /// A function that this node serves.
+    Function(FunctionId),
+    /// A caller of a function. It is not advertised, but makes the node discover the zone's
+    /// members.
+    Caller(CallerId),
+}
+
+/// The zones that this node uses. A zone is removed together with its last [`ZoneResource`].
+#[derive(Debug, Default)]
+pub(crate) struct Zones {
+    /// The zones by signature. Two definitions with the same name are separate zones, so neither
+    /// weakens the other's access control.
+    zones: BTreeMap<UniqueId, Zone>,
+    resources: BTreeMap<ZoneResource, UniqueId>,
+}
+
+impl Zones {
+    /// Adds a stream, group or function to a zone.
+    pub(crate) fn enter(&mut self, zone: &Zone, resource: ZoneResource) {
+        let signature = zone.signature();
+        self.zones.entry(signature).or_insert_with(|| zone.clone());
+        self.resources.insert(resource, signature);
+    }
+
+    /// Removes a stream, group or function from its zone. Returns false if it was in none.
+    pub(crate) fn leave(&mut self, resource: &ZoneResource) -> bool {
+        let Some(signature) = self.resources.remove(resource) else { return false };
+        if !self.resources.values().any(|other| *other == signature) {
+            self.zones.remove(&signature);
+        }
+        true
+    }
+
+    /// Returns true if `resource` is in exactly this zone.
+    pub(crate) fn has(&self, zone: &Zone, resource: &ZoneResource) -> bool {
+        self.resources.get(resource) == Some(&zone.signature())
+    }
+
+    /// Returns what the core must advertise in each zone.
+    pub(crate) fn presences(&self) -> Vec<Presence> {
+        let mut all: BTreeMap<_, _> = self
+            .zones
+            .iter()
+            .map(|(signature, zone)| {
+                let zone = zone.clone();
+                let (streams, groups, functions) = Default::default();
+                (signature, Presence { zone, streams, groups, functions })
+            })
+            .collect();
+        for (resource, signature) in &self.resources {
+            let Some(presence) = all.get_mut(signature) else { continue };
+            match resource {
+                ZoneResource::Stream(stream) => drop(presence.streams.insert(*stream)),
+                ZoneResource::Group(group) => drop(presence.groups.insert(*group)),
+                ZoneResource::Function(function) => drop(presence.functions.insert(*function)),
+                ZoneResource::Consumer(_) | ZoneResource::Caller(_) => {}
+            }
+        }
+        all.into_values().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mosaik_proto::{
+        discovery::PeerEntry,
+        tickets::{Expiration, InvalidTicket, TicketValidator},
+    };
+
+    use super::*;
+
+    struct RejectAll(u8);
+
+    impl TicketValidator for RejectAll {
+        fn class(&self) -> UniqueId {
+            UniqueId::from_u8(self.0)
+        }
+        fn signature(&self) -> UniqueId {
+            UniqueId::from_u8(self.0)
+        }
+        fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+            Err(InvalidTicket)
+        }
+    }
+
+    #[test]
+    fn a_zone_is_removed_with_its_last_resource() {
+        let [a, other_a] = [1, 2].map(|n| Zone::new("a", RejectAll(n)));
+        let [stream, group] = [1, 2].map(UniqueId::from_u8);
+        let mut zones = Zones::default();
+        zones.enter(&a, ZoneResource::Stream(stream));
+        zones.enter(&a, ZoneResource::Group(group));
+        zones.enter(&other_a, ZoneResource::Consumer(ConsumerId(1)));
+        assert_eq!(zones.presences().len(), 2, "one name, two definitions");
+        assert!(
+            zones.has(&a, &ZoneResource::Stream(stream))
+                && !zones.has(&other_a, &ZoneResource::Stream(stream))
+        );
+        assert!(zones.leave(&ZoneResource::Consumer(ConsumerId(1))));
+        let [presence] = &*zones.presences() else { panic!("one zone is left") };
+        assert_eq!((presence.streams.len(), presence.groups.len()), (1, 1));
+        assert!(
+            zones.leave(&ZoneResource::Stream(stream)) && zones.leave(&ZoneResource::Group(group))
+        );
+        assert!(!zones.leave(&ZoneResource::Group(group)));
+        assert!(zones.presences().is_empty());
+    }
+}

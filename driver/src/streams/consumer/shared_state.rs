@@ -1,0 +1,458 @@
+//! The state that a consumer's handle and the loop share.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use mosaik_proto::{
+    PeerId,
+    ids::{ConsumerId, SubscriptionId},
+    node,
+    streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
+};
+
+use crate::{
+    streams::{
+        job_queue::{JobQueue, WorkerConfig},
+        subscriptions::{Lag, LagSource, Stats, StreamEvent, Subscriptions},
+    },
+    sync::{
+        event_source::{Inbox, Source},
+        inbox::Queued,
+        receive_queue::ReceiveQueue,
+    },
+};
+
+/// The number of per-subscription totals that are kept before those of ended subscriptions are
+/// dropped.
+const MAX_TOTALS: usize = 4_096;
+
+/// The items and payload bytes consumed from one subscription, and how many were reported to the
+/// core.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    items: u64,
+    bytes: u64,
+    reported_items: u64,
+    reported_bytes: u64,
+    /// The remote peer.
+    peer: Option<PeerId>,
+}
+
+/// The consumer's counters, protected by the same lock as its received batches.
+#[derive(Debug, Default)]
+struct Consumption {
+    totals_by_id: BTreeMap<SubscriptionId, Totals>,
+    /// The items and bytes consumed from all subscriptions, including those whose totals were
+    /// dropped.
+    counted: (u64, u64),
+    /// The subscription of the batch that the application is currently reading.
+    open: Option<SubscriptionId>,
+    /// The total items delivered to this consumer.
+    delivered: u64,
+    /// The bytes that the application may consume before they are reported to the core: a quarter
+    /// of the smallest window.
+    report_bytes: u64,
+    /// True if the application chose the window.
+    fixed_window: bool,
+    announced: bool,
+    dropped: bool,
+    close_reported: bool,
+    /// Pending requests for the core; at most one per subscription or job, plus one.
+    requests: Vec<Request>,
+}
+
+/// The state of one consumer, shared by its handle and the event loop.
+#[derive(Debug)]
+pub(crate) struct ConsumerState {
+    pub(crate) id: ConsumerId,
+    pub(crate) config: ConsumerConfig,
+    /// The item type, if the stream id is derived from it.
+    of: Option<StreamType>,
+    pub(crate) subscriptions: Subscriptions,
+    /// The counts of items that the application has received, updated with every item.
+    pub(super) taken: Stats,
+    /// Received batches that the application has not read; bounded by the flow-control window.
+    queue: ReceiveQueue<Delivery, Consumption>,
+    /// The job queue, if the consumer is a worker.
+    job_queue: Option<JobQueue>,
+    queued: Queued,
+    inbox: Arc<Inbox>,
+}
+
+/// The lag is read under the receive queue's lock, and includes the items already read from the
+/// current batch.
+impl LagSource for ConsumerState {
+    fn lag(&self, subscription: SubscriptionId, stats: &Stats) -> Lag {
+        let queue = &self.queue.lock().extra;
+        let totals = queue.totals_by_id.get(&subscription).copied().unwrap_or_default();
+        let mut done = (totals.items, totals.bytes);
+        if queue.open == Some(subscription) {
+            done.0 += self.taken.datums().saturating_sub(queue.counted.0);
+            done.1 += self.taken.bytes().saturating_sub(queue.counted.1);
+        }
+        Lag::between(done, (stats.datums(), stats.bytes()))
+    }
+}
+
+impl ConsumerState {
+    /// Creates the state of a consumer. If `own` is true, it also subscribes to this node's
+    /// producer.
+    pub(crate) fn new(
+        id: ConsumerId,
+        config: ConsumerConfig,
+        of: Option<StreamType>,
+        own: bool,
+        subscriptions: Subscriptions,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        let taken = subscriptions.stats();
+        let (queue, queued) = (ReceiveQueue::<Delivery, Consumption>::default(), Queued::default());
+        queue.lock().extra.requests.extend(own.then_some(Request::FollowOwn(id)));
+        queue.lock().extra.report_bytes = config.window_bytes.div_ceil(4);
+        Self { id, config, of, subscriptions, taken, queue, job_queue: None, queued, inbox }
+    }
+
+    /// Makes the consumer a worker of a consumer group, if `worker` is set.
+    pub(crate) fn with_worker(mut self, worker: Option<WorkerConfig>) -> Self {
+        self.job_queue = worker.map(JobQueue::new);
+        self
+    }
+
+    /// Sets whether the window keeps its configured size even if that is the default.
+    pub(crate) fn with_fixed_window(self, fixed: bool) -> Self {
+        self.queue.lock().extra.fixed_window = fixed;
+        self
+    }
+
+    /// Returns the worker's job queue.
+    ///
+    /// # Panics
+    /// If the consumer is not a worker.
+    pub(in crate::streams) fn job_queue(&self) -> &JobQueue {
+        self.job_queue.as_ref().expect("only workers have a job queue")
+    }
+
+    // --- called by the event loop ----------------------------------------------------------
+
+    /// Moves the consumer's pending events for the protocol core into `events`.
+    pub(crate) fn take(&self, events: &mut VecDeque<node::Event>) {
+        self.queued.clear();
+        let queue = &mut self.queue.lock().extra;
+        let consumer = self.id;
+        if !queue.announced {
+            queue.announced = true;
+            let config = self.config.clone();
+            let stream = config.stream;
+            let named = self.of.map(|of| Request::NameType { stream, of });
+            events.extend(named.map(node::Event::Streams));
+            if let Some(job_queue) = &self.job_queue {
+                let share = Request::Share { consumer, crew: job_queue.group().to_owned() };
+                events.extend([share, Request::Track(consumer)].map(node::Event::Streams));
+            }
+            events.extend(
+                queue.fixed_window.then_some(node::Event::Streams(Request::FixWindow(consumer))),
+            );
+            events.push_back(node::Event::OpenConsumer { consumer, config });
+        }
+        self.progress(queue, events);
+        events.extend(queue.requests.drain(..).map(node::Event::Streams));
+        if let Some(job_queue) = &self.job_queue {
+            job_queue.requests(consumer, events);
+        }
+        if queue.dropped && !queue.close_reported {
+            queue.close_reported = true;
+            events.push_back(node::Event::CloseConsumer(consumer));
+        }
+    }
+
+    /// Publishes all subscription changes from one event to the handles atomically.
+    pub(crate) fn apply(&self, changes: Vec<Change>) {
+        let mut gone = Vec::new();
+        for change in &changes {
+            match change {
+                Change::Channel { subscription, peer, .. } => self.listed(*subscription, peer.id()),
+                Change::ChannelGone { subscription, .. } => gone.push(*subscription),
+                _ => {}
+            }
+        }
+        self.subscriptions.apply(changes);
+        for subscription in gone {
+            self.unlisted(subscription);
+            if let Some(job_queue) = &self.job_queue {
+                job_queue.lose(subscription);
+            }
+        }
+    }
+
+    /// Records which peer is the producer of a subscription.
+    fn listed(&self, subscription: SubscriptionId, peer: PeerId) {
+        self.queue.lock().extra.totals_by_id.entry(subscription).or_default().peer = Some(peer);
+    }
+
+    /// Takes counts of the items that the application consumed since the last report.
+    pub(crate) fn report(&self, events: &mut VecDeque<node::Event>) {
+        self.progress(&mut self.queue.lock().extra, events);
+    }
+
+    fn progress(&self, queue: &mut Consumption, events: &mut VecDeque<node::Event>) {
+        // Items taken from the open batch count as well.
+        let (open, counted) = (queue.open, queue.counted);
+        for (subscription, totals) in &mut queue.totals_by_id {
+            let (mut items, mut bytes) = (totals.items, totals.bytes);
+            if open == Some(*subscription) {
+                items += self.taken.datums().saturating_sub(counted.0);
+                bytes += self.taken.bytes().saturating_sub(counted.1);
+            }
+            if items > totals.reported_items {
+                totals.reported_items = items;
+                totals.reported_bytes = bytes;
+                let (consumer, subscription) = (self.id, *subscription);
+                events.push_back(node::Event::Consumed { consumer, subscription, items, bytes });
+            }
+        }
+    }
+
+    /// Adapts the reports of consumed items to the consumer's smallest window, in bytes.
+    pub(crate) fn set_window(&self, bytes: u64) {
+        self.queue.lock().extra.report_bytes = bytes.div_ceil(4);
+        // What was taken and not yet reported may fill the new window.
+        self.notify_loop();
+    }
+
+    /// Adds a batch of jobs to the worker's job queue.
+    pub(crate) fn deliver_jobs(&self, jobs: &Jobs) {
+        if let Some(job_queue) = &self.job_queue {
+            job_queue.put(jobs);
+        }
+    }
+
+    /// Releases the jobs of a subscription that the application has not taken.
+    pub(crate) fn recall(&self, subscription: SubscriptionId) {
+        let jobs = self.job_queue.as_ref().map_or(0, |job_queue| job_queue.recall(subscription));
+        if jobs > 0 {
+            let stream = &self.subscriptions.stream;
+            tracing::debug!(%stream, jobs, "prefetched jobs were recalled for other workers");
+            self.subscriptions.metrics.items_recalled.increment(jobs as u64);
+            self.notify_loop();
+        }
+    }
+
+    /// Applies a new status of a job, and reports a missed deadline.
+    pub(crate) fn set_job_status(&self, claim: Claim, status: JobStatus) {
+        let applied =
+            self.job_queue.as_ref().is_some_and(|job_queue| job_queue.set_status(claim, status));
+        if applied && status == JobStatus::TimedOut {
+            let (stream, number) = (&self.subscriptions.stream, claim.number);
+            let peer = self.sender(claim.subscription);
+            tracing::warn!(
+                %stream, %peer, job = number,
+                "a job was not confirmed in time and was returned to its producer; raise `with_ack_timeout` or call \
+                 `Job::extend_deadline` if it needs longer"
+            );
+            self.subscriptions.metrics.items_timed_out.increment(1);
+            self.subscriptions.events.send(StreamEvent::AckTimeout { peer, number });
+        }
+    }
+
+    pub(crate) fn deliver(&self, delivery: Delivery) {
+        self.queue
+            .deliver(delivery, |queue, delivery| queue.delivered += u64::from(delivery.items));
+    }
+
+    /// Returns the items and bytes that the application has received, and the number of unread
+    /// items.
+    pub(crate) fn counts(&self) -> (u64, u64, u64) {
+        let delivered = self.queue.lock().extra.delivered;
+        let taken = self.taken.datums();
+        (taken, self.taken.bytes(), delivered.saturating_sub(taken))
+    }
+
+    /// True while the application has not taken everything that was delivered.
+    pub(crate) fn has_backlog(&self) -> bool {
+        let queue = &self.queue.lock().extra;
+        !queue.dropped && queue.delivered > self.taken.datums()
+    }
+
+    /// Handles an ended subscription. Its totals are kept, because the core may resume it and
+    /// counts cumulatively. They are dropped only when there are very many.
+    fn unlisted(&self, subscription: SubscriptionId) {
+        let mut queue = self.queue.lock();
+        if queue.extra.totals_by_id.len() > MAX_TOTALS {
+            let waits = queue.items.iter().any(|batch| batch.subscription == subscription);
+            if !waits && queue.extra.open != Some(subscription) {
+                queue.extra.totals_by_id.remove(&subscription);
+            }
+        }
+    }
+
+    /// Closes the consumer because its node has stopped.
+    pub(crate) fn end(&self) {
+        self.subscriptions.close();
+        self.queue.end();
+        if let Some(job_queue) = &self.job_queue {
+            job_queue.end();
+        }
+    }
+
+    /// Stops the consumer and releases its jobs if it is a worker. Returns `true` if it is.
+    pub(crate) fn stop_worker(&self) -> bool {
+        let Some(job_queue) = &self.job_queue else { return false };
+        self.queue.lock().extra.dropped = true;
+        job_queue.clear();
+        job_queue.end();
+        true
+    }
+
+    /// Adds the consumer to the event loop's ready queue, unless it is already there.
+    pub(crate) fn notify_loop(&self) {
+        if self.queued.set() {
+            self.inbox.push(Source::Consumer(self.id));
+        }
+    }
+
+    // --- called by the handle --------------------------------------------------------------
+
+    /// Ends the consumer when its handle is dropped; items that were not taken are lost.
+    pub(super) fn leave(&self) {
+        // The releases have to reach the core before the consumer is closed.
+        if let Some(job_queue) = &self.job_queue {
+            job_queue.clear();
+        }
+        {
+            let mut queue = self.queue.lock();
+            queue.extra.dropped = true;
+            queue.items.clear();
+        }
+        self.notify_loop();
+    }
+
+    /// Adds to a subscription's consumed totals. Returns `true` if they should be reported to the
+    /// core now.
+    pub(super) fn count(&self, subscription: SubscriptionId, items: u64, bytes: u64) -> bool {
+        let queue = &mut self.queue.lock().extra;
+        queue.counted = (queue.counted.0 + items, queue.counted.1 + bytes);
+        let totals = queue.totals_by_id.entry(subscription).or_default();
+        totals.items += items;
+        totals.bytes += bytes;
+        // The counts that the loop reported for the current batch may be ahead of these totals.
+        totals.items.saturating_sub(totals.reported_items) >= self.config.window_items.div_ceil(4)
+            || totals.bytes.saturating_sub(totals.reported_bytes) >= queue.report_bytes
+    }
+
+    /// Counts an item that a worker took.
+    pub(in crate::streams) fn count_job(&self, subscription: SubscriptionId, bytes: u64) {
+        self.taken.add(1, bytes);
+        self.subscriptions.metrics.taken(1, bytes);
+        self.count(subscription, 1, bytes);
+    }
+
+    /// Returns the peer id of a subscription's producer.
+    pub(in crate::streams) fn sender(&self, subscription: SubscriptionId) -> PeerId {
+        let peer =
+            self.queue.lock().extra.totals_by_id.get(&subscription).and_then(|totals| totals.peer);
+        peer.expect("a subscription is listed before items come through it")
+    }
+
+    /// Reports items that the application cannot decode, to both ends.
+    pub(in crate::streams) fn undecodable(
+        &self,
+        subscription: SubscriptionId,
+        more: u64,
+        last: u64,
+        datum: &'static str,
+    ) {
+        self.subscriptions.report_local_decode_error(self.sender(subscription), more, last, datum);
+        let requests = &mut self.queue.lock().extra.requests;
+        let consumer = self.id;
+        let reported = requests.iter_mut().find_map(|request| match request {
+            Request::Undecodable { subscription: of, items, last, .. } if *of == subscription => {
+                Some((items, last))
+            }
+            _ => None,
+        });
+        // STR-40: a worker names every job, so that the producer can send each to another worker.
+        match reported.filter(|_| self.job_queue.is_none()) {
+            Some((items, at)) => (*items, *at) = (*items + more, last),
+            None => {
+                requests.push(Request::Undecodable { consumer, subscription, items: more, last })
+            }
+        }
+    }
+
+    pub(super) fn next_batch(&self, cx: Option<&mut Context<'_>>) -> Poll<Option<Delivery>> {
+        self.queue.poll_next(cx, |queue, batch| {
+            queue.open = Some(batch.subscription);
+            queue.totals_by_id.entry(batch.subscription).or_default();
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use mosaik_proto::{NetworkId, PeerId, ids::StreamId};
+
+    use super::*;
+    use crate::{runtime::clock::Clock, telemetry::metrics::NodeMetrics};
+
+    fn state() -> ConsumerState {
+        let stream = StreamId::zero();
+        let metrics = NodeMetrics::new(&NetworkId::zero()).stream(&stream, false);
+        let me = PeerId::from_bytes([1; 32]);
+        let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), metrics);
+        let config = ConsumerConfig::new(stream);
+        ConsumerState::new(ConsumerId(1), config, None, false, subscriptions, Arc::default())
+    }
+
+    /// Totals survive a reconnect. The core counts cumulatively, so a reset would lose credit
+    /// permanently.
+    #[test]
+    fn consumed_totals_survive_a_reconnect() {
+        let (state, subscription) = (state(), SubscriptionId(7));
+        let mut events = VecDeque::new();
+        state.count(subscription, 3, 30);
+        state.take(&mut events);
+        state.unlisted(subscription);
+        state.count(subscription, 2, 20);
+        state.take(&mut events);
+        let totals: Vec<_> = events
+            .iter()
+            .filter_map(|event| match event {
+                node::Event::Consumed { items, bytes, .. } => Some((*items, *bytes)),
+                _ => None,
+            })
+            .collect();
+        assert_eq!(totals, [(3, 30), (5, 50)]);
+    }
+
+    /// Items read from the current batch are reported exactly once, even before the batch is
+    /// finished.
+    #[test]
+    fn an_open_batch_is_reported_item_by_item() {
+        let (state, consumer, subscription) = (state(), ConsumerId(1), SubscriptionId(7));
+        let data = Bytes::from_static(b"\0\x01a\0\x01b\0\x01c");
+        state.deliver(Delivery { consumer, subscription, first: 0, items: 3, data });
+        assert!(state.next_batch(None).is_ready() && state.has_backlog());
+        let mut events = VecDeque::new();
+        let mut reported = |state: &ConsumerState| {
+            state.report(&mut events);
+            events
+                .drain(..)
+                .map(|event| match event {
+                    node::Event::Consumed { items, bytes, .. } => (items, bytes),
+                    other => panic!("{other:?}"),
+                })
+                .collect::<Vec<_>>()
+        };
+        state.taken.add(1, 1);
+        assert_eq!(reported(&state), [(1, 1)]);
+        assert_eq!(reported(&state), []);
+        state.taken.add(2, 2);
+        assert_eq!(reported(&state), [(3, 3)]);
+        assert!(!state.count(subscription, 3, 3) && !state.has_backlog());
+        assert_eq!(reported(&state), [], "items that were already reported are not reported again");
+    }
+}

@@ -1,0 +1,435 @@
+//! The event loop's handler for streams: produces the events of producers and consumers, and
+//! executes the core's actions.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mosaik_proto::{
+    ids::{ConsumerId, ProducerId, StreamId},
+    limits::BATCH_BYTES,
+    node::Event,
+    streams::{Change, Counter, Delivery, Owner, Report, Request},
+    time::Instant,
+    wire::CloseCode,
+};
+
+use super::{
+    consumer::shared_state::ConsumerState, producer::shared_state::ProducerState,
+    registry::Registry, stall_log::StallMonitor, subscriptions::Subscriptions,
+};
+use crate::{sync::send_queue::Dequeued, telemetry::trace};
+
+/// The maximum number of batches taken from one producer per turn of the event loop.
+const BATCHES: usize = 4;
+/// The maximum interval between a slow consumer's progress reports. It is well below a producer's
+/// lag timeout.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The event loop's state for all open producers and consumers.
+#[derive(Debug)]
+pub(crate) struct LoopHandler {
+    registry: Arc<Registry>,
+    producers: BTreeMap<ProducerId, Arc<ProducerState>>,
+    /// One producer of each stream, whose metrics count the items sent.
+    sending: BTreeMap<StreamId, Arc<ProducerState>>,
+    consumers: BTreeMap<ConsumerId, Arc<ConsumerState>>,
+    /// Queued consumer events, or an offer that follows its tracing spans; empty between turns.
+    events: VecDeque<Event>,
+    /// The time of the next progress report of consumers; `None` while no consumer has unread
+    /// items.
+    report_at: Option<Instant>,
+    /// Subscription changes from the current event, which are published to handles together.
+    changes: BTreeMap<Owner, Vec<Change>>,
+    stalls: StallMonitor,
+}
+
+/// The progress of one producer's turn in the event loop.
+#[derive(Debug)]
+pub(crate) struct ProducerTurn {
+    state: Arc<ProducerState>,
+    /// The remaining reads of the send queue in this turn; `None` when it is done.
+    reads_left: Option<usize>,
+    /// True once this turn has checked for blocked senders and a pending `flush`.
+    checked_waiters: bool,
+    /// Configuration requests to send right after the producer is opened.
+    setup: Vec<Request>,
+}
+
+/// The progress of one consumer's turn in the event loop.
+#[derive(Debug)]
+pub(crate) struct ConsumerTurn {
+    state: Arc<ConsumerState>,
+    closed: bool,
+}
+
+impl LoopHandler {
+    pub(crate) fn new(registry: Arc<Registry>) -> Self {
+        Self {
+            registry,
+            producers: BTreeMap::new(),
+            sending: BTreeMap::new(),
+            consumers: BTreeMap::new(),
+            events: VecDeque::new(),
+            report_at: None,
+            changes: BTreeMap::new(),
+            stalls: StallMonitor::default(),
+        }
+    }
+
+    // --- turns: each returns events until none are left -------------------------------------
+
+    /// Starts the turn of a producer that has new items or blocked senders, or was closed.
+    pub(crate) fn producer(&self, id: ProducerId) -> Option<ProducerTurn> {
+        let known = self.producers.get(&id).map(Arc::clone);
+        let state = known.or_else(|| self.registry.take_new_producer(id))?;
+        Some(ProducerTurn {
+            state,
+            reads_left: Some(BATCHES + 1),
+            checked_waiters: false,
+            setup: Vec::new(),
+        })
+    }
+
+    /// Returns the producer's next event for the node, or `None` when its turn is over.
+    pub(crate) fn next_of_producer(
+        &mut self,
+        turn: &mut ProducerTurn,
+        now: Instant,
+    ) -> Option<Event> {
+        if trace::ENABLED
+            && let Some(offer) = self.events.pop_front()
+        {
+            return Some(offer);
+        }
+        if let Some(request) = turn.setup.pop() {
+            return Some(Event::Streams(request));
+        }
+        if let Some(event) = self.next_of_send_queue(turn) {
+            if matches!(event, Event::Offer { .. })
+                && let Some(spans) = turn.state.subscriptions.tracer.outgoing()
+            {
+                self.events.push_back(event);
+                return Some(Event::Streams(Request::Spans { producer: turn.state.id, spans }));
+            }
+            return Some(event);
+        }
+        if std::mem::replace(&mut turn.checked_waiters, true) {
+            return None;
+        }
+        let state = &turn.state;
+        if state.blocked_senders.is_watched() {
+            self.stalls.watch(state, now);
+        }
+        let producer = state.id;
+        state.receipts.next().map(|upto| Event::Streams(Request::Await { producer, upto }))
+    }
+
+    /// Takes the next entry of the producer's send queue as an event.
+    fn next_of_send_queue(&mut self, turn: &mut ProducerTurn) -> Option<Event> {
+        let (state, reads_left) = (&turn.state, turn.reads_left?);
+        if reads_left == 0 {
+            turn.reads_left = None;
+            state.notify_loop();
+            return None;
+        }
+        let taken = state.take();
+        // A partial batch has emptied the send queue, and the next item wakes the loop again.
+        // Reading again now would contend with the sender and produce tiny batches.
+        let more = match &taken {
+            Dequeued::Open => {
+                self.producers.insert(state.id, Arc::clone(state));
+                self.sending.insert(state.subscriptions.stream, Arc::clone(state));
+                turn.setup = state.setup();
+                true
+            }
+            // The end of a producer comes after its last batch.
+            Dequeued::Batch { data, .. } => data.len() >= BATCH_BYTES as usize || state.has_ended(),
+            // The core reports when it is done with the producer.
+            Dequeued::Close | Dequeued::Nothing => false,
+        };
+        turn.reads_left = more.then(|| reads_left - 1);
+        state.event(taken)
+    }
+
+    /// Starts the turn of a consumer that was opened, read items or was closed.
+    pub(crate) fn consumer(&mut self, id: ConsumerId) -> Option<ConsumerTurn> {
+        let state = match self.consumers.get(&id) {
+            Some(state) => Arc::clone(state),
+            None => {
+                let state = self.registry.take_new_consumer(id)?;
+                self.consumers.insert(id, Arc::clone(&state));
+                state
+            }
+        };
+        state.take(&mut self.events);
+        let closed = matches!(self.events.back(), Some(Event::CloseConsumer(_)));
+        Some(ConsumerTurn { state, closed })
+    }
+
+    /// Returns the consumer's next event for the node, or `None` when its turn is over.
+    pub(crate) fn next_of_consumer(&mut self, turn: &mut ConsumerTurn) -> Option<Event> {
+        let event = self.events.pop_front();
+        if event.is_none() && turn.closed {
+            self.consumers.remove(&turn.state.id);
+            turn.state.subscriptions.close();
+        }
+        event
+    }
+
+    // --- time ------------------------------------------------------------------------------
+
+    /// Returns when [`on_time`](Self::on_time) must next be called.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.report_at.into_iter().chain(self.stalls.next).min()
+    }
+
+    /// Checks for stalled sends and collects the progress of slow consumers, if either is due. Call
+    /// [`next_report`](Self::next_report) afterwards.
+    pub(crate) fn on_time(&mut self, now: Instant) {
+        if self.stalls.next.is_some_and(|at| at <= now) {
+            let consumers = &self.consumers;
+            let own =
+                |stream: &StreamId| consumers.values().any(|c| c.subscriptions.stream == *stream);
+            self.stalls.check(now, own);
+        }
+        if self.report_at.is_some_and(|at| at <= now) {
+            // Consumers that still have a backlog set the time again.
+            self.report_at = None;
+            for state in self.consumers.values().filter(|state| state.has_backlog()) {
+                self.report_at = Some(now + REPORT_INTERVAL);
+                state.report(&mut self.events);
+            }
+        }
+    }
+
+    /// Returns the next progress report of a slow consumer.
+    pub(crate) fn next_report(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    // --- shutdown --------------------------------------------------------------------------
+
+    /// Makes all producers reject new items. Returns their ids, so that the loop takes the items
+    /// that they have already accepted.
+    pub(crate) fn close_input(&self) -> Vec<ProducerId> {
+        let open = self.registry.open_producers();
+        open.iter().for_each(|state| state.close_input());
+        open.iter().map(|state| state.id).collect()
+    }
+
+    /// Stops all workers and returns their ids, so that their final acknowledgements reach the
+    /// core.
+    pub(crate) fn stop_workers(&self) -> Vec<ConsumerId> {
+        let workers = self.consumers.values().filter(|state| state.stop_worker());
+        workers.map(|state| state.id).collect()
+    }
+
+    /// Returns `true` once every producer has delivered its items and closed.
+    pub(crate) fn has_delivered(&self) -> bool {
+        self.producers.is_empty()
+    }
+
+    /// Reports the items that each consumer will miss because the shutdown deadline has passed.
+    pub(crate) fn report_undelivered(&self) {
+        self.producers.values().for_each(|state| state.report_undelivered());
+    }
+
+    /// Closes all producers and consumers, including producers whose handles were dropped.
+    pub(crate) fn end(&self) {
+        self.registry.end();
+        self.producers.values().for_each(|state| state.end());
+    }
+
+    // --- actions ---------------------------------------------------------------------------
+
+    pub(crate) fn deliver(&mut self, delivery: Delivery, now: Instant) {
+        if let Some(state) = self.consumers.get(&delivery.consumer) {
+            state.deliver(delivery);
+            self.report_at.get_or_insert(now + REPORT_INTERVAL);
+        }
+    }
+
+    pub(crate) fn open_window(&self, producer: ProducerId, items: u64, bytes: u64) {
+        if let Some(state) = self.producers.get(&producer) {
+            state.open_window(items, bytes);
+        }
+    }
+
+    pub(crate) fn undelivered(&self, producer: ProducerId, data: Bytes) {
+        if let Some(state) = self.producers.get(&producer) {
+            state.undelivered(data);
+        }
+    }
+
+    pub(crate) fn finished(&mut self, producer: ProducerId) {
+        let Some(state) = self.producers.remove(&producer) else { return };
+        state.subscriptions.close();
+        state.receipts.end();
+        let stream = state.subscriptions.stream;
+        if self.sending.get(&stream).is_some_and(|sending| sending.id == producer) {
+            // A producer that was closed before may still send under the same name.
+            let mut others = self.producers.values();
+            match others.find(|other| other.subscriptions.stream == stream) {
+                Some(other) => self.sending.insert(stream, Arc::clone(other)),
+                None => self.sending.remove(&stream),
+            };
+        }
+    }
+
+    /// Records a subscription change. Counters are updated immediately, because they are on the hot
+    /// path; other changes wait for [`publish`](Self::publish).
+    pub(crate) fn change(&mut self, change: Change) {
+        let owner = owner(&change);
+        if !matches!(change, Change::Progress { .. }) {
+            self.changes.entry(owner).or_default().push(change);
+        } else if let Some(subscriptions) = self.subscriptions_of(owner) {
+            subscriptions.progress(&change);
+        }
+    }
+
+    /// Publishes the recorded changes to handles, atomically for each producer or consumer.
+    pub(crate) fn publish(&mut self) {
+        while let Some((owner, changes)) = self.changes.pop_first() {
+            match owner {
+                Owner::Producer(id) => {
+                    if let Some(state) = self.producers.get(&id) {
+                        state.apply(changes);
+                    }
+                }
+                Owner::Consumer(id) => {
+                    if let Some(state) = self.consumers.get(&id) {
+                        state.apply(changes);
+                    }
+                }
+            }
+        }
+    }
+
+    fn subscriptions_of(&self, owner: Owner) -> Option<&Subscriptions> {
+        match owner {
+            Owner::Producer(id) => self.producers.get(&id).map(|state| &state.subscriptions),
+            Owner::Consumer(id) => self.consumers.get(&id).map(|state| &state.subscriptions),
+        }
+    }
+
+    /// Passes a report of the streams core to the producer or consumer that it concerns.
+    pub(crate) fn report(&self, report: Report) {
+        match report {
+            Report::Jobs(jobs) => {
+                if let Some(state) = self.consumers.get(&jobs.consumer) {
+                    state.deliver_jobs(&jobs);
+                }
+            }
+            Report::Window { consumer, bytes } => {
+                if let Some(state) = self.consumers.get(&consumer) {
+                    state.set_window(bytes);
+                }
+            }
+            Report::Recall { consumer, subscription } => {
+                if let Some(state) = self.consumers.get(&consumer) {
+                    state.recall(subscription);
+                }
+            }
+            Report::Job { consumer, claim, status } => {
+                if let Some(state) = self.consumers.get(&consumer) {
+                    state.set_job_status(claim, status);
+                }
+            }
+            Report::DeadLetter(job) => {
+                if let Some(state) = self.producers.get(&job.producer) {
+                    state.dead_letter(job);
+                }
+            }
+            Report::Spans { consumer, subscription, spans } => {
+                if let Some(state) = self.consumers.get(&consumer) {
+                    state.subscriptions.tracer.arrived(subscription.0, spans);
+                }
+            }
+            Report::Work { producer, work } => {
+                if let Some(state) = self.producers.get(&producer) {
+                    state.record_work(work);
+                }
+            }
+            Report::Undone { producer, items } => {
+                if let Some(state) = self.producers.get(&producer) {
+                    state.subscriptions.undone(items);
+                }
+            }
+            Report::Arrived { producer, upto } => {
+                if let Some(state) = self.producers.get(&producer)
+                    && state.receipts.arrived(upto)
+                {
+                    state.notify_loop();
+                }
+            }
+            Report::Undecodable { producer, subscription, items, last } => {
+                if let Some(state) = self.producers.get(&producer) {
+                    state.subscriptions.report_remote_decode_error(subscription, items, last);
+                }
+            }
+            Report::Missed { producer, peer, first, last } => {
+                if let Some(state) = self.producers.get(&producer) {
+                    state.subscriptions.report_disconnected(peer, first, last);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn count(&self, counter: Counter) {
+        let node = &self.registry.shared.metrics.streams;
+        let of =
+            |stream: &StreamId| self.sending.get(stream).map(|state| &state.subscriptions.metrics);
+        match counter {
+            Counter::Sent { stream, items, bytes } => {
+                if let Some(metrics) = of(&stream) {
+                    metrics.sent(u64::from(items), u64::from(bytes));
+                }
+            }
+            Counter::Accepted(stream) => {
+                node.accepted.increment(1);
+                if let Some(metrics) = of(&stream) {
+                    metrics.accepted.increment(1);
+                }
+            }
+            Counter::Rejected(stream, code) => {
+                tracing::debug!(stream = %stream, %code, "a consumer was refused");
+                if let Some(metrics) = of(&stream) {
+                    metrics.rejected.increment(1);
+                }
+            }
+            Counter::Refused(code) => {
+                node.rejected.increment(1);
+                if code == CloseCode::PROTOCOL_VIOLATION {
+                    tracing::warn!("a peer violated the stream protocol");
+                    node.violations.increment(1);
+                }
+            }
+            Counter::Dropped { stream, items } => {
+                if let Some(metrics) = of(&stream) {
+                    metrics.items_dropped.increment(items);
+                }
+            }
+            Counter::Violation(stream) => {
+                tracing::warn!(stream = %stream, "a peer violated the stream protocol");
+                node.violations.increment(1);
+            }
+        }
+    }
+}
+
+/// The producer or consumer that a change is about.
+const fn owner(change: &Change) -> Owner {
+    match change {
+        Change::Channel { owner, .. }
+        | Change::ChannelGone { owner, .. }
+        | Change::Online { owner, .. }
+        | Change::Progress { owner, .. }
+        | Change::Gap { owner, .. }
+        | Change::Restarted { owner, .. } => *owner,
+    }
+}

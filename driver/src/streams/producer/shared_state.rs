@@ -1,0 +1,305 @@
+//! The state that a producer's handles and the loop share.
+
+use std::{
+    any::TypeId,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use bytes::{Bytes, BytesMut};
+use mosaik_proto::{
+    ids::{ProducerId, SubscriptionId},
+    limits, node,
+    streams::{Change, DeadJob, ProducerConfig, Request, Work},
+};
+
+use super::waiter_queue::WaiterQueue;
+use crate::{
+    datum::Datum,
+    streams::{
+        error::Error,
+        subscriptions::{Lag, LagSource, Stats, Subscriptions},
+        undelivered::Sinks,
+    },
+    sync::{
+        blocked_senders::BlockedSenders,
+        event_source::{Inbox, Source},
+        framing::frame,
+        receipts::Receipts,
+        send_queue::{Dequeued, Refused, SendQueue},
+        watch::lock,
+    },
+};
+
+/// The state of one producer, shared by its handles and the event loop.
+#[derive(Debug)]
+pub(crate) struct ProducerState {
+    pub(crate) id: ProducerId,
+    pub(crate) datum: TypeId,
+    pub(crate) config: ProducerConfig,
+    pub(crate) subscriptions: Subscriptions,
+    sinks: Sinks,
+    /// True if the application chose the size of the replay buffer.
+    fixed_replay: bool,
+    pub(super) queue: SendQueue,
+    pub(super) waiters: WaiterQueue,
+    pub(crate) receipts: Receipts,
+    pub(crate) blocked_senders: BlockedSenders,
+    /// The latest counts of unconfirmed and redelivered jobs.
+    work: Mutex<Work>,
+    /// True once an encoded item has been decoded successfully, as a check of the item type.
+    round_trip_checked: AtomicBool,
+    inbox: Arc<Inbox>,
+}
+
+/// The lag counts all accepted items, including those still in the send queue.
+impl LagSource for ProducerState {
+    fn lag(&self, _: SubscriptionId, stats: &Stats) -> Lag {
+        Lag::between(stats.position(), self.queue.accepted())
+    }
+}
+
+impl ProducerState {
+    pub(crate) fn new(
+        id: ProducerId,
+        datum: TypeId,
+        config: ProducerConfig,
+        buffer: usize,
+        subscriptions: Subscriptions,
+        sinks: Sinks,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        let queue = SendQueue::new(buffer, config.tail_bytes);
+        let (receipts, blocked_senders) = (Receipts::default(), BlockedSenders::default());
+        let round_trip_checked = AtomicBool::new(false);
+        let work = Mutex::default();
+        Self {
+            id,
+            datum,
+            config,
+            subscriptions,
+            sinks,
+            fixed_replay: false,
+            queue,
+            waiters: WaiterQueue::default(),
+            receipts,
+            blocked_senders,
+            work,
+            round_trip_checked,
+            inbox,
+        }
+    }
+
+    /// Sets whether the replay buffer keeps its configured size even if that is the default.
+    pub(crate) const fn with_fixed_replay(mut self, fixed: bool) -> Self {
+        self.fixed_replay = fixed;
+        self
+    }
+
+    /// Returns the total number of items that the producer has accepted.
+    pub(crate) fn accepted(&self) -> u64 {
+        self.queue.accepted().0
+    }
+
+    // --- called by the event loop ----------------------------------------------------------
+
+    /// Takes the next entry from the send queue; call until it returns [`Dequeued::Nothing`].
+    pub(crate) fn take(&self) -> Dequeued {
+        self.queue.take(|| self.subscriptions.is_online())
+    }
+
+    /// Converts an entry of the send queue into an event for the core.
+    pub(crate) fn event(&self, taken: Dequeued) -> Option<node::Event> {
+        let producer = self.id;
+        match taken {
+            Dequeued::Open => {
+                Some(node::Event::OpenProducer { producer, config: self.config.clone() })
+            }
+            Dequeued::Batch { items, payload, data } => {
+                Some(node::Event::Offer { producer, items, payload, data })
+            }
+            Dequeued::Close => Some(node::Event::CloseProducer(producer)),
+            Dequeued::Nothing => None,
+        }
+    }
+
+    /// Publishes all subscription changes from one event to the handles atomically.
+    pub(crate) fn apply(&self, changes: Vec<Change>) {
+        let came_online = |change: &Change| matches!(change, Change::Online { online: true, .. });
+        let came_online = changes.iter().any(came_online);
+        self.subscriptions.apply(changes);
+        if came_online && self.queue.has_queued() {
+            self.notify_loop();
+        }
+    }
+
+    /// Sets the total items and bytes that the core allows to be offered.
+    pub(crate) fn open_window(&self, items: u64, bytes: u64) {
+        self.queue.open_window(items, bytes);
+        if self.queue.has_queued() {
+            self.notify_loop();
+        }
+    }
+
+    /// Records the counts of unconfirmed and redelivered jobs, and updates their metrics.
+    pub(crate) fn record_work(&self, work: Work) {
+        let before = std::mem::replace(&mut *lock(&self.work), work);
+        let metrics = &self.subscriptions.metrics;
+        metrics.items_unconfirmed.increment(work.unconfirmed as f64 - before.unconfirmed as f64);
+        metrics.items_repeated.increment(work.repeated - before.repeated);
+    }
+
+    /// Returns the counts of unconfirmed and redelivered jobs.
+    pub(crate) fn work(&self) -> Work {
+        *lock(&self.work)
+    }
+
+    /// Closes the producer because its node has stopped. Unsent items go to the undelivered sink.
+    pub(crate) fn end(&self) {
+        let left = self.queue.end();
+        self.subscriptions.close();
+        self.receipts.end();
+        self.waiters.end();
+        left.into_iter().for_each(|data| self.undelivered(data.freeze()));
+    }
+
+    /// Rejects new items because the node is shutting down. Accepted items are still delivered.
+    pub(crate) fn close_input(&self) {
+        self.queue.close();
+        self.subscriptions.status.change(|status| status.closing = true);
+        self.waiters.end();
+    }
+
+    /// Reports the items that each consumer will miss because the node is stopping.
+    pub(crate) fn report_undelivered(&self) {
+        let accepted = self.accepted();
+        let consumers = self.subscriptions.list();
+        for consumer in &consumers {
+            self.subscriptions.report_cut_off(consumer, accepted);
+        }
+        let (stream, waiting) = (&self.subscriptions.stream, self.queue.waiting() as u64);
+        if waiting > 0 && self.work().unconfirmed > 0 {
+            // The core counts only the items that it was offered.
+            self.subscriptions.undone(waiting);
+        } else if waiting > 0 && consumers.is_empty() {
+            tracing::warn!(%stream, "the node is shutting down with undelivered items: no consumer is connected");
+        }
+    }
+
+    /// Passes a batch that reached no consumer to the undelivered sink.
+    pub(crate) fn undelivered(&self, data: Bytes) {
+        self.sinks.undelivered(&data);
+    }
+
+    /// Returns the requests that configure the producer after it is opened.
+    pub(crate) fn setup(&self) -> Vec<Request> {
+        let producer = self.id;
+        let limit = |deliveries| Request::LimitDeliveries { producer, deliveries };
+        let fix_tail = self.fixed_replay.then_some(Request::FixTail(producer));
+        self.sinks.max_deliveries.map(limit).into_iter().chain(fix_tail).collect()
+    }
+
+    /// Reports a dead-lettered job and passes it to its sink.
+    pub(crate) fn dead_letter(&self, job: DeadJob) {
+        self.subscriptions.dead_letter(&job);
+        self.sinks.dead_letter(job);
+    }
+
+    /// Skips a waiting `send` that could proceed but is not being polled, so that later ones can
+    /// run.
+    pub(crate) fn skip_idle_send(&self) {
+        if self.subscriptions.is_online() && !self.queue.has_queued() {
+            self.waiters.skip();
+        }
+    }
+
+    /// Adds the producer to the event loop's ready queue, unless it is already there.
+    pub(crate) fn notify_loop(&self) {
+        if self.queue.mark_ready() {
+            self.inbox.push(Source::Producer(self.id));
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.queue.has_ended()
+    }
+
+    // --- called by handles -----------------------------------------------------------------
+
+    /// Counts one more handle, unless the last one is already gone.
+    pub(crate) fn try_add_handle(&self) -> bool {
+        self.queue.try_add_handle()
+    }
+
+    /// Queues an item. If `reserved`, it uses a reserved slot, which is released even on failure.
+    #[inline]
+    pub(super) fn push<D: Datum>(&self, item: &D, reserved: bool) -> Result<bool, Refusal<D>> {
+        let is_online = || self.subscriptions.is_online();
+        self.queue.push(reserved, is_online, |batch, long| {
+            self.write(item, batch, long).inspect(|_| self.subscriptions.tracer.accepted())
+        })
+    }
+
+    /// Encodes an item into a batch. Fails if it is too large or cannot be decoded again.
+    #[inline]
+    fn write<D: Datum>(
+        &self,
+        item: &D,
+        batch: &mut BytesMut,
+        long: bool,
+    ) -> Result<usize, Unsendable<D::EncodeError>> {
+        let begins = batch.is_empty();
+        let encode = |batch: &mut BytesMut| item.encode_into(batch).map_err(Unsendable::Encoding);
+        frame(batch, long, encode, |bytes| {
+            if bytes.len() > limits::ITEM_BYTES {
+                return Err(Unsendable::TooLarge(bytes.len()));
+            }
+            // The very first item begins a batch, so that later ones need not read the flag.
+            if begins || cfg!(debug_assertions) {
+                self.check_round_trip::<D>(bytes).map_err(Unsendable::Encoding)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Checks that an item can be encoded, so that `send` fails early instead of waiting for a
+    /// consumer.
+    pub(super) fn check<D: Datum>(&self, item: D) -> Result<D, Error<D>> {
+        match self.write(&item, &mut BytesMut::new(), false) {
+            Ok(_) => Ok(item),
+            Err(Unsendable::Encoding(error)) => Err(Error::Encoding(item, error)),
+            Err(Unsendable::TooLarge(bytes)) => Err(Error::TooLarge(item, bytes)),
+        }
+    }
+
+    /// Checks that the first item can be decoded again. Debug builds check every item.
+    fn check_round_trip<D: Datum>(&self, bytes: &[u8]) -> Result<(), D::EncodeError> {
+        if !self.round_trip_checked.load(Ordering::Relaxed) || cfg!(debug_assertions) {
+            D::prove(bytes)?;
+            self.round_trip_checked.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
+
+/// The reason why an item was not accepted, without the item.
+pub(super) type Refusal<D> = Refused<Unsendable<<D as Datum>::EncodeError>>;
+
+/// Builds the error that returns a refused item to the sender.
+#[cold]
+pub(super) fn error<D: Datum>(item: D, refused: Refusal<D>) -> Error<D> {
+    match refused {
+        Refused::Ended => Error::Closed(Some(item)),
+        Refused::Offline => Error::Offline(item),
+        Refused::Full => Error::Full(item),
+        Refused::EncodeFailed(Unsendable::Encoding(error)) => Error::Encoding(item, error),
+        Refused::EncodeFailed(Unsendable::TooLarge(bytes)) => Error::TooLarge(item, bytes),
+    }
+}
+
+pub(super) enum Unsendable<E> {
+    Encoding(E),
+    TooLarge(usize),
+}

@@ -1,0 +1,60 @@
+//! Reports of items that consumers miss because the producer closes or dead-letters them.
+
+use std::sync::atomic::Ordering;
+
+use mosaik_proto::{PeerId, streams::DeadJob};
+
+use super::{ChannelInfo, StreamEvent, Subscriptions};
+
+impl Subscriptions {
+    /// Reports that a consumer will miss the items from its position up to `accepted`, because the
+    /// node is stopping.
+    pub(crate) fn report_cut_off(&self, consumer: &ChannelInfo, accepted: u64) {
+        let (next, _) = consumer.stats.position();
+        let Some(missed) = accepted.checked_sub(next).filter(|missed| *missed > 0) else { return };
+        let (stream, peer) = (&self.stream, consumer.peer.id());
+        tracing::warn!(
+            %stream, %peer, missed,
+            "the node is shutting down before this consumer received all items; use \
+             `shutdown_within` to allow more time"
+        );
+        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
+        consumer.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
+        self.events.send(StreamEvent::Gap { peer, first: next, last: accepted - 1 });
+    }
+
+    /// Reports the items that a disconnected consumer missed because the producer closed first.
+    pub(crate) fn report_disconnected(&self, peer: PeerId, first: u64, last: u64) {
+        let (stream, missed) = (&self.stream, last - first + 1);
+        tracing::warn!(
+            %stream, %peer, missed,
+            "this consumer disconnected and did not reconnect before the producer closed; it may \
+             have missed the last items"
+        );
+        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
+        self.events.send(StreamEvent::Gap { peer, first, last });
+    }
+
+    /// Logs and reports a dead-lettered job.
+    pub(crate) fn dead_letter(&self, job: &DeadJob) {
+        let (stream, &DeadJob { number, deliveries, reason, .. }) = (&self.stream, job);
+        tracing::warn!(
+            %stream, workers = %job.workers, job = number, deliveries,
+            "dead-lettered a job, which will not be delivered again: {reason}"
+        );
+        self.metrics.items_dead_lettered.increment(1);
+        self.losses.missed.fetch_add(1, Ordering::Relaxed);
+        self.events.send(StreamEvent::DeadLetter { number, reason });
+    }
+
+    /// Reports items that no worker confirmed before the producer ended.
+    pub(crate) fn undone(&self, items: u64) {
+        let stream = &self.stream;
+        tracing::warn!(
+            %stream, items,
+            "the producer is closing with jobs that no worker has confirmed"
+        );
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        self.events.send(StreamEvent::Undone { items });
+    }
+}

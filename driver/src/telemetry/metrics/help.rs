@@ -1,0 +1,115 @@
+//! The help text of every metric. `docs/reference/metrics.md` is generated from it.
+
+use metrics::{describe_counter, describe_gauge, describe_histogram};
+
+/// Registers the help texts with the global recorder.
+pub(super) fn describe() {
+    COUNTERS.iter().for_each(|(name, help)| describe_counter!(*name, *help));
+    GAUGES.iter().for_each(|(name, help)| describe_gauge!(*name, *help));
+    HISTOGRAMS.iter().for_each(|(name, help)| describe_histogram!(*name, *help));
+}
+
+/// Returns the help text of a metric.
+#[cfg(feature = "prometheus")]
+pub(crate) fn of(metric: &str) -> Option<&'static str> {
+    let mut all = [COUNTERS, GAUGES, HISTOGRAMS].into_iter().flatten();
+    all.find(|(name, _)| *name == metric).map(|(_, help)| *help)
+}
+
+const COUNTERS: &[(&str, &str)] = &[
+    ("mosaik.discovery.catalog.syncs", "Full catalog synchronizations with a peer."),
+    ("mosaik.discovery.entries.refused", "Peer records that were rejected."),
+    ("mosaik.discovery.peers.departed", "Peers that left the catalog."),
+    ("mosaik.discovery.peers.discovered", "Peers that entered the catalog."),
+    ("mosaik.discovery.peers.updated", "Peer records replaced by a newer version."),
+    ("mosaik.eventual.bytes.received", "Bytes received from neighbors of an eventual collection."),
+    ("mosaik.eventual.bytes.sent", "Bytes sent to neighbors of an eventual collection."),
+    ("mosaik.eventual.catch_ups", "Catch-ups between members that were far apart."),
+    ("mosaik.eventual.merges", "Deltas of other members that were merged."),
+    ("mosaik.eventual.refusals", "Channels of an eventual collection that were refused."),
+    ("mosaik.eventual.writes", "Local writes to an eventual collection."),
+    ("mosaik.functions.calls", "RPC calls started by this node."),
+    ("mosaik.functions.calls.failed", "RPC calls that failed, counted at the caller."),
+    ("mosaik.functions.handler.failed", "RPC calls that ended without a response."),
+    ("mosaik.functions.handler.served", "RPC responses sent, including errors."),
+    ("mosaik.groups.bonds.bytes.received", "Bytes received from other group members."),
+    ("mosaik.groups.bonds.bytes.sent", "Bytes sent to other group members."),
+    ("mosaik.groups.bonds.messages.received", "Frames received from other group members."),
+    ("mosaik.groups.bonds.messages.sent", "Frames sent to other group members."),
+    ("mosaik.groups.bonds.refused", "Connections between group members that were refused."),
+    ("mosaik.groups.commands.rejected", "Local commands that were not committed."),
+    ("mosaik.groups.commands.unknown", "Local commands that may or may not be committed."),
+    ("mosaik.groups.raft.elections", "Elections started by this member."),
+    ("mosaik.groups.raft.leader.changes", "Leader changes seen by this member."),
+    ("mosaik.groups.snapshots.fetched", "Snapshots fetched from other members."),
+    ("mosaik.groups.violations", "Group protocol violations by peers."),
+    ("mosaik.links.channels.refused", "Incoming channels that were refused."),
+    ("mosaik.links.dials", "Outgoing connection attempts."),
+    ("mosaik.links.refused", "Connections that were refused."),
+    ("mosaik.links.violations", "Connection protocol violations by peers."),
+    ("mosaik.network.connections.opened", "Connections that were established."),
+    ("mosaik.network.egress.bytes", "Bytes sent on channels, excluding QUIC overhead."),
+    ("mosaik.network.ingress.bytes", "Bytes received on channels, excluding QUIC overhead."),
+    ("mosaik.predicates.panicked", "Panics in predicates, validators, sinks and functions."),
+    ("mosaik.relay.bytes", "Bytes relayed for other nodes."),
+    ("mosaik.relay.dropped", "Packets of other nodes that the relay dropped."),
+    ("mosaik.rounds.lost", "Hole punching attempts that failed."),
+    ("mosaik.rounds.won", "Hole punching attempts that succeeded."),
+    ("mosaik.streams.bytes.total", "Bytes of items, sent and received."),
+    ("mosaik.streams.connections.accepted", "Subscriptions accepted, over all streams."),
+    ("mosaik.streams.connections.rejected", "Subscriptions refused, over all streams."),
+    ("mosaik.streams.consumer.bytes.received", "Bytes delivered to the application."),
+    ("mosaik.streams.consumer.items.recalled", "Prefetched jobs that a worker returned unstarted."),
+    ("mosaik.streams.consumer.items.received", "Items delivered to the application."),
+    ("mosaik.streams.consumer.items.timed_out", "Jobs that missed their ack deadline."),
+    ("mosaik.streams.datums.total", "Items, sent and received."),
+    ("mosaik.streams.producer.bytes.sent", "Bytes of items sent, once for each consumer."),
+    ("mosaik.streams.producer.consumers.accepted", "Subscriptions that were accepted."),
+    ("mosaik.streams.producer.consumers.rejected", "Subscriptions that were refused."),
+    ("mosaik.streams.producer.items.dead_lettered", "Jobs that became dead letters."),
+    ("mosaik.streams.producer.items.dropped", "Items dropped for slow consumers."),
+    ("mosaik.streams.producer.items.repeated", "Jobs redelivered to a worker."),
+    ("mosaik.streams.producer.items.sent", "Items sent, once for each consumer."),
+    ("mosaik.streams.violations", "Stream protocol violations by peers."),
+    ("mosaik.tickets.cut", "Connections and channels closed for lack of a valid ticket."),
+    ("mosaik.tickets.refused", "Tickets that a validator refused."),
+    ("mosaik.tickets.valid", "Tickets that a validator accepted."),
+];
+
+const GAUGES: &[(&str, &str)] = &[
+    ("mosaik.discovery.catalog.size", "Peers in the catalog."),
+    ("mosaik.discovery.gossip.neighbors", "Peers that are connected and admitted."),
+    ("mosaik.eventual.content.bytes", "Size of an eventual collection, as its limit counts it."),
+    ("mosaik.eventual.keys", "Keys in an eventual collection."),
+    ("mosaik.eventual.neighbors", "Members that this node exchanges deltas with."),
+    ("mosaik.eventual.replica_ids", "Entries of the version vector: one per start that wrote."),
+    ("mosaik.eventual.unsynced.bytes", "Bytes of changes that wait for the disk."),
+    ("mosaik.functions.calls.active", "RPC calls waiting for a response."),
+    ("mosaik.functions.handler.active", "RPC calls being handled by this node."),
+    ("mosaik.groups.active", "Groups that this node is a member of."),
+    ("mosaik.groups.bonds.active", "Other group members that are connected."),
+    ("mosaik.groups.raft.committed", "Log index of the last command applied on this node."),
+    ("mosaik.groups.raft.committee.non_voters", "Non-voters, as of this node's last leadership."),
+    ("mosaik.groups.raft.committee.size", "Members, as of this node's last leadership."),
+    ("mosaik.groups.raft.committee.voters", "Voters, as of this node's last leadership."),
+    ("mosaik.links.direct", "Connections established directly."),
+    ("mosaik.links.punched", "Connections established by hole punching."),
+    ("mosaik.links.relayed", "Connections through a relay."),
+    ("mosaik.memory.budget.bytes", "The node's memory budget for data in flight."),
+    (
+        "mosaik.memory.reserved.bytes",
+        "Bytes of the memory budget that windows and replay buffers have reserved.",
+    ),
+    ("mosaik.streams.consumer.producers", "Producers connected to local consumers."),
+    ("mosaik.streams.consumers.active", "Open consumers on this node."),
+    ("mosaik.streams.producer.consumers", "Consumers subscribed to the local producer."),
+    ("mosaik.streams.producer.items.unconfirmed", "Jobs that are not yet acknowledged."),
+    ("mosaik.streams.producers.active", "Open producers on this node."),
+    ("mosaik.tdx.collateral.expiry.seconds", "Unix time at which a platform's collateral expires."),
+];
+
+const HISTOGRAMS: &[(&str, &str)] = &[
+    ("mosaik.functions.call.seconds", "RPC latency, measured at the caller."),
+    ("mosaik.groups.batch.commands", "Commands in each batch that this node proposed."),
+    ("mosaik.groups.commit.seconds", "Time from proposing a batch to learning its outcome."),
+];

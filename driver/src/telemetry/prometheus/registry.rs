@@ -1,0 +1,179 @@
+//! A registry for the metrics of individual streams, functions and groups.
+//!
+//! The standard registry never removes a series. A node may open thousands of short-lived streams,
+//! so this one removes a series when its last handle is dropped.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Write as _,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Instant,
+};
+
+use metrics::{Counter, Gauge, Histogram, Key};
+use metrics_exporter_prometheus::formatting::{
+    sanitize_label_key, sanitize_label_value, sanitize_metric_name,
+};
+
+use super::histogram::Samples;
+use crate::{sync::watch::lock, telemetry::metrics::help};
+
+#[derive(Debug)]
+enum Metric {
+    Counter(Arc<AtomicU64>),
+    Gauge(Arc<AtomicU64>),
+    Histogram(Arc<Samples>),
+}
+
+impl Metric {
+    /// Returns true if a handle to this metric still exists outside the registry.
+    fn is_held(&self) -> bool {
+        match self {
+            Self::Counter(value) | Self::Gauge(value) => Arc::strong_count(value) > 1,
+            Self::Histogram(samples) => Arc::strong_count(samples) > 1,
+        }
+    }
+
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Counter(_) => "counter",
+            Self::Gauge(_) => "gauge",
+            Self::Histogram(_) => "summary",
+        }
+    }
+}
+
+/// The metrics of all open streams, functions and groups.
+#[derive(Debug, Default)]
+pub(super) struct TopicRegistry(Mutex<BTreeMap<Key, Metric>>);
+
+impl TopicRegistry {
+    /// Returns true if `key` is a mosaik metric with a `stream`, `function` or `group` label.
+    pub(super) fn owns(key: &Key) -> bool {
+        key.name().starts_with("mosaik.")
+            && key.labels().any(|label| matches!(label.key(), "stream" | "group" | "function"))
+    }
+
+    pub(super) fn counter(&self, key: &Key) -> Counter {
+        match lock(&self.0).entry(key.clone()).or_insert_with(|| Metric::Counter(Arc::default())) {
+            Metric::Counter(value) => Counter::from_arc(Arc::clone(value)),
+            Metric::Gauge(_) | Metric::Histogram(_) => Counter::noop(),
+        }
+    }
+
+    pub(super) fn gauge(&self, key: &Key) -> Gauge {
+        match lock(&self.0).entry(key.clone()).or_insert_with(|| Metric::Gauge(Arc::default())) {
+            Metric::Gauge(value) => Gauge::from_arc(Arc::clone(value)),
+            Metric::Counter(_) | Metric::Histogram(_) => Gauge::noop(),
+        }
+    }
+
+    pub(super) fn histogram(&self, key: &Key) -> Histogram {
+        let empty = || Metric::Histogram(Arc::new(Samples::new(key.name())));
+        match lock(&self.0).entry(key.clone()).or_insert_with(empty) {
+            Metric::Histogram(samples) => Histogram::from_arc(Arc::clone(samples)),
+            Metric::Counter(_) | Metric::Gauge(_) => Histogram::noop(),
+        }
+    }
+
+    /// Removes the metrics whose handles have all been dropped.
+    pub(super) fn sweep(&self) {
+        lock(&self.0).retain(|_, metric| metric.is_held());
+    }
+
+    /// Appends all present metrics in Prometheus' text format.
+    pub(super) fn render(&self, page: &mut String) {
+        self.sweep();
+        // The lines of a metric family must be contiguous, so buckets are appended at the end.
+        let (mut last, mut buckets, now) = (String::new(), String::new(), Instant::now());
+        for (key, metric) in &*lock(&self.0) {
+            let name = sanitize_metric_name(key.name());
+            if name != last {
+                // Writing to a `String` does not fail, here and below.
+                if let Some(help) = help::of(key.name()) {
+                    let _ = writeln!(page, "# HELP {name} {help}");
+                }
+                let _ = writeln!(page, "# TYPE {name} {}", metric.kind());
+                if let Metric::Histogram(_) = metric {
+                    let help = format!("Samples of {name} up to the bound le.");
+                    let _ = writeln!(buckets, "# HELP {name}_bucket {help}");
+                    let _ = writeln!(buckets, "# TYPE {name}_bucket counter");
+                }
+                last.clone_from(&name);
+            }
+            let labels: Vec<_> = key
+                .labels()
+                .map(|label| {
+                    let value = sanitize_label_value(label.value());
+                    format!("{}=\"{value}\"", sanitize_label_key(label.key()))
+                })
+                .collect();
+            let labels = labels.join(",");
+            let _ = match metric {
+                Metric::Counter(value) => {
+                    writeln!(page, "{name}{{{labels}}} {}", value.load(Ordering::Relaxed))
+                }
+                Metric::Gauge(value) => {
+                    let value = f64::from_bits(value.load(Ordering::Relaxed));
+                    writeln!(page, "{name}{{{labels}}} {value}")
+                }
+                Metric::Histogram(samples) => {
+                    let _ = samples.buckets(&mut buckets, &name, &labels);
+                    samples.summary(page, &name, &labels, now)
+                }
+            };
+        }
+        page.push_str(&buckets);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(name: &'static str, stream: &str) -> Key {
+        Key::from_parts(name, &[("stream", stream.to_owned()), ("network", "n".to_owned())])
+    }
+
+    #[test]
+    fn a_series_is_removed_with_its_last_handle() {
+        let topics = TopicRegistry::default();
+        let counted = topics.counter(&key("mosaik.a", "x\"y"));
+        let again = topics.counter(&key("mosaik.a", "x\"y"));
+        let other = topics.counter(&key("mosaik.a", "z"));
+        let (gauge, times) =
+            (topics.gauge(&key("mosaik.b", "z")), topics.histogram(&key("mosaik.c", "z")));
+        counted.increment(2);
+        again.increment(3);
+        gauge.increment(1.5);
+        (1..=100).for_each(|n| times.record(f64::from(n)));
+        let render = || {
+            let mut page = String::new();
+            topics.render(&mut page);
+            page
+        };
+        let page = render();
+        assert!(
+            page.contains("# TYPE mosaik_a counter\nmosaik_a{stream=\"x\\\"y\",network=\"n\"} 5\n"),
+            "{page}"
+        );
+        assert!(page.contains("mosaik_b{stream=\"z\",network=\"n\"} 1.5\n"), "{page}");
+        assert!(
+            page.contains("quantile=\"0.99\"} 99\n")
+                && page.contains("_count{stream=\"z\",network=\"n\"} 100\n"),
+            "{page}"
+        );
+        assert!(page.ends_with("mosaik_c_bucket{stream=\"z\",network=\"n\",le=\"+Inf\"} 100\n"));
+        assert_eq!(page.matches("# TYPE mosaik_a ").count(), 1);
+        drop((counted, other, gauge, times));
+        assert_eq!(render().lines().count(), 2, "one handle keeps the series alive");
+        drop(again);
+        assert_eq!(render(), "");
+        assert!(
+            TopicRegistry::owns(&key("mosaik.a", "x")) && !TopicRegistry::owns(&key("theirs", "x"))
+        );
+    }
+}

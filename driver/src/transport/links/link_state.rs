@@ -1,0 +1,158 @@
+//! The state of a connection that the event loop shares with the connection's task.
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Context,
+    time::Duration,
+};
+
+use futures_util::task::AtomicWaker;
+use mosaik_proto::{ids::LinkId, links::DownReason, node::Event, wire::CloseCode};
+
+use super::channel::Channel;
+use crate::{
+    sync::{
+        event_source::{Inbox, Source},
+        inbox::Queued,
+        watch::lock,
+    },
+    transport::Link,
+};
+
+#[derive(Debug, Default)]
+struct State {
+    up: Option<Event>,
+    /// Channels that the other end opened and the loop has not taken; bounded by the transport's
+    /// limit on open channels.
+    accepted: VecDeque<Arc<Channel>>,
+    down: Option<DownReason>,
+    /// Channels that the loop asks the link's task to open.
+    opens: VecDeque<Arc<Channel>>,
+    close: Option<CloseCode>,
+}
+
+/// A connection's pending events and commands, shared by the event loop and the connection's task.
+#[derive(Debug)]
+pub(crate) struct SharedLink {
+    pub(crate) id: LinkId,
+    queued: Queued,
+    state: Mutex<State>,
+    task: AtomicWaker,
+    methods: LinkMethods,
+    /// True once the transport knows that the link is admitted.
+    admitted: AtomicBool,
+}
+
+/// Type-erased access to the connection methods that the event loop calls.
+struct LinkMethods {
+    rtt: Box<dyn Fn() -> Duration + Send + Sync>,
+    admitted: Box<dyn Fn() + Send + Sync>,
+}
+
+impl LinkMethods {
+    fn of(link: &impl Link) -> Self {
+        let (one, other) = (link.clone(), link.clone());
+        Self { rtt: Box::new(move || one.rtt()), admitted: Box::new(move || other.admitted()) }
+    }
+}
+
+impl std::fmt::Debug for LinkMethods {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LinkMethods")
+    }
+}
+
+/// The events of a connection that the event loop has not taken yet.
+#[derive(Debug)]
+pub(crate) struct PendingEvents {
+    pub(crate) up: Option<Event>,
+    pub(crate) accepted: VecDeque<Arc<Channel>>,
+    pub(crate) down: Option<DownReason>,
+}
+
+impl SharedLink {
+    /// Creates the state for a new connection, with `up` as its first event.
+    pub(crate) fn new(id: LinkId, up: Event, link: &impl Link) -> Self {
+        Self {
+            id,
+            queued: Queued::default(),
+            state: Mutex::new(State { up: Some(up), ..State::default() }),
+            task: AtomicWaker::new(),
+            methods: LinkMethods::of(link),
+            admitted: AtomicBool::new(false),
+        }
+    }
+
+    // --- called by the event loop ----------------------------------------------------------
+
+    /// Takes all pending events of the connection.
+    pub(crate) fn take(&self) -> PendingEvents {
+        self.queued.clear();
+        let mut state = lock(&self.state);
+        PendingEvents {
+            up: state.up.take(),
+            accepted: std::mem::take(&mut state.accepted),
+            down: state.down.take(),
+        }
+    }
+
+    /// Opens a channel; bytes may be written to it at once.
+    pub(crate) fn open(&self, channel: Arc<Channel>) {
+        lock(&self.state).opens.push_back(channel);
+        self.task.wake();
+    }
+
+    pub(crate) fn close(&self, code: CloseCode) {
+        lock(&self.state).close.get_or_insert(code);
+        self.task.wake();
+    }
+
+    /// The transport's present estimate of the round-trip time.
+    pub(crate) fn rtt(&self) -> Duration {
+        (self.methods.rtt)()
+    }
+
+    /// Tells the transport, once, that the core admitted the link.
+    pub(crate) fn admitted(&self) {
+        if !self.admitted.swap(true, Ordering::Relaxed) {
+            (self.methods.admitted)();
+        }
+    }
+
+    // --- called by the connection's task ---------------------------------------------------
+
+    /// Adds a channel that the other end opened.
+    pub(crate) fn accepted(&self, channel: Arc<Channel>, inbox: &Inbox) {
+        lock(&self.state).accepted.push_back(channel);
+        self.notify_loop(inbox);
+    }
+
+    /// Takes the next channel that the event loop has asked to open.
+    pub(crate) fn next_open(&self) -> Option<Arc<Channel>> {
+        lock(&self.state).opens.pop_front()
+    }
+
+    /// Returns the close code if the event loop has closed the connection. Registers the task to be
+    /// woken for that and for channels to open.
+    pub(crate) fn poll_closed(&self, cx: &Context<'_>) -> Option<CloseCode> {
+        self.task.register(cx.waker());
+        lock(&self.state).close
+    }
+
+    /// Records that the connection has closed, and notifies the event loop.
+    pub(crate) fn down(&self, reason: DownReason, inbox: &Inbox) {
+        lock(&self.state).down = Some(reason);
+        self.notify_loop(inbox);
+    }
+
+    /// Adds the connection to the event loop's ready queue, unless it is already there.
+    pub(crate) fn notify_loop(&self, inbox: &Inbox) {
+        if self.queued.set() {
+            inbox.push(Source::Link(self.id));
+        }
+    }
+}

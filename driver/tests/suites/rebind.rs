@@ -1,0 +1,180 @@
+//! Tests that both transports replace a failed socket, as after an application was suspended.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    future::Future,
+    io::{self, IoSliceMut},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use mosaik_driver::{
+    Config, Error, Launch, Network, NetworkBuilder,
+    quic::{PolledTransport, QuicTransport},
+    start,
+    transport::Transport,
+};
+use mosaik_proto::crypto::SecretKey;
+use quinn::{
+    AsyncTimer, AsyncUdpSocket, UdpPoller,
+    udp::{RecvMeta, Transmit},
+};
+
+use crate::on;
+
+/// A wrapper of the runtime under test whose sockets can be made to fail.
+#[derive(Debug)]
+struct FaultyRuntime {
+    inner: Arc<dyn quinn::Runtime>,
+    /// The failure flag of the newest socket. Each socket gets its own flag.
+    broken: std::sync::Mutex<Arc<AtomicBool>>,
+}
+
+impl FaultyRuntime {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { inner: on::quinn(), broken: std::sync::Mutex::default() })
+    }
+
+    /// Makes the newest socket fail.
+    fn break_socket(&self) {
+        self.broken.lock().expect("no panic").store(true, SeqCst);
+    }
+}
+
+impl quinn::Runtime for FaultyRuntime {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        self.inner.new_timer(at)
+    }
+
+    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.inner.spawn(future);
+    }
+
+    fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        let inner = self.inner.wrap_udp_socket(socket)?;
+        let broken = Arc::<AtomicBool>::default();
+        *self.broken.lock().expect("no panic") = Arc::clone(&broken);
+        Ok(Arc::new(Breakable { inner, broken }))
+    }
+
+    fn now(&self) -> Instant {
+        self.inner.now()
+    }
+}
+
+struct Breakable {
+    inner: Arc<dyn AsyncUdpSocket>,
+    broken: Arc<AtomicBool>,
+}
+
+impl AsyncUdpSocket for Breakable {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Arc::clone(&self.inner).create_io_poller()
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        match self.broken.load(SeqCst) {
+            true => Err(io::ErrorKind::NotConnected.into()),
+            false => self.inner.try_send(transmit),
+        }
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        bufs: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        match self.broken.load(SeqCst) {
+            true => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+            false => self.inner.poll_recv(cx, bufs, meta),
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.inner.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.inner.max_transmit_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.inner.max_receive_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.inner.may_fragment()
+    }
+}
+
+impl fmt::Debug for Breakable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+/// A socket that only returns errors is replaced by a new one on the same port, repeatedly.
+async fn the_task_transport_replaces_a_failed_socket() {
+    let runtime = FaultyRuntime::new();
+    let key = SecretKey::from_bytes(&[2; 32]);
+    let addrs = BTreeSet::from([SocketAddr::from((Ipv4Addr::LOCALHOST, 0))]);
+    let b = QuicTransport::bind(Arc::clone(&runtime) as _, &key, &addrs).expect("bound");
+    let at = b.local_addrs();
+    let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &addrs).expect("bound");
+    for _ in 0..3 {
+        runtime.break_socket();
+        // The endpoint only notices the failure when it receives, so send it packets.
+        while a.dial(key.public(), at.iter().copied().collect()).await.is_err() {}
+        assert!(b.accept().await.is_some());
+        assert_eq!(b.local_addrs(), at);
+    }
+}
+
+/// Starts nodes on the polled transport, with sockets that can be made to fail.
+struct OnFaultyRuntime(Arc<FaultyRuntime>);
+
+impl Default for OnFaultyRuntime {
+    fn default() -> Self {
+        Self(FaultyRuntime::new())
+    }
+}
+
+impl Launch for OnFaultyRuntime {
+    fn launch(self, config: Config) -> Result<Network, Error> {
+        let transport = PolledTransport::bind(self.0, config.key(), config.addrs());
+        start(on::runtime(), transport.map_err(Error::Bind)?, config)
+    }
+}
+
+/// The polled transport also replaces a failed socket, even while its links are idle.
+async fn the_polled_transport_replaces_a_failed_socket() {
+    let runtime = FaultyRuntime::new();
+    let key = SecretKey::from_bytes(&[2; 32]);
+    let home = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let builder =
+        NetworkBuilder::new("a dead socket").with_runtime(OnFaultyRuntime(Arc::clone(&runtime)));
+    let b =
+        builder.with_secret_key(key.clone()).with_addresses(home).build().await.expect("a node");
+    let at = b.local().addr().addrs;
+    let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &[home].into()).expect("bound");
+    for _ in 0..3 {
+        runtime.break_socket();
+        while a.dial(key.public(), at.iter().copied().collect()).await.is_err() {}
+        assert_eq!(b.local().addr().addrs, at);
+    }
+    b.shutdown().await;
+}
+
+tests! {
+    both:
+    the_task_transport_replaces_a_failed_socket
+    the_polled_transport_replaces_a_failed_socket
+}

@@ -1,0 +1,271 @@
+//! Finds the peers behind a seed that is configured by host name or address (DISC-58).
+//!
+//! This core runs separately from the [`Node`](crate::node::Node). It decides when the name is
+//! resolved and when its addresses are probed; the driver does both.
+
+#[cfg(test)]
+mod tests;
+
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use core::{net::SocketAddr, time::Duration};
+
+use crate::{
+    core::{Core, Outbox},
+    discovery::{EndpointAddr, NamedSeed, SeedAnswer},
+    ids::PeerId,
+    limits,
+    links::DialError,
+    time::Instant,
+};
+
+/// The initial interval between probes. Probes overlap, so with QUIC's retransmissions a packet is
+/// sent at least every 0.4 s.
+const FAST_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a missing seed is probed at [`FAST_INTERVAL`].
+const FAST_PERIOD: Duration = Duration::from_secs(60);
+/// The interval between later probes, at which a packet is sent about every second.
+const SLOW_INTERVAL: Duration = Duration::from_millis(2_500);
+/// The interval between probes in a large network, where many nodes share the same seed.
+const LARGE_NETWORK_INTERVAL: Duration = Duration::from_secs(30);
+/// The longest backoff between DNS lookups. The system's resolver may have no cache.
+const LOOKUP_BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// The number of running probes at which no new ones are started.
+const PROBES_MAX: usize = 6 * limits::SEED_DIALS;
+
+/// The view of a node's peers that a [`SeedFinder`] needs.
+pub trait Peers {
+    /// Returns this node's id and addresses.
+    fn local(&self) -> &EndpointAddr;
+    /// Returns true if there is a link to `peer`.
+    fn is_linked(&self, peer: &PeerId) -> bool;
+    /// Returns true if `peer` is in the catalog.
+    fn is_known(&self, peer: &PeerId) -> bool;
+    /// Returns true if the node has no link, other than to monitoring clients.
+    fn is_alone(&self) -> bool;
+    /// Returns the number of peers in the catalog.
+    fn count(&self) -> usize;
+}
+
+/// An input to the [`SeedFinder`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// A deadline may have passed, or the node's peers have changed.
+    Changed,
+    /// The host's network may have changed, so the backoff starts again.
+    Moved,
+    /// The result of [`Operation::Resolve`]: the addresses, or the resolver's error message.
+    Resolved(Result<Vec<SocketAddr>, String>),
+    /// The result of [`Operation::Identify`].
+    Identified(SocketAddr, Result<PeerId, DialError>),
+}
+
+/// An operation that the [`SeedFinder`] asks the driver to execute.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Operation {
+    /// Resolve the seed's name.
+    Resolve,
+    /// Find out which peer listens at this address.
+    Identify(SocketAddr),
+    /// Pass the seed's new state to the node.
+    Update(NamedSeed),
+    /// Pass this peer's address to discovery.
+    Found(EndpointAddr),
+    /// Log why the seed is unusable. The text continues the words "the seed".
+    Warn(String),
+}
+
+/// The state machine that resolves and probes one seed whenever a peer behind it is missing.
+///
+/// Its environment is the current time and the node's [`Peers`].
+#[derive(Debug)]
+pub struct SeedFinder {
+    seed: NamedSeed,
+    /// The peers behind the name that need no probe.
+    present: BTreeSet<PeerId>,
+    resolving: bool,
+    probes: usize,
+    /// The current search, while a peer is missing.
+    search: Option<Search>,
+    /// The problems that were logged during the current search.
+    logged: BTreeSet<String>,
+    next_check: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    began: Instant,
+    last_attempt: Instant,
+    next_lookup: Instant,
+}
+
+impl SeedFinder {
+    /// Creates a finder whose first event starts a lookup.
+    #[must_use]
+    pub const fn new(seed: NamedSeed) -> Self {
+        Self {
+            seed,
+            present: BTreeSet::new(),
+            resolving: false,
+            probes: 0,
+            search: None,
+            logged: BTreeSet::new(),
+            next_check: Instant::ZERO,
+        }
+    }
+
+    /// Starts an attempt if one is due. Returns when to check again.
+    fn check(&mut self, now: Instant, peers: &dyn Peers, out: &mut Outbox<Operation>) -> Instant {
+        let alone = peers.is_alone();
+        let large = !alone && peers.count() > limits::FULL_MESH_PEERS;
+        // Large networks close idle links, so there a seed stays present while it is in the catalog.
+        let is_present = |peer: &PeerId| {
+            *peer == peers.local().id
+                || peers.is_linked(peer)
+                || large && self.present.contains(peer) && peers.is_known(peer)
+        };
+        let answered = self.seed.addrs.iter().flatten().filter_map(|(_, answer)| answer.peer());
+        self.present = answered.filter(is_present).collect();
+        let complete = self.seed.pinned.is_some()
+            || self.seed.missing(|peer| self.present.contains(peer)).is_empty();
+        if complete && !alone && !self.present.is_empty() {
+            (self.search, self.logged) = (None, BTreeSet::new());
+            return now + SLOW_INTERVAL;
+        }
+        let mut search =
+            self.search.unwrap_or(Search { began: now, last_attempt: now, next_lookup: now });
+        let elapsed = now.since(search.began);
+        let interval = match elapsed < FAST_PERIOD {
+            _ if large => LARGE_NETWORK_INTERVAL,
+            true => FAST_INTERVAL,
+            false => SLOW_INTERVAL,
+        };
+        if self.search.is_some() && now < search.last_attempt + interval {
+            return search.last_attempt + interval;
+        }
+        search.last_attempt = now;
+        // A slow name server must not delay probes of the addresses that are already known.
+        if self.resolving || now < search.next_lookup {
+            self.probe_missing(peers, out);
+        } else {
+            self.resolving = true;
+            search.next_lookup = now + LOOKUP_BACKOFF_MAX.min(elapsed / 2);
+            out.push(Operation::Resolve);
+        }
+        self.search = Some(search);
+        now + interval
+    }
+
+    fn on_resolved(
+        &mut self,
+        result: Result<Vec<SocketAddr>, String>,
+        peers: &dyn Peers,
+        out: &mut Outbox<Operation>,
+    ) {
+        self.resolving = false;
+        let known = self.seed.addrs.get_or_insert_default();
+        match result {
+            Ok(mut addrs) => {
+                // Name servers rotate their answers. Keep the same ones each time, and our own.
+                addrs.sort_by_key(|addr| (!peers.local().addrs.contains(addr), *addr));
+                let answer = |addr| (addr, *known.get(&addr).unwrap_or(&SeedAnswer::Pending));
+                *known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
+            }
+            Err(error) => self.warn(format!("cannot be resolved: {error}"), peers, out),
+        }
+        out.push(Operation::Update(self.seed.clone()));
+        self.probe_missing(peers, out);
+    }
+
+    /// Probes all missing addresses at once, so that a dead one does not delay the others.
+    fn probe_missing(&mut self, peers: &dyn Peers, out: &mut Outbox<Operation>) {
+        if self.probes >= PROBES_MAX {
+            return;
+        }
+        let is_missing =
+            |answer: &SeedAnswer| answer.peer().is_none_or(|it| !self.present.contains(&it));
+        let missing = self.seed.addrs.iter().flatten().filter(|(_, answer)| is_missing(answer));
+        for addr in missing.map(|(addr, _)| *addr).collect::<Vec<_>>() {
+            // A node behind a NAT may be unable to dial its own external address.
+            if peers.local().addrs.contains(&addr) {
+                self.on_identified(addr, Ok(peers.local().id), peers, out);
+            } else {
+                self.probes += 1;
+                out.push(Operation::Identify(addr));
+            }
+        }
+    }
+
+    fn on_identified(
+        &mut self,
+        addr: SocketAddr,
+        result: Result<PeerId, DialError>,
+        peers: &dyn Peers,
+        out: &mut Outbox<Operation>,
+    ) {
+        let Some(answer) = self.seed.addrs.as_mut().and_then(|it| it.get_mut(&addr)) else {
+            return;
+        };
+        let pinned = self.seed.pinned;
+        let peer = result.ok().filter(|peer| pinned.is_none_or(|it| it == *peer));
+        *answer = peer.or_else(|| answer.peer()).map_or(SeedAnswer::Silent, SeedAnswer::Peer);
+        out.push(Operation::Update(self.seed.clone()));
+        let problem = match (result, pinned) {
+            (Ok(other), Some(pinned)) if other != pinned => {
+                format!("has peer id {other}, but {pinned} is expected")
+            }
+            (Ok(peer), _) => return out.push(Operation::Found(EndpointAddr::new(peer, [addr]))),
+            // A name with addresses in both families is usable if one of them is.
+            (Err(DialError::NoAddress), _) if self.has_ipv4_alternative(addr) => return,
+            (Err(DialError::NoAddress), _) => {
+                let family = if addr.is_ipv4() { "IPv4" } else { "IPv6" };
+                format!(
+                    "has the {family} address {addr}, which this node cannot reach: it needs an \
+                     {family} listen address and an {family} route"
+                )
+            }
+            (Err(_), _) => "does not respond: check that a node runs there and that its UDP port \
+                            is reachable"
+                .into(),
+        };
+        self.warn(problem, peers, out);
+    }
+
+    /// Returns true if `addr` is IPv6 and the seed also has an IPv4 address.
+    fn has_ipv4_alternative(&self, addr: SocketAddr) -> bool {
+        addr.is_ipv6() && self.seed.addrs.iter().flatten().any(|(other, _)| other.is_ipv4())
+    }
+
+    /// Warns once about each problem that leaves the node without peers.
+    fn warn(&mut self, problem: String, peers: &dyn Peers, out: &mut Outbox<Operation>) {
+        let relevant = self.present.is_empty() && peers.is_alone();
+        if relevant && self.logged.len() < limits::SEED_DIALS && self.logged.insert(problem.clone())
+        {
+            out.push(Operation::Warn(problem));
+        }
+    }
+}
+
+impl Core for SeedFinder {
+    type Env<'a> = (Instant, &'a dyn Peers);
+    type Event = Event;
+    type Action = Operation;
+
+    fn handle(&mut self, (now, peers): Self::Env<'_>, event: Event, out: &mut Outbox<Operation>) {
+        match event {
+            Event::Changed => {}
+            Event::Moved => self.search = None,
+            Event::Resolved(result) => self.on_resolved(result, peers, out),
+            Event::Identified(addr, result) => {
+                self.probes = self.probes.saturating_sub(1);
+                self.on_identified(addr, result, peers, out);
+            }
+        }
+        self.next_check = self.check(now, peers, out);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.next_check)
+    }
+}

@@ -1,0 +1,133 @@
+use alloc::{collections::VecDeque, vec};
+
+use super::*;
+
+const SEED: PeerId = PeerId::from_bytes([1; 32]);
+
+fn addr(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+/// A node that knows only the seed, and may have a link to it.
+struct OneSeed {
+    local: EndpointAddr,
+    linked: bool,
+}
+
+impl Peers for OneSeed {
+    fn local(&self) -> &EndpointAddr {
+        &self.local
+    }
+
+    fn is_linked(&self, peer: &PeerId) -> bool {
+        self.linked && *peer == SEED
+    }
+
+    fn is_known(&self, peer: &PeerId) -> bool {
+        self.is_linked(peer)
+    }
+
+    fn is_alone(&self) -> bool {
+        !self.linked
+    }
+
+    fn count(&self) -> usize {
+        self.linked.into()
+    }
+}
+
+/// A simulated driver whose lookups and probes complete immediately.
+struct Host {
+    finder: SeedFinder,
+    peers: OneSeed,
+    now: Instant,
+    resolves_to: SocketAddr,
+    probe_result: Result<PeerId, DialError>,
+}
+
+impl Host {
+    fn new(resolves_to: &str, probe_result: Result<PeerId, DialError>) -> Self {
+        let local = EndpointAddr::new(PeerId::from_bytes([2; 32]), [addr("10.0.0.2:1")]);
+        Self {
+            finder: SeedFinder::new(NamedSeed::new("seed:1".into(), None)),
+            peers: OneSeed { local, linked: false },
+            now: Instant::ZERO,
+            resolves_to: addr(resolves_to),
+            probe_result,
+        }
+    }
+
+    /// Handles `first`, runs for a minute, and returns all operations.
+    fn minute(&mut self, first: Event) -> Vec<Operation> {
+        let (end, mut all) = (self.now + Duration::from_secs(60), Vec::new());
+        let (mut events, mut out) = (VecDeque::from([first]), Outbox::new());
+        while self.now < end {
+            while let Some(event) = events.pop_front() {
+                self.finder.handle((self.now, &self.peers), event, &mut out);
+                for operation in out.drain() {
+                    events.extend(match operation {
+                        Operation::Resolve => Some(Event::Resolved(Ok(vec![self.resolves_to]))),
+                        Operation::Identify(at) => Some(Event::Identified(at, self.probe_result)),
+                        _ => None,
+                    });
+                    self.peers.linked |=
+                        matches!(&operation, Operation::Found(it) if it.id == SEED);
+                    all.push(operation);
+                }
+            }
+            self.now = self.finder.deadline().expect("a deadline");
+            events.push_back(Event::Changed);
+        }
+        all
+    }
+
+    /// Runs for a minute and returns the numbers of lookups and of probes.
+    fn count(&mut self, first: Event) -> (usize, usize) {
+        let all = self.minute(first);
+        let probes = all.iter().filter(|it| matches!(it, Operation::Identify(_))).count();
+        (all.iter().filter(|it| **it == Operation::Resolve).count(), probes)
+    }
+
+    fn warnings(&mut self) -> Vec<String> {
+        let text =
+            |operation| if let Operation::Warn(text) = operation { Some(text) } else { None };
+        self.minute(Event::Changed).into_iter().filter_map(text).collect()
+    }
+}
+
+#[test]
+fn disc_58_lookups_back_off_while_probes_continue() {
+    let mut host = Host::new("10.0.0.1:1", Err(DialError::Timeout));
+    assert_eq!(host.count(Event::Changed), (11, 60));
+    assert_eq!(host.count(Event::Changed), (4, 24));
+    assert_eq!(host.count(Event::Moved), (11, 60));
+}
+
+#[test]
+fn disc_58_a_linked_seed_is_not_probed_and_a_lost_one_is_resolved_again() {
+    let mut host = Host::new("10.0.0.1:1", Ok(SEED));
+    assert_eq!(host.count(Event::Changed), (1, 1));
+    (host.peers.linked, host.resolves_to) = (false, addr("10.0.0.9:1"));
+    let found = Operation::Found(EndpointAddr::new(SEED, [host.resolves_to]));
+    assert!(host.minute(Event::Changed).contains(&found));
+}
+
+#[test]
+fn a_node_does_not_probe_its_own_address() {
+    let mut host = Host::new("10.0.0.2:1", Err(DialError::Timeout));
+    assert_eq!(host.count(Event::Changed).1, 0);
+    assert!(host.warnings().is_empty());
+}
+
+#[test]
+fn each_problem_is_logged_once_with_its_cause() {
+    let warnings = Host::new("[2001:db8::1]:1", Err(DialError::NoAddress)).warnings();
+    assert!(
+        matches!(&warnings[..], [text] if text.contains("IPv6 listen address")),
+        "{warnings:?}"
+    );
+    let mut host = Host::new("10.0.0.1:1", Ok(SEED));
+    host.finder.seed.pinned = Some(PeerId::from_bytes([3; 32]));
+    assert!(matches!(&host.warnings()[..], [text] if text.contains("is expected")));
+    assert!(!host.peers.linked);
+}

@@ -1,0 +1,126 @@
+//! The sessions that hold ephemeral entries, and whether they have ended (COL-04, COL-06).
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use super::{Env, batch::Batch};
+use crate::{
+    collections::{Blob, Session, Table},
+    groups::Index,
+    ids::PeerId,
+    limits,
+    time::{Instant, earliest},
+};
+
+const FIRST: (Index, Blob) = (Index::ZERO, Blob::new());
+
+/// The sessions whose ephemeral entries this member must expire. The leader watches those of all
+/// other peers. Every member watches those of its own previous processes, which other members
+/// cannot tell from the current one.
+#[derive(Debug, Default)]
+pub(super) struct Holders {
+    sessions: BTreeMap<Session, Holder>,
+    /// When the sessions are checked next; `None` if the table had none.
+    next_check: Option<Instant>,
+}
+
+#[derive(Debug)]
+enum Holder {
+    /// The session's peer has been probed since this time. Earlier silence may belong to another
+    /// session.
+    Watched(Instant),
+    /// The entries up to the index `through` are being removed, even if the peer returns.
+    Ended { through: Index, pass: Pass },
+}
+
+/// The progress of a pass over the entries of an ended session.
+#[derive(Debug)]
+enum Pass {
+    From((Index, Blob)),
+    /// All removals were proposed. Entries that still exist at this time are proposed again.
+    Done(Instant),
+}
+
+impl Holders {
+    pub(super) const fn is_idle(&self) -> bool {
+        self.next_check.is_none()
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.next_check
+    }
+
+    /// Restarts the liveness check of a session that has just written, since its last probe may be
+    /// outdated.
+    pub(super) fn on_write(&mut self, session: &Session) {
+        if matches!(self.sessions.get(session), Some(Holder::Watched(_))) {
+            self.sessions.remove(session);
+        }
+    }
+
+    /// Checks the sessions, if that is due. `own` is the number of this process's session.
+    pub(super) fn update(
+        &mut self,
+        table: &Table,
+        Env { now, online_as, leads }: Env,
+        own: [u8; 8],
+        mut probe: impl FnMut(&PeerId) -> Duration,
+    ) {
+        if self.next_check.is_some_and(|at| now < at) {
+            return;
+        }
+        let mut known = core::mem::take(&mut self.sessions);
+        self.next_check = None;
+        for session in table.sessions() {
+            self.next_check = Some(now + limits::MEMBER_PROBE);
+            let local = online_as == Some(session.peer);
+            let responsible = if local { session.number != own } else { leads };
+            if !responsible {
+                continue;
+            }
+            let indexes = || table.ephemeral_from(session, FIRST).map(|(since, _)| since);
+            let since = match known.remove(&session) {
+                Some(Holder::Ended { through, pass }) if indexes().next() <= Some(through) => {
+                    self.sessions.insert(session, Holder::Ended { through, pass });
+                    continue;
+                }
+                Some(Holder::Watched(since)) => since,
+                _ => now,
+            };
+            let ended = local || probe(&session.peer).min(now.since(since)) >= limits::MEMBER_AWAY;
+            let holder = match indexes().next_back().filter(|_| ended) {
+                Some(through) => Holder::Ended { through, pass: Pass::From(FIRST) },
+                None => Holder::Watched(since),
+            };
+            self.sessions.insert(session, holder);
+        }
+    }
+
+    /// Adds the entries of ended sessions to the batch. Returns when to call again.
+    pub(super) fn collect(
+        &mut self,
+        table: &Table,
+        now: Instant,
+        batch: &mut Batch,
+    ) -> Option<Instant> {
+        let mut next = None;
+        for (session, holder) in &mut self.sessions {
+            let Holder::Ended { through, pass } = holder else { continue };
+            let from = match pass {
+                Pass::From(from) => from.clone(),
+                Pass::Done(retry) if *retry <= now => FIRST,
+                Pass::Done(_) => continue,
+            };
+            let rest = table
+                .ephemeral_from(*session, from)
+                .take_while(|(since, _)| since <= through)
+                .find(|(since, key)| !batch.push(key, *since));
+            next = earliest([next, rest.map(|_| now)]);
+            *pass = match rest {
+                Some((since, key)) => Pass::From((since, key.clone())),
+                None => Pass::Done(now + limits::LEASE_AGAIN),
+            };
+        }
+        next
+    }
+}

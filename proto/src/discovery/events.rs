@@ -1,0 +1,219 @@
+//! The events and actions of the discovery core.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{EndpointAddr, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry, Tombstone};
+use crate::{
+    ids::{LinkId, PeerId, RequestId, Side},
+    paths::{DownReason, Paths},
+    time::{Instant, Now},
+    wire::CloseCode,
+};
+
+/// The read-only environment of one step of [`Discovery`](super::Discovery).
+#[derive(Clone, Copy, Debug)]
+pub struct Env<'a> {
+    /// The monotonic and the wall clock.
+    pub now: Now,
+    /// The established connections and their round-trip times.
+    pub paths: &'a Paths,
+}
+
+/// An input event for [`Discovery`](super::Discovery).
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A deadline may have passed.
+    Timeout,
+    /// This node's record was signed, either initially or after a change.
+    Local(SignedPeerEntry),
+    /// A connection to a peer was established and admitted.
+    Connected {
+        /// The remote peer.
+        peer: PeerId,
+        /// The id of the connection.
+        link: LinkId,
+        /// Whether this node dialled or accepted the connection.
+        side: Side,
+        /// The peer's verified record from the handshake.
+        entry: SignedPeerEntry,
+    },
+    /// An admitted connection closed and was not replaced.
+    Disconnected {
+        /// The remote peer.
+        peer: PeerId,
+        /// The id of the connection.
+        link: LinkId,
+        /// Why the connection closed.
+        reason: DownReason,
+    },
+    /// An attempt to connect to a wanted peer failed. The links core keeps retrying.
+    Unreachable {
+        /// The peer that was dialled.
+        peer: PeerId,
+        /// True if the authenticated peer reported that it is in a different network.
+        foreign: bool,
+    },
+    /// A discovery frame arrived on the control channel of an admitted connection.
+    Frame {
+        /// The peer that sent the frame.
+        peer: PeerId,
+        /// The connection that the frame arrived on.
+        link: LinkId,
+        /// The frame kind, one of those in [`frames`](super::frames).
+        kind: u8,
+        /// The payload, already checked against the size limit of its kind.
+        payload: Bytes,
+    },
+    /// The transport accepted bytes from the control channel's send queue.
+    Drained {
+        /// The connection that was written to.
+        link: LinkId,
+        /// The number of bytes.
+        bytes: u32,
+    },
+    /// An address source reported peers of this network.
+    Found(Vec<EndpointAddr>),
+    /// The application submitted a command.
+    Command {
+        /// The id of the request, which is answered by one [`Action::Reply`].
+        request: RequestId,
+        /// The command to execute.
+        command: Command,
+    },
+    /// The application cancelled this request.
+    Cancel(RequestId),
+    /// The node is shutting down, and sends this leave message to its peers.
+    Depart(Tombstone),
+}
+
+/// A command from the application to discovery.
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// Keeps connections to these peers. Completes immediately.
+    Dial(Vec<EndpointAddr>),
+    /// Exchanges catalogs with this peer. Completes when both sides have merged.
+    SyncWith(EndpointAddr),
+    /// Merges a signed record obtained out of band. Completes immediately.
+    Feed(SignedPeerEntry),
+    /// Stores an unsigned record on this node only. Completes immediately.
+    Insert(PeerEntry),
+    /// Removes an unsigned record. Completes immediately.
+    Remove(PeerId),
+    /// Removes all unsigned records. Completes immediately.
+    ClearUnsigned,
+}
+
+/// The reason why a discovery command failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommandError {
+    /// The peer did not answer in time. Nothing changed; trying again may help.
+    #[error("the peer could not be reached in time")]
+    Unreachable,
+    /// The connection closed during the sync. Some records may have been merged.
+    #[error("the connection to the peer closed during the sync")]
+    LinkLost,
+    /// The node is shutting down.
+    #[error("the network is shutting down")]
+    ShuttingDown,
+    /// Too many requests are pending. Nothing changed.
+    #[error("too many discovery requests are pending")]
+    Busy,
+}
+
+/// An action that [`Discovery`](super::Discovery) asks another core or the driver to perform.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Asks the links core to keep a connection to this peer. Repeating it updates the addresses.
+    Want {
+        /// The peer to connect to.
+        peer: PeerId,
+        /// Addresses to try in addition to those in the peer's record.
+        addrs: Vec<core::net::SocketAddr>,
+    },
+    /// Tells the links core that discovery no longer needs a connection to this peer.
+    Unwant(PeerId),
+    /// Asks the links core to send a frame on a control channel.
+    Send {
+        /// The connection to send on.
+        link: LinkId,
+        /// The frame's kind.
+        kind: u8,
+        /// The frame's payload.
+        payload: Bytes,
+    },
+    /// Asks the links core to close a connection.
+    Close {
+        /// The connection to close.
+        link: LinkId,
+        /// The close code sent to the peer.
+        code: CloseCode,
+    },
+    /// Asks the links core to close the connection to a leaving peer once its channels have closed.
+    Retire(LinkId),
+    /// Tells the other cores that this peer's record was added, changed or removed.
+    Changed(PeerId),
+    /// Asks the driver to update the application's view of the catalog.
+    Publish(Change),
+    /// Asks the driver to complete a request.
+    Reply {
+        /// The id of the request.
+        request: RequestId,
+        /// The result of the request.
+        result: Result<(), CommandError>,
+    },
+    /// Asks the driver to re-sign this node's record with a higher version.
+    Raise {
+        /// The version that the new one must exceed.
+        above: PeerEntryVersion,
+    },
+    /// Asks the driver to advertise this node in its address sources and to search them for peers.
+    Seek,
+    /// Tells the node that the leave message was sent, so connections may be closed.
+    Departed,
+    /// Asks the driver to update a metric.
+    Count(Counter),
+}
+
+/// A metric update from discovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counter {
+    /// A peer record or tombstone was rejected. Already known versions are not counted.
+    Refused(Refused),
+}
+
+/// A change to the application's view of the catalog.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// This version of a peer's signed record is now visible.
+    Entry {
+        /// The peer's record.
+        entry: SignedPeerEntry,
+        /// When this node last saw the version increase. `purge_after` counts from this time.
+        since: Instant,
+        /// The event to emit to the application's listeners, if any.
+        news: Option<News>,
+    },
+    /// A peer's signed record is no longer visible.
+    Gone {
+        /// The id of the peer.
+        peer: PeerId,
+        /// True if the application's listeners should get a departure event.
+        departed: bool,
+    },
+    /// An unsigned record was inserted.
+    Unsigned(PeerEntry),
+    /// A peer's unsigned record was removed.
+    UnsignedGone(PeerId),
+}
+
+/// The kind of discovery event to emit for a peer record.
+#[doc(alias = "discovery event")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum News {
+    /// The peer was not visible before.
+    Discovered,
+    /// The peer's record changed.
+    Updated,
+}

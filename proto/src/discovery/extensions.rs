@@ -1,0 +1,526 @@
+//! Extension fields of a peer record, called *notes*.
+//!
+//! The fields of a record are fixed by the wire version. Notes are therefore encoded as fake
+//! function ids, which older versions ignore, and are separated from the real ones on decoding
+//! (DISC-09).
+//!
+//! ```text
+//! MAGIC (8 bytes) ‖ kind (1) ‖ content (23)
+//! ```
+
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::fmt;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
+
+use super::access::Access;
+use crate::{
+    ids::{Digest, FunctionId, GroupId, StreamId, TypeMark},
+    wire,
+};
+
+/// The prefix of every extension. A real function id has this prefix with probability 2^-64.
+const MAGIC: [u8; 8] = *b"\0mosaik\0";
+/// The number of content bytes in one extension.
+const CONTENT: usize = 32 - MAGIC.len() - 1;
+/// The extension kind that lists supported protocol features.
+const ABILITIES: u8 = 1;
+/// The extension kind that gives the item type of a stream.
+const STREAM_TYPE: u8 = 2;
+/// The extension kind that gives the fingerprint of a group's key.
+const GROUP_KEY: u8 = 3;
+/// The extension kind that lists the streams that overflow the record's stream list.
+const FURTHER: u8 = 4;
+/// The extension kind that holds one numbered fragment of the NAT and relay information.
+const ACCESS: u8 = 5;
+/// The extension kind that lists the groups that overflow the record's group list.
+const FURTHER_GROUPS: u8 = 6;
+/// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
+/// groups fit in its record.
+const GROUP_PREFIX: usize = 5;
+/// The length of an overflowing stream's hash prefix.
+const STREAM_PREFIX: usize = 7;
+/// The length of a group key's fingerprint.
+const TRACE: usize = 11;
+
+macro_rules! abilities {
+    ($($(#[$doc:meta])* $name:ident = $bit:literal,)*) => {
+        impl Abilities {
+            $($(#[$doc])* pub const $name: Self = Self(1 << $bit);)*
+
+            /// The protocol features that this version supports with any driver.
+            pub const OURS: Self = Self($((1 << $bit))|*);
+
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS)];
+        }
+    };
+}
+
+// Frames, fields and log entry kinds added after the first release are sent only to peers that
+// advertise the matching feature. Bits are never reused.
+abilities! {
+    /// Supports extension fields in peer records.
+    NOTES = 0,
+    /// Accepts the frame with a group member's heartbeat interval (RAFT-21).
+    HEARTBEATS = 1,
+    /// Understands split-brain decisions, in a group's log and from other leaders.
+    CONFLICTS = 2,
+    /// Reports on stream channels which items it has received, and which it could not decode
+    /// (STR-24, STR-25).
+    STREAM_WORDS = 3,
+    /// Accepts frames with the sender's wall clock time (DISC-45).
+    CLOCKS = 4,
+    /// Understands the close codes for rejected tickets (TKT-04), and accepts zone-only
+    /// advertisements (TKT-10).
+    TICKETS = 5,
+    /// Supports consumer groups, in which each stream item goes to one worker (STR-30).
+    SHARED_STREAMS = 6,
+    /// Supports calls with streaming arguments and responses (FUN-08).
+    CALL_STREAMS = 7,
+    /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
+    LIFECYCLE = 9,
+    /// Accepts workers that report when they start and release jobs (STR-34).
+    JOB_TRACKING = 10,
+    /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
+    CALL_OPTIONS = 11,
+    /// Reads `RESIZE` on stream channels, and accepts up to `FETCH_ASKS_MAX` snapshot requests (WIN-04, WIN-09).
+    WINDOWS = 12,
+    /// Accepts the channels of eventual collections (EVT-30).
+    EVENTUAL = 13,
+}
+
+/// The optional protocol features (capability flags) that a peer supports.
+///
+/// Every node advertises its features in its signed record
+/// ([`PeerEntry::abilities`](super::PeerEntry::abilities)). Peers running the first release
+/// advertise none.
+#[doc(alias("capabilities", "features"))]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Abilities(u128);
+
+impl Abilities {
+    /// Accepts tracing spans with items, calls and commands (TRC-01). Not part of
+    /// [`OURS`](Self::OURS): only a driver with tracing enabled advertises it.
+    pub const SPANS: Self = Self(1 << 32);
+
+    /// No optional features, as in the first release.
+    pub const NONE: Self = Self(0);
+
+    /// Supports hole punching and relays (REACH-07). This depends on the transport, so the driver
+    /// adds it to [`OURS`](Self::OURS).
+    pub const REACH: Self = Self(1 << 8);
+
+    /// Returns true if all features in `others` are set.
+    #[must_use]
+    pub const fn has(self, others: Self) -> bool {
+        self.0 & others.0 == others.0
+    }
+
+    /// Returns the union of both feature sets.
+    #[must_use]
+    pub const fn and(self, others: Self) -> Self {
+        Self(self.0 | others.0)
+    }
+
+    /// Returns these features without those in `others`.
+    #[must_use]
+    pub const fn without(self, others: Self) -> Self {
+        Self(self.0 & !others.0)
+    }
+}
+
+/// Prints known features by name and unknown ones as hexadecimal bits.
+impl fmt::Debug for Abilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut list = f.debug_list();
+        for (name, _) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
+            list.entry(&format_args!("{name}"));
+        }
+        let unknown = self.without(Self::OURS).without(Self::REACH);
+        if unknown != Self::NONE {
+            list.entry(&format_args!("{:#x}", unknown.0));
+        }
+        list.finish()
+    }
+}
+
+/// The function ids and extension fields of a peer record, which share one set on the wire.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Functions {
+    pub(super) served: BTreeSet<FunctionId>,
+    notes: BTreeSet<Digest>,
+    /// The streams that overflow the record's stream list.
+    pub(super) further_streams: Prefixes<FURTHER, STREAM_PREFIX>,
+    /// The groups that overflow the record's group list.
+    pub(super) further_groups: Prefixes<FURTHER_GROUPS, GROUP_PREFIX>,
+}
+
+impl Functions {
+    /// Creates a set with no functions that advertises this version's protocol features.
+    pub(super) fn ours() -> Self {
+        let mut functions = Self::default();
+        functions.set_abilities(Abilities::OURS);
+        functions
+    }
+
+    /// Returns the number of ids on the wire, counting both functions and extensions.
+    pub(super) fn len(&self) -> usize {
+        let further = self.further_streams.note_count() + self.further_groups.note_count();
+        self.served.len() + self.notes.len() + further
+    }
+
+    /// Returns the protocol features listed in the extensions.
+    pub(super) fn abilities(&self) -> Abilities {
+        self.of_kind(ABILITIES).fold(Abilities::NONE, |all, content| {
+            let mut bits = [0; 16];
+            bits.copy_from_slice(&content[..16]);
+            all.and(Abilities(u128::from_le_bytes(bits)))
+        })
+    }
+
+    /// Replaces the extension that lists protocol features, omitting it if there are none.
+    pub(super) fn set_abilities(&mut self, abilities: Abilities) {
+        self.notes.retain(|note| note.as_bytes()[MAGIC.len()] != ABILITIES);
+        if abilities != Abilities::NONE {
+            let mut content = [0; CONTENT];
+            content[..16].copy_from_slice(&abilities.0.to_le_bytes());
+            self.notes.insert(note(ABILITIES, content));
+        }
+    }
+
+    /// Decodes the NAT and relay information from the extensions.
+    pub(super) fn access(&self) -> Access {
+        Access::read(
+            &self.of_kind(ACCESS).flat_map(|content| &content[1..]).copied().collect::<Vec<_>>(),
+        )
+    }
+
+    /// Replaces the extensions with NAT and relay information, omitting them for the default.
+    pub(super) fn set_access(&mut self, access: &Access) {
+        self.notes.retain(|note| kind(note) != ACCESS);
+        if *access != Access::default() {
+            for (number, piece) in (0..=u8::MAX).zip(wire::encode(access).chunks(CONTENT - 1)) {
+                let mut content = [0; CONTENT];
+                content[0] = number;
+                content[1..=piece.len()].copy_from_slice(piece);
+                self.notes.insert(note(ACCESS, content));
+            }
+        }
+    }
+
+    /// Sets or removes the extension with a stream's item type.
+    pub(super) fn set_stream_type(&mut self, stream: &StreamId, mark: Option<TypeMark>) {
+        self.notes.retain(|note| {
+            let (kind, content) = note.as_bytes()[MAGIC.len()..].split_at(1);
+            kind != [STREAM_TYPE] || !stream.as_bytes().starts_with(&content[TypeMark::BYTES..])
+        });
+        if let Some(mark) = mark {
+            let mut content = [0; CONTENT];
+            content[..TypeMark::BYTES].copy_from_slice(&mark.to_bytes());
+            content[TypeMark::BYTES..]
+                .copy_from_slice(&stream.as_bytes()[..CONTENT - TypeMark::BYTES]);
+            self.notes.insert(note(STREAM_TYPE, content));
+        }
+    }
+
+    /// Returns the advertised stream types: each type's fingerprint and a prefix of the stream's
+    /// id.
+    pub(super) fn types(&self) -> impl Iterator<Item = (TypeMark, &[u8])> {
+        self.of_kind(STREAM_TYPE).filter_map(|content| {
+            let (mark, stream) = content.split_first_chunk()?;
+            Some((TypeMark::from_bytes(*mark), stream))
+        })
+    }
+
+    /// Sets or removes the extension with a group's key fingerprint.
+    pub(super) fn set_group_key(&mut self, group: &GroupId, trace: Option<[u8; TRACE]>) {
+        self.notes.retain(|note| {
+            let (kind, content) = note.as_bytes()[MAGIC.len()..].split_at(1);
+            kind != [GROUP_KEY] || !group.as_bytes().starts_with(&content[TRACE..])
+        });
+        if let Some(trace) = trace {
+            let mut content = [0; CONTENT];
+            content[..TRACE].copy_from_slice(&trace);
+            content[TRACE..].copy_from_slice(&group.as_bytes()[..CONTENT - TRACE]);
+            self.notes.insert(note(GROUP_KEY, content));
+        }
+    }
+
+    /// Returns true if any advertised group has a key with this fingerprint.
+    pub(super) fn has_key(&self, trace: &[u8; TRACE]) -> bool {
+        self.of_kind(GROUP_KEY).any(|content| content.starts_with(trace))
+    }
+
+    /// Removes all group key fingerprints, to make room in the record.
+    pub(super) fn clear_keys(&mut self) {
+        self.notes.retain(|note| kind(note) != GROUP_KEY);
+    }
+
+    /// Returns all extensions, including the overflow lists, in wire order.
+    fn all_notes(&self) -> BTreeSet<Digest> {
+        let mut all = self.notes.clone();
+        all.extend(self.further_streams.notes().chain(self.further_groups.notes()));
+        all
+    }
+
+    fn of_kind(&self, kind: u8) -> impl Iterator<Item = &[u8]> {
+        self.notes
+            .range(note(kind, [0; CONTENT])..=note(kind, [u8::MAX; CONTENT]))
+            .map(|note| &note.as_bytes()[MAGIC.len() + 1..])
+    }
+}
+
+/// A set of ids, stored as the first `N` bytes of their hashes in extensions of one kind. An id
+/// that is not in the set matches a given member with probability 2^(-8N).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Prefixes<const KIND: u8, const N: usize>(BTreeSet<[u8; N]>);
+
+impl<const KIND: u8, const N: usize> Prefixes<KIND, N> {
+    /// Removes the extensions of this kind from `notes` and decodes them.
+    fn take_from(notes: &mut BTreeSet<Digest>) -> Self {
+        let mut prefixes = BTreeSet::new();
+        for note in notes.extract_if(.., |note| kind(note) == KIND) {
+            let (listed, _) = note.as_bytes()[MAGIC.len() + 1..].as_chunks::<N>();
+            prefixes.extend(listed.iter().filter(|prefix| **prefix != [0; N]));
+        }
+        Self(prefixes)
+    }
+
+    pub(super) fn insert(&mut self, id: &Digest) {
+        self.0.insert(Self::prefix(id));
+    }
+
+    pub(super) fn remove(&mut self, id: &Digest) {
+        self.0.remove(&Self::prefix(id));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, id: &Digest) -> bool {
+        !self.is_empty() && self.0.contains(&Self::prefix(id))
+    }
+
+    fn note_count(&self) -> usize {
+        self.0.len().div_ceil(CONTENT / N)
+    }
+
+    fn notes(&self) -> impl Iterator<Item = Digest> {
+        let mut prefixes = self.0.iter();
+        (0..self.note_count()).map(move |_| {
+            let mut content = [0; CONTENT];
+            for (place, prefix) in content.chunks_exact_mut(N).zip(&mut prefixes) {
+                place.copy_from_slice(prefix);
+            }
+            note(KIND, content)
+        })
+    }
+
+    /// Returns a prefix of the id's hash. Ids are hashed first because numeric ids share their
+    /// leading bytes.
+    fn prefix(id: &Digest) -> [u8; N] {
+        let mut prefix = [0; N];
+        prefix.copy_from_slice(&id.hashed().as_bytes()[..N]);
+        prefix
+    }
+}
+
+fn note(kind: u8, content: [u8; CONTENT]) -> Digest {
+    let mut bytes = [0; 32];
+    bytes[..MAGIC.len()].copy_from_slice(&MAGIC);
+    bytes[MAGIC.len()] = kind;
+    bytes[MAGIC.len() + 1..].copy_from_slice(&content);
+    Digest::from_bytes(bytes)
+}
+
+fn kind(note: &Digest) -> u8 {
+    note.as_bytes()[MAGIC.len()]
+}
+
+fn is_note(id: &Digest) -> bool {
+    id.as_bytes().starts_with(&MAGIC)
+}
+
+impl From<BTreeSet<Digest>> for Functions {
+    fn from(ids: BTreeSet<Digest>) -> Self {
+        let (mut notes, served): (BTreeSet<_>, _) = ids.into_iter().partition(is_note);
+        let further_streams = Prefixes::take_from(&mut notes);
+        let further_groups = Prefixes::take_from(&mut notes);
+        Self { served, notes, further_streams, further_groups }
+    }
+}
+
+/// Serializes functions and extensions as one sorted set, the format that all versions use for
+/// functions.
+impl Serialize for Functions {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let first = note(0, [0; CONTENT]);
+        let mut list = serializer.serialize_seq(Some(self.len()))?;
+        let notes = self.all_notes();
+        let all = self.served.range(..first).chain(&notes).chain(self.served.range(first..));
+        for id in all {
+            list.serialize_element(id)?;
+        }
+        list.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for Functions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        BTreeSet::deserialize(deserializer).map(Self::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{collections::BTreeMap, format};
+
+    use super::*;
+    use crate::{
+        crypto::{SecretKey, Signature},
+        discovery::{EndpointAddr, LocalEntry, PeerEntryVersion},
+        ids::NetworkId,
+        limits,
+        tickets::Ticket,
+        time::UnixMillis,
+        wire,
+    };
+
+    /// A peer record as the first release decodes it.
+    #[derive(Serialize, Deserialize)]
+    struct Released {
+        protocol: u16,
+        network: NetworkId,
+        version: PeerEntryVersion,
+        wall: UnixMillis,
+        started: UnixMillis,
+        address: EndpointAddr,
+        tags: BTreeSet<Digest>,
+        streams: BTreeSet<Digest>,
+        functions: BTreeSet<Digest>,
+        groups: BTreeSet<Digest>,
+        tickets: BTreeMap<Digest, Ticket>,
+    }
+
+    /// The first release accepts a record with extensions, and re-encodes and hashes it to the same
+    /// bytes.
+    #[test]
+    fn disc_09_the_first_release_reads_entries_with_notes() {
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let signed = local.signed().clone();
+        assert!(signed.functions().is_empty() && signed.abilities() == Abilities::OURS);
+        let (payload, _): (Vec<u8>, Signature) = wire::decode(&wire::encode(&signed)).unwrap();
+        let released: Released = wire::decode(&payload).unwrap();
+        assert_eq!(released.functions.len(), 1);
+        assert_eq!(wire::encode(&released), payload);
+        assert_eq!(signed.digest(), Digest::hash(&payload));
+        assert!(signed.to_unverified().verify().is_some());
+
+        // The first release counts functions and extensions against one limit, so this version must
+        // too.
+        let functions = |n| (0..n).map(Digest::from_usize);
+        let room = limits::ENTRY_LIST - 1;
+        let mut serve = |n| local.edit(UnixMillis(6), |e| e.functions().extend(functions(n)));
+        assert!(serve(room).is_ok() && serve(room + 1).is_err());
+
+        // A record in the format of the first release has no optional features.
+        let changed = local.edit(UnixMillis(7), |entry| entry.set_abilities(Abilities::NONE));
+        assert_eq!(changed, Ok(true));
+        assert_eq!(local.signed().abilities(), Abilities::NONE);
+    }
+
+    /// Functions and extensions are separated correctly on decoding, however their ids sort.
+    #[test]
+    fn disc_09_notes_are_kept_apart_from_functions() {
+        let functions = [Digest::zero(), Digest::from("f"), Digest::from_bytes([u8::MAX; 32])];
+        let mut both = Functions::ours();
+        both.served.extend(functions);
+        let plain: BTreeSet<Digest> = wire::decode(&wire::encode(&both)).unwrap();
+        assert_eq!(
+            plain.len(),
+            functions.len() + 1,
+            "an older peer reads a note as one more function"
+        );
+        assert_eq!(wire::encode(&plain), wire::encode(&both));
+        let read: Functions = wire::decode(&wire::encode(&both)).unwrap();
+        assert_eq!(read, both);
+        assert_eq!(read.abilities(), Abilities::OURS);
+        assert_eq!(read.served, BTreeSet::from(functions));
+    }
+
+    /// Unknown feature bits and extension kinds from a later version are preserved.
+    #[test]
+    fn disc_09_unknown_abilities_and_kinds_are_kept() {
+        let later = Abilities(1 << 127).and(Abilities::NOTES);
+        let mut functions = Functions::default();
+        functions.set_abilities(later);
+        functions.notes.insert(note(200, [7; CONTENT]));
+        let read: Functions = wire::decode(&wire::encode(&functions)).unwrap();
+        assert_eq!(read, functions);
+        assert!(read.served.is_empty());
+        assert_eq!(read.abilities(), later);
+        assert!(read.abilities().has(Abilities::NOTES) && !Abilities::OURS.has(later));
+        assert_eq!(format!("{:?}", Abilities::NOTES), "[NOTES]");
+    }
+
+    /// Streams that overflow the record's list, including those with numeric ids, are still
+    /// advertised.
+    #[test]
+    fn disc_09_further_streams_are_listed_in_notes() {
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let streams = |range: core::ops::Range<usize>| range.map(StreamId::from_usize);
+        let all = limits::ENTRY_LIST + 2_900;
+        let mut edit = |edit: &dyn Fn(&mut crate::discovery::Draft<'_>)| {
+            local.edit(UnixMillis(6), |draft| edit(draft)).map(|_| local.signed().clone())
+        };
+        let add = |range: core::ops::Range<usize>| {
+            move |draft: &mut crate::discovery::Draft<'_>| {
+                streams(range.clone()).for_each(|stream| draft.add_stream(stream, None));
+            }
+        };
+        let signed = edit(&add(0..all)).unwrap();
+        assert_eq!(
+            signed.streams().len(),
+            limits::ENTRY_LIST,
+            "as many as the first release takes"
+        );
+        let read: crate::discovery::SignedPeerEntry = wire::decode(&wire::encode(&signed)).unwrap();
+        assert_eq!(read.entry(), signed.entry());
+        assert!(
+            streams(0..all).all(|stream| read.produces(&stream)) && read.functions().is_empty()
+        );
+        assert!(!read.produces(&StreamId::from_usize(all)));
+        assert!(edit(&add(all..all + 1_000)).is_err(), "what does not fit is refused");
+        let fewer = edit(&|draft| {
+            streams(100..all).for_each(|stream| draft.remove_stream(&stream));
+        });
+        let fewer = fewer.unwrap();
+        assert!(!fewer.has_further_streams() && fewer.produces(&StreamId::from_usize(99)));
+    }
+
+    #[test]
+    fn disc_09_all_groups_of_a_node_fit_in_its_entry() {
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let groups = || (0..limits::GROUPS).map(GroupId::from_usize);
+        local.edit(UnixMillis(6), |draft| groups().for_each(|it| draft.add_group(it))).unwrap();
+        let read: crate::discovery::SignedPeerEntry =
+            wire::decode(&wire::encode(local.signed())).unwrap();
+        assert_eq!(read.groups().len(), limits::ENTRY_LIST, "as many as released versions take");
+        assert!(groups().all(|group| read.is_in(&group)));
+        assert!(!read.is_in(&GroupId::from_usize(limits::GROUPS)));
+        local.edit(UnixMillis(7), |draft| groups().for_each(|it| draft.remove_group(&it))).unwrap();
+        assert!(groups().all(|group| !local.signed().is_in(&group)));
+    }
+
+    #[test]
+    fn every_ability_has_a_bit_of_its_own() {
+        let bits: u32 = Abilities::NAMED.iter().map(|(_, ability)| ability.0.count_ones()).sum();
+        let all =
+            Abilities::NAMED.iter().fold(Abilities::NONE, |all, (_, ability)| all.and(*ability));
+        assert_eq!(bits, all.0.count_ones());
+    }
+}

@@ -1,0 +1,188 @@
+//! The search that precedes the bootstrap of a group: has this node heard from every peer that
+//! might already have it? (DISC-55 to DISC-57)
+
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::net::SocketAddr;
+
+use super::{
+    Action, Discovery, EndpointAddr, Step, Timer,
+    seeds::{Contact, NamedSeed, Seeds, Shortfall},
+};
+use crate::{
+    core::Outbox,
+    ids::{LinkId, PeerId},
+    limits,
+    time::{Instant, Now},
+};
+
+/// An optional event for the peer search that precedes the bootstrap of a group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum SearchEvent {
+    /// The application needs peers, so search the address sources now. Joining a group implies
+    /// this.
+    Start,
+    /// The driver has address sources left to read (true), or has reported all their peers (false).
+    /// A node treats [`Fact::Looking`](crate::groups::Fact::Looking) the same way.
+    Reading(bool),
+    /// Groups may bootstrap without waiting for seeds.
+    Solo,
+    /// The node listens on a configured port, so it may be a seed of other nodes.
+    FixedPort,
+    /// Adds or updates a seed that is configured by name. Add each before the first group is
+    /// joined, and report the peers that answer as `Found` too.
+    Seed(NamedSeed),
+    /// A packet from this address was meant for an earlier process on our port.
+    Stray(SocketAddr),
+}
+
+/// The state of the search.
+#[derive(Debug)]
+pub(super) struct Search {
+    pub(super) seeds: Seeds,
+    sources: Sources,
+    /// Peers that were found or have connected, and have neither synced nor failed.
+    pending: BTreeSet<PeerId>,
+    /// Connected peers whose catalogs have been merged into ours.
+    synced: BTreeSet<PeerId>,
+    strays: BTreeSet<SocketAddr>,
+    started: Instant,
+    solo: bool,
+    fixed_port: bool,
+    /// True if `status` may be out of date.
+    pub(super) stale: bool,
+    status: SearchStatus,
+}
+
+/// The driver's progress through its address sources.
+#[derive(Clone, Copy, Debug)]
+enum Sources {
+    Unreported,
+    Reading,
+    Read(Instant),
+}
+
+/// What groups have to wait for before they bootstrap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SearchStatus {
+    /// Whether the search is still running, or `None` if the driver does not report on its address
+    /// sources.
+    pub(crate) looking: Option<bool>,
+    pub(crate) seeds: Option<Shortfall>,
+}
+
+impl Search {
+    pub(super) fn new(seeds: Vec<EndpointAddr>, now: Instant) -> Self {
+        Self {
+            seeds: Seeds::new(seeds),
+            sources: Sources::Unreported,
+            pending: BTreeSet::new(),
+            synced: BTreeSet::new(),
+            strays: BTreeSet::new(),
+            started: now,
+            solo: false,
+            fixed_port: false,
+            stale: true,
+            status: SearchStatus::default(),
+        }
+    }
+
+    /// Keeps the search open until this peer has synced or failed.
+    pub(super) fn wait_for(&mut self, peer: PeerId) {
+        if self.pending.len() < limits::HINTS && !self.synced.contains(&peer) {
+            self.stale |= self.pending.insert(peer);
+        }
+    }
+
+    /// Forgets a peer that is not connected.
+    pub(super) fn forget(&mut self, peer: &PeerId) {
+        self.stale |= self.pending.remove(peer) | self.synced.remove(peer);
+    }
+}
+
+impl Discovery {
+    pub(crate) fn on_search(&mut self, now: Now, event: SearchEvent, out: &mut Outbox<Action>) {
+        let search = &mut self.search;
+        search.stale = true;
+        match event {
+            SearchEvent::Start if self.departing => {}
+            SearchEvent::Start => self.seek(&mut Step { now, out }),
+            SearchEvent::Reading(true) => search.sources = Sources::Reading,
+            SearchEvent::Reading(false) => search.sources = Sources::Read(now.mono),
+            SearchEvent::Solo => search.solo = true,
+            SearchEvent::FixedPort => search.fixed_port = true,
+            SearchEvent::Seed(seed) => search.seeds.update(seed),
+            SearchEvent::Stray(addr) => {
+                search.strays.extend((search.strays.len() < limits::STRAYS).then_some(addr));
+            }
+        }
+    }
+
+    /// True if [`review_search`](Self::review_search) may report a change.
+    pub(crate) const fn is_search_stale(&self) -> bool {
+        self.search.stale && !self.departing
+    }
+
+    /// Updates the status of the search. Returns the previous status and the new one.
+    pub(crate) fn review_search(&mut self, now: Instant) -> (SearchStatus, &SearchStatus) {
+        let Self { search, catalog, liveness, .. } = self;
+        let connected = search.synced.iter().any(|peer| !catalog.is_guest(peer));
+        let contact = |peer: &PeerId| {
+            if catalog.tombstone(peer).is_some() {
+                Contact::Departed
+            } else if search.synced.contains(peer) {
+                Contact::Synced
+            } else if catalog.signed(peer).is_some() && !liveness.is_silent(peer) {
+                Contact::Alive
+            } else {
+                Contact::None
+            }
+        };
+        let seeds = search.seeds.review(self.me, connected, contact).filter(|_| !search.solo);
+        let looking = match search.sources {
+            Sources::Unreported => None,
+            Sources::Reading => Some(true),
+            Sources::Read(at) => {
+                let syncing = (!search.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
+                let until = syncing.max(self.listen_until(now, connected)).filter(|at| *at > now);
+                self.timers.set(Timer::Search, until);
+                Some(until.is_some())
+            }
+        };
+        self.search.stale = false;
+        let before = core::mem::replace(&mut self.search.status, SearchStatus { looking, seeds });
+        (before, &self.search.status)
+    }
+
+    /// Records that the catalog of the peer on `link` has been merged into ours.
+    pub(super) fn synced(&mut self, link: LinkId) {
+        let Some(queue) = self.queues.get(&link) else { return };
+        self.search.pending.remove(&queue.peer);
+        self.search.stale |= self.search.synced.insert(queue.peer);
+    }
+
+    /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.
+    fn listen_until(&self, now: Instant, connected: bool) -> Option<Instant> {
+        let Search { seeds, strays, started, solo, fixed_port, .. } = &self.search;
+        let well_known = *fixed_port || seeds.is_only(&self.me);
+        if *solo || !well_known || now.since(*started) >= limits::SEARCH_TIMEOUT {
+            return None;
+        }
+        let wait = if !strays.iter().all(|addr| self.is_synced_with(addr)) {
+            limits::SEARCH_TIMEOUT
+        } else if seeds.is_only(&self.me) && !connected {
+            limits::LISTEN_AS_SEED
+        } else {
+            limits::LISTEN
+        };
+        Some(*started + wait)
+    }
+
+    /// True if this address belongs to a synced peer or to this node.
+    fn is_synced_with(&self, source: &SocketAddr) -> bool {
+        let ip = source.ip().to_canonical();
+        let peers = self.search.synced.iter().filter_map(|peer| self.catalog.signed(peer));
+        let mut addrs = peers.chain(self.catalog.local()).flat_map(|entry| &entry.address().addrs);
+        addrs.any(|addr| addr.port() == source.port() && (addr.ip() == ip || ip.is_loopback()))
+    }
+}

@@ -1,0 +1,294 @@
+//! The channel between two replicas: its handshake, and the frames that it receives.
+
+use alloc::{
+    collections::BTreeMap,
+    format,
+    string::{String, ToString},
+};
+
+use bytes::Bytes;
+
+use super::{
+    context::Cx,
+    delta::{DeltaError, PartReader},
+    frames::{self, Have, Hello},
+    replica::{Replica, Transfer},
+    sender::Sender,
+    vector::{Dot, ReplicaId, Vector},
+    vocabulary::{Config, Counters},
+};
+use crate::{
+    ids::{ChannelId, PeerId},
+    limits,
+    time::Instant,
+    wire::{self, CloseCode, FrameReader},
+};
+
+/// One end of the channel to a neighbour.
+#[derive(Debug)]
+pub(super) struct Channel {
+    pub(super) peer: PeerId,
+    /// True if this node opened the channel.
+    pub(super) ours: bool,
+    pub(super) since: Instant,
+    /// When the peer's tickets are checked again.
+    pub(super) recheck: Option<Instant>,
+    pub(super) sender: Sender,
+    /// What the peer has announced or sent.
+    pub(super) has: Vector,
+    pub(super) transfer: Option<Transfer>,
+    /// The unanswered pull: a write that the answer must contain, and when it counts as stalled.
+    pub(super) pull: Option<(Dot, Instant)>,
+    /// Whether the entries were equal when the two vectors were last equal, if that is news.
+    pub(super) agrees: Option<bool>,
+    phase: Phase,
+    binding: [u8; 32],
+    /// Announced rows that this replica may lack.
+    ahead: BTreeMap<ReplicaId, u64>,
+    frames: FrameReader,
+    parts: PartReader,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The peer's `HELLO` has not arrived.
+    Hello,
+    /// The opener cannot read the acceptor's schema. It closes once the acceptor has seen its own.
+    Refusing(Fault),
+    /// The peer's first announcement is incomplete.
+    Vector,
+    Ready,
+}
+
+/// The reason for closing a channel.
+#[derive(Clone, Debug)]
+pub(super) struct Fault {
+    pub(super) code: CloseCode,
+    /// A description for the operator, if the code does not say everything.
+    pub(super) text: Option<String>,
+    /// True if this replica has to withdraw (EVT-32).
+    pub(super) fences: bool,
+}
+
+/// What a channel needs of its collection to handle frames.
+#[derive(Debug)]
+pub(super) struct Host<'a> {
+    pub(super) config: &'a Config,
+    pub(super) replica: &'a mut Replica,
+    pub(super) counters: &'a mut Counters,
+    /// The memory that an unfinished delta of this channel may take.
+    pub(super) room: u64,
+}
+
+impl Channel {
+    pub(super) fn new(
+        (peer, id): (PeerId, ChannelId),
+        ours: bool,
+        binding: [u8; 32],
+        recheck: Option<Instant>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            peer,
+            ours,
+            since: now,
+            recheck,
+            sender: Sender::new(id),
+            has: Vector::default(),
+            transfer: None,
+            pull: None,
+            agrees: None,
+            phase: Phase::Hello,
+            binding,
+            ahead: BTreeMap::new(),
+            frames: FrameReader::new(),
+            parts: PartReader::default(),
+        }
+    }
+
+    /// Sends this end's first frame.
+    pub(super) fn greet(&mut self, config: &Config, replica: &Replica, cx: &mut Cx<'_>) {
+        if self.ours {
+            let proof = frames::proof(&config.key, &cx.id, &self.binding, &cx.shared.me);
+            self.sender.send(
+                frames::OPEN,
+                [*cx.id.as_bytes(), *proof.as_bytes()].concat().into(),
+                cx,
+            );
+        } else {
+            self.hello(config, replica, cx);
+        }
+    }
+
+    /// Returns true once both ends have accepted each other.
+    pub(super) const fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Vector | Phase::Ready)
+    }
+
+    /// Returns true once the peer's whole vector is known.
+    pub(super) const fn is_ready(&self) -> bool {
+        matches!(self.phase, Phase::Ready)
+    }
+
+    /// Returns the reason if this end has already decided to refuse the peer.
+    pub(super) fn refusal(&self) -> Option<Fault> {
+        if let Phase::Refusing(fault) = &self.phase { Some(fault.clone()) } else { None }
+    }
+
+    /// Returns an announced write that `seen` lacks.
+    pub(super) fn missing(&self, seen: &Vector) -> Option<Dot> {
+        self.ahead.iter().map(|(id, top)| id.dot(*top)).find(|dot| !seen.contains(*dot))
+    }
+
+    /// Forgets announced rows up to the first that is missing, so that it is found at once.
+    pub(super) fn forget_seen(&mut self, seen: &Vector) {
+        while let Some(row) = self.ahead.first_entry()
+            && seen.get(*row.key()) >= *row.get()
+        {
+            row.remove();
+        }
+    }
+
+    pub(super) fn on_data(
+        &mut self,
+        mut chunk: Bytes,
+        host: &mut Host<'_>,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Fault> {
+        host.counters.bytes_received += chunk.len() as u64;
+        while let Some(frame) = self.frames.read(&mut chunk, frames::limit).map_err(violation)? {
+            let payload = &frame.payload[..];
+            match (&self.phase, frame.kind) {
+                (Phase::Refusing(fault), _) => return Err(fault.clone()),
+                (Phase::Hello, frames::HELLO) => self.on_hello(payload, host, cx)?,
+                (Phase::Vector | Phase::Ready, frames::HAVE) => self.on_have(payload, host)?,
+                (Phase::Ready, frames::DELTA) => self.on_delta(payload, host, cx)?,
+                (Phase::Ready, frames::PULL) => {
+                    if !self.sender.on_pull(&host.replica.state, &host.replica.tail) {
+                        return Err(violation("it pulled twice without waiting for the answer"));
+                    }
+                }
+                (Phase::Ready, frames::DONE) => {
+                    let seen = host.replica.state.content().seen();
+                    if !self.pull.take().is_some_and(|(promised, _)| seen.contains(promised)) {
+                        return Err(violation("its answer lacks writes that it announced"));
+                    }
+                }
+                (_, kind) => {
+                    return Err(violation(format!("a frame of kind {kind} is out of order")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn hello(&mut self, config: &Config, replica: &Replica, cx: &mut Cx<'_>) {
+        let hello = Hello {
+            proof: frames::proof(&config.key, &cx.id, &self.binding, &cx.shared.me).into(),
+            has_data: !replica.state.content().seen().is_empty(),
+            schema: config.schema.as_deref().cloned(),
+        };
+        self.sender.send(frames::HELLO, wire::encode(&hello), cx);
+    }
+
+    fn on_hello(&mut self, payload: &[u8], host: &Host<'_>, cx: &mut Cx<'_>) -> Result<(), Fault> {
+        let hello: Hello = wire::decode(payload).map_err(violation)?;
+        // Hashes are compared in constant time.
+        if frames::proof(&host.config.key, &cx.id, &self.binding, &self.peer) != hello.proof {
+            return Err(CloseCode::GROUP_NOT_FOUND.into());
+        }
+        if self.ours {
+            self.hello(host.config, host.replica, cx);
+        }
+        let seen = host.replica.state.content().seen();
+        let schemas = host.config.schema.as_deref().zip(hello.schema.as_ref());
+        if let Some(mismatch) = schemas.and_then(|(ours, theirs)| ours.mismatch(theirs)) {
+            let text = Some(printable(&mismatch.explain(format!("on member {}", self.peer))));
+            let fences = hello.has_data && seen.is_empty();
+            let fault = Fault { code: CloseCode::GROUP_OTHER_TYPE, text, fences };
+            if !self.ours || fences {
+                return Err(fault);
+            }
+            self.phase = Phase::Refusing(fault);
+            return Ok(());
+        }
+        self.phase = Phase::Vector;
+        self.sender.changed(seen.iter().map(|dot| dot.replica));
+        Ok(())
+    }
+
+    fn on_have(&mut self, payload: &[u8], host: &Host<'_>) -> Result<(), Fault> {
+        let Have { rows, checksums } = wire::decode(payload).map_err(violation)?;
+        let content = host.replica.state.content();
+        for dot in rows {
+            self.has.raise(dot);
+            self.sender.theirs.raise(dot);
+            if !content.seen().contains(dot) {
+                self.ahead.insert(dot.replica, dot.counter);
+            }
+        }
+        if let Some((vector, entries)) = checksums {
+            self.phase = Phase::Ready;
+            if vector == content.seen().fingerprint() {
+                self.agrees = Some(entries == content.checksum());
+            }
+        }
+        self.check_rows()
+    }
+
+    fn on_delta(&mut self, payload: &[u8], host: &mut Host<'_>, cx: &Cx<'_>) -> Result<(), Fault> {
+        self.parts.read(payload, |part| {
+            host.replica.merge(part, &mut self.transfer, host.room, |dot| {
+                self.has.raise(dot);
+                self.sender.theirs.raise(dot);
+            })?;
+            host.counters.merges += u64::from(part.last);
+            Ok(())
+        })?;
+        self.pull = self.pull.map(|(promised, _)| (promised, self.stalls_at(cx)));
+        self.check_rows()
+    }
+
+    /// Returns when a pull counts as stalled, unless data arrives. A long delta gets more time,
+    /// because another neighbour would have to send it from its start.
+    pub(super) fn stalls_at(&self, cx: &Cx<'_>) -> Instant {
+        let rtt = cx.env.paths.rtt(&self.peer).unwrap_or_default();
+        let patience = if self.transfer.is_some() { 5 } else { 1 };
+        cx.now() + limits::EVENTUAL_PULL_STALL * patience + rtt.saturating_mul(2)
+    }
+
+    fn check_rows(&self) -> Result<(), Fault> {
+        let limit = 2 * limits::EVENTUAL_REPLICAS;
+        if self.has.len() <= limit {
+            return Ok(());
+        }
+        let text = Some(format!("its version vector has more than {limit} rows"));
+        Err(Fault { text, ..CloseCode::GROUP_TOO_LARGE.into() })
+    }
+}
+
+impl From<CloseCode> for Fault {
+    fn from(code: CloseCode) -> Self {
+        Self { code, text: None, fences: false }
+    }
+}
+
+impl From<DeltaError> for Fault {
+    fn from(error: DeltaError) -> Self {
+        match error {
+            DeltaError::TooLarge { .. } => {
+                Self { code: CloseCode::GROUP_TOO_LARGE, ..violation(error) }
+            }
+            _ => violation(error),
+        }
+    }
+}
+
+fn violation(what: impl ToString) -> Fault {
+    Fault { text: Some(what.to_string()), ..CloseCode::PROTOCOL_VIOLATION.into() }
+}
+
+/// Replaces control characters, which the names in a peer's schema may contain.
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}

@@ -1,0 +1,273 @@
+//! The readable half of a replica: its live entries by key, and its version vector.
+
+use alloc::{sync::Arc, vec::Vec};
+use core::{cmp::Reverse, fmt, ops, ops::Bound, slice};
+
+use super::vector::{Dot, Vector};
+use crate::{
+    collections::{Blob, btree::Tree, checksum::hash},
+    limits,
+    time::UnixMillis,
+};
+
+/// The content of a replica. A clone takes constant time and is unaffected by later writes.
+///
+/// A key has several values if they were written concurrently. All replicas *show* the same one:
+/// that with the highest wall time, or else the highest dot (EVT-06).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Content {
+    pub(super) seen: Vector,
+    bytes: u64,
+    /// The wrapping sum of the hashes of all entries.
+    checksum: u64,
+    keys: Tree<Blob, Slot>,
+}
+
+/// One value of a key, with the write that set it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The id of the write.
+    pub dot: Dot,
+    /// The writer's wall clock.
+    pub wall: UnixMillis,
+    /// The encoded value.
+    pub value: Blob,
+}
+
+/// The values of one key, the shown one first. It is never empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Slot {
+    One(Entry),
+    Many(Arc<[Entry]>),
+}
+
+impl Content {
+    /// Returns the number of keys.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Returns true if there are no keys.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Returns the shown value of a key.
+    #[must_use]
+    pub fn get(&self, key: &Blob) -> Option<&Blob> {
+        self.keys.get(key).map(Slot::shown)
+    }
+
+    /// Returns all concurrent values of a key, the shown one first.
+    #[must_use]
+    pub fn conflicts(&self, key: &Blob) -> &[Entry] {
+        self.keys.get(key).map_or(&[], Slot::entries)
+    }
+
+    /// Iterates over the keys with their shown values, in key order.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Blob, &Blob)> + ExactSizeIterator {
+        self.range(Bound::Unbounded, Bound::Unbounded)
+    }
+
+    /// Iterates over the keys between two bounds with their shown values.
+    pub fn range<'a>(
+        &'a self,
+        from: Bound<&Blob>,
+        to: Bound<&Blob>,
+    ) -> impl DoubleEndedIterator<Item = (&'a Blob, &'a Blob)> + ExactSizeIterator + use<'a> {
+        self.keys.range(from, to).map(|(key, slot)| (key, slot.shown()))
+    }
+
+    /// Like [`range`](Self::range), but the iterator owns the content.
+    #[must_use]
+    pub fn into_range(self, from: Bound<&Blob>, to: Bound<&Blob>) -> IntoIter {
+        let first = self.len() - self.keys.range(from, Bound::Unbounded).len();
+        IntoIter { indexes: first..first + self.keys.range(from, to).len(), content: self }
+    }
+
+    /// Returns the key at an index of the key order, with its shown value.
+    #[must_use]
+    pub fn at(&self, index: usize) -> Option<(&Blob, &Blob)> {
+        self.keys.nth(index).map(|(key, slot)| (key, slot.shown()))
+    }
+
+    /// Returns the number of keys below `key`.
+    #[must_use]
+    pub fn rank(&self, key: &Blob) -> usize {
+        self.locate(key).0
+    }
+
+    /// Returns the number of keys below `key`, and its shown value.
+    pub(super) fn locate(&self, key: &Blob) -> (usize, Option<&Blob>) {
+        let (rank, slot) = self.keys.locate(key);
+        (rank, slot.map(Slot::shown))
+    }
+
+    /// Returns the value of a counter: the wrapping sum of all [`Add`](super::Write::Add) writes.
+    #[must_use]
+    pub fn sum(&self) -> i64 {
+        self.iter().fold(0, |sum, (_, total)| sum.wrapping_add(number(Some(total))))
+    }
+
+    /// Returns the writes that this content reflects.
+    #[must_use]
+    pub const fn seen(&self) -> &Vector {
+        &self.seen
+    }
+
+    /// Returns the bytes of all keys and values, plus [`limits::EVENTUAL_ENTRY_COST`] per entry.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Estimates the size of a snapshot.
+    pub(super) const fn encoded_bytes(&self) -> u64 {
+        let overhead = (limits::EVENTUAL_ENTRY_COST - 4) * self.len() as u64;
+        self.bytes - overhead + 20 * self.seen.len() as u64
+    }
+
+    pub(super) const fn checksum(&self) -> u64 {
+        self.checksum
+    }
+
+    /// Makes `entry` the only value of a key, and returns the previous values.
+    pub(super) fn replace(&mut self, key: &Blob, entry: Entry) -> Option<Slot> {
+        self.put(key, Slot::One(entry))
+    }
+
+    /// Removes a key, and returns its values.
+    pub(super) fn remove(&mut self, key: &Blob) -> Option<Slot> {
+        let slot = self.keys.remove(key)?;
+        self.discount(key, &slot);
+        Some(slot)
+    }
+
+    /// Adds a value to those that a key has, in place of `dead` if that is given. Returns all that
+    /// it had.
+    pub(super) fn add(&mut self, key: &Blob, entry: Entry, dead: Option<Dot>) -> Option<Slot> {
+        let old = self.replace(key, entry.clone())?;
+        let mut others = old.entries().iter().filter(|it| Some(it.dot) != dead).peekable();
+        if others.peek().is_some() {
+            self.put_all(key, others.cloned().chain([entry]).collect());
+        }
+        Some(old)
+    }
+
+    /// Removes one value of a key, and returns all that it had.
+    pub(super) fn discard(&mut self, key: &Blob, dot: Dot) -> Option<Slot> {
+        let slot = self.remove(key)?;
+        self.put_all(key, slot.entries().iter().filter(|it| it.dot != dot).cloned().collect());
+        Some(slot)
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self { seen: self.seen.clone(), ..Self::default() };
+    }
+
+    fn put_all(&mut self, key: &Blob, mut entries: Vec<Entry>) {
+        entries.sort_unstable_by_key(|entry| Reverse((entry.wall, entry.dot)));
+        match &entries[..] {
+            [] => None,
+            [only] => self.put(key, Slot::One(only.clone())),
+            _ => self.put(key, Slot::Many(entries.into())),
+        };
+    }
+
+    fn put(&mut self, key: &Blob, slot: Slot) -> Option<Slot> {
+        for entry in slot.entries() {
+            self.bytes += cost(key, &entry.value);
+            self.checksum = self.checksum.wrapping_add(entry.hash(key));
+        }
+        let before = self.keys.insert(key.clone(), slot)?;
+        self.discount(key, &before);
+        Some(before)
+    }
+
+    fn discount(&mut self, key: &Blob, slot: &Slot) {
+        for entry in slot.entries() {
+            self.bytes -= cost(key, &entry.value);
+            self.checksum = self.checksum.wrapping_sub(entry.hash(key));
+        }
+    }
+}
+
+/// Leaves out the entries, which may be many or confidential.
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (keys, replicas) = (self.len(), self.seen.len());
+        write!(f, "Content({keys} keys, {replicas} replicas, checksum {:016x})", self.checksum)
+    }
+}
+
+impl Entry {
+    fn hash(&self, key: &Blob) -> u64 {
+        let dot = self.dot.replica.short().wrapping_add(self.dot.counter);
+        hash([&dot.to_le_bytes(), key, &self.value])
+    }
+}
+
+impl Slot {
+    pub(super) fn entries(&self) -> &[Entry] {
+        match self {
+            Self::One(entry) => slice::from_ref(entry),
+            Self::Many(entries) => entries,
+        }
+    }
+
+    pub(super) fn shown(&self) -> &Blob {
+        &self.entries()[0].value
+    }
+}
+
+/// Returns what an entry adds to [`Content::bytes`].
+pub(super) const fn cost(key: &[u8], value: &[u8]) -> u64 {
+    (key.len() + value.len()) as u64 + limits::EVENTUAL_ENTRY_COST
+}
+
+/// Decodes one replica's total in a counter. Anything else counts as zero.
+pub(super) fn number(value: Option<&Blob>) -> i64 {
+    value.and_then(|value| value[..].try_into().ok()).map_or(0, i64::from_le_bytes)
+}
+
+/// An iterator over keys and shown values that owns its [`Content`].
+#[derive(Clone, Debug)]
+pub struct IntoIter {
+    content: Content,
+    indexes: ops::Range<usize>,
+}
+
+impl IntoIter {
+    fn at(&self, index: Option<usize>) -> Option<(Blob, Blob)> {
+        self.content.at(index?).map(|(key, value)| (key.clone(), value.clone()))
+    }
+}
+
+impl Iterator for IntoIter {
+    type Item = (Blob, Blob);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.nth(0)
+    }
+
+    fn nth(&mut self, n: usize) -> Option<Self::Item> {
+        let index = self.indexes.nth(n);
+        self.at(index)
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.indexes.size_hint()
+    }
+}
+
+impl DoubleEndedIterator for IntoIter {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let index = self.indexes.next_back();
+        self.at(index)
+    }
+}
+
+impl ExactSizeIterator for IntoIter {}

@@ -1,0 +1,113 @@
+//! The state that all replicas of a node share, and the context of one step.
+
+use alloc::collections::BTreeMap;
+
+use super::vocabulary::{Action, Config, Env, Report};
+use crate::{
+    by_peer::ByPeer,
+    channels::ChannelTable,
+    core::Outbox,
+    discovery::PeerInfo,
+    ids::{ChannelId, GroupId, LinkId, PeerId},
+    limits,
+    rng::Rng,
+    tickets::TicketDeadlines,
+    time::Instant,
+    wire::{CloseCode, Protocol},
+};
+
+/// The number of the first outgoing channel. Those of streams and functions are lower.
+const FIRST: u64 = 1 << 50;
+
+/// Returns true if this node opened the channel for an eventual collection.
+pub(crate) fn is_eventual_channel(channel: ChannelId) -> bool {
+    channel.0.is_multiple_of(2) && channel >= Protocol::Stream.channel(FIRST)
+}
+
+/// The state that belongs to all replicas of a node together.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) me: PeerId,
+    pub(super) rng: Rng,
+    pub(super) channels: ChannelTable<(GroupId, PeerId)>,
+    /// The connection to each peer, with its binding.
+    pub(super) links: BTreeMap<PeerId, (LinkId, [u8; 32])>,
+    /// The collections that need a connection to each peer.
+    pub(super) wants: ByPeer<GroupId>,
+    tickets: TicketDeadlines,
+    opened: u64,
+}
+
+impl Shared {
+    pub(super) const fn new(me: PeerId, rng: Rng) -> Self {
+        Self {
+            me,
+            rng,
+            channels: ChannelTable::new(Protocol::Stream, limits::EVENTUAL_HANDSHAKE),
+            links: BTreeMap::new(),
+            wants: ByPeer::new(),
+            tickets: TicketDeadlines::new(),
+            opened: 0,
+        }
+    }
+}
+
+/// The context of one step of one replica.
+#[derive(Debug)]
+pub(super) struct Cx<'a> {
+    pub(super) id: GroupId,
+    pub(super) env: Env<'a>,
+    pub(super) shared: &'a mut Shared,
+    pub(super) out: &'a mut Outbox<Action>,
+}
+
+impl Cx<'_> {
+    pub(super) const fn now(&self) -> Instant {
+        self.env.now.mono
+    }
+
+    pub(super) fn report(&mut self, report: impl Into<Option<Report>>) {
+        self.out.extend(report.into().map(|report| Action::Report(self.id, report)));
+    }
+
+    pub(super) fn want(&mut self, peer: PeerId, wanted: bool) {
+        if wanted && self.shared.wants.add(peer, self.id) {
+            self.out.push(Action::Want(peer));
+        } else if !wanted && self.shared.wants.remove(&peer, &self.id) {
+            self.out.push(Action::Unwant(peer));
+        }
+    }
+
+    pub(super) fn open(&mut self, peer: PeerId, link: LinkId) -> ChannelId {
+        let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
+        self.shared.opened += 1;
+        self.shared.channels.assign(channel, (self.id, peer));
+        self.out.push(Action::Open(link, channel));
+        channel
+    }
+
+    pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) {
+        self.shared.channels.end(channel);
+        self.out.push(Action::Close(channel, code));
+    }
+
+    /// EVT-31: checks whether a peer may be a member, and returns when to check again.
+    pub(super) fn admit(
+        &mut self,
+        config: &Config,
+        peer: &PeerId,
+    ) -> Result<Option<Instant>, CloseCode> {
+        let Env { now, catalog, paths } = self.env;
+        let entry = catalog.get(peer).ok_or(CloseCode::UNKNOWN_PEER)?;
+        if !config.require.accepts(&PeerInfo::new(entry.clone(), paths.rtt(peer))) {
+            return Err(CloseCode::GROUP_NOT_ALLOWED);
+        }
+        if config.validators.is_empty() {
+            return Ok(None);
+        }
+        match self.shared.tickets.validate(&config.validators, entry, now) {
+            Ok(verdict) => Ok(TicketDeadlines::next_check(verdict, now)),
+            Err(refusal) => Err(refusal.code_for(entry, CloseCode::GROUP_NOT_ALLOWED)),
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The state of one replica, and how deltas are merged into it.
+
+mod catch_up;
+mod write;
+
+use alloc::vec::Vec;
+use core::{fmt, ops::Bound::Included};
+
+pub(super) use self::write::Author;
+pub use self::{
+    catch_up::Parts,
+    write::{Write, WriteError, Written},
+};
+use super::{
+    content::{Content, Entry, Slot},
+    delta::{Delta, DeltaError, Fact, Part, PartReader},
+    effects::Recorder,
+    vector::Dot,
+};
+use crate::collections::{Blob, btree::Tree};
+
+/// A delta-state CRDT: an observed-remove map with a version vector. Clones take constant time.
+///
+/// It keeps no tombstones. A dot that is in the vector and has no entry has been removed (EVT-02).
+///
+/// ```
+/// use mosaik_proto::{
+///     eventual::{ReplicaId, State, Write},
+///     time::UnixMillis,
+/// };
+///
+/// // Draw a new random id each time a state is created or loaded.
+/// let (a, b) = (ReplicaId::from_bytes([1; 16]), ReplicaId::from_bytes([2; 16]));
+/// let (mut left, mut right) = (State::default(), State::default());
+/// let (_, delta) = left.write(a, UnixMillis(1), Write::Insert("tea".into(), "green".into()))?;
+/// right.write(b, UnixMillis(2), Write::Insert("tea".into(), "black".into()))?;
+///
+/// // Send the delta of each write, or ask for everything that is missing.
+/// right.merge(&delta)?;
+/// left.merge(&right.delta_since(left.content().seen()))?;
+///
+/// assert_eq!(left.content(), right.content());
+/// assert_eq!(left.content().get(&"tea".into()), Some(&"black".into()));
+/// assert_eq!(left.content().conflicts(&"tea".into()).len(), 2);
+/// # Ok::<(), Box<dyn core::error::Error>>(())
+/// ```
+#[derive(Clone, Default)]
+pub struct State {
+    content: Content,
+    /// The key of each live dot.
+    live: Tree<Dot, Blob>,
+}
+
+impl State {
+    /// Returns the entries and the version vector.
+    #[must_use]
+    pub const fn content(&self) -> &Content {
+        &self.content
+    }
+
+    /// Merges a delta. Merging it again has no effect.
+    ///
+    /// States converge once they have merged the same deltas. They are also causally consistent if
+    /// each delta follows those that its writer had merged; the result of
+    /// [`delta_since`](Self::delta_since) needs no others.
+    ///
+    /// # Errors
+    /// Fails, with the state unchanged, if the delta is invalid or an earlier one is missing.
+    pub fn merge(&mut self, delta: &Delta) -> Result<(), DeltaError> {
+        let mut bytes = &delta.0[..];
+        let first = Part::split(&mut bytes)?;
+        if first.last && bytes.is_empty() {
+            return self.merge_part(first, &mut Recorder::default());
+        }
+        let mut loader = Loader { state: self.clone(), ..Loader::default() };
+        loader.feed(&delta.0)?;
+        *self = loader.finish()?;
+        Ok(())
+    }
+
+    /// Merges a part whole or not at all.
+    pub(super) fn merge_part(
+        &mut self,
+        part: Part<'_>,
+        recorder: &mut Recorder<'_>,
+    ) -> Result<(), DeltaError> {
+        self.check(part, |_| ())?;
+        self.apply(part, recorder);
+        Ok(())
+    }
+
+    /// EVT-08: checks that a part is well formed and leaves no gap in the vector. Calls `row` with
+    /// the last dot of each replica, and returns the number of entries and rows.
+    pub(super) fn check(
+        &self,
+        part: Part<'_>,
+        mut row: impl FnMut(Dot),
+    ) -> Result<u64, DeltaError> {
+        let (mut previous, mut seen, mut count) = (None::<Dot>, 0, 0);
+        part.facts(|fact| {
+            let (first, last) = fact.span();
+            if previous.is_none_or(|dot| dot.replica != first.replica) {
+                previous.into_iter().for_each(&mut row);
+                (seen, count) = (self.content.seen.get(first.replica), count + 1);
+            }
+            if first.counter > seen + 1 {
+                return Err(DeltaError::Gap(first.replica.dot(seen + 1)));
+            }
+            (previous, seen) = (Some(last), seen.max(last.counter));
+            count += u64::from(matches!(fact, Fact::Live { .. }));
+            Ok(())
+        })?;
+        previous.into_iter().for_each(row);
+        Ok(count)
+    }
+
+    /// Merges a part that has passed [`check`](Self::check).
+    pub(super) fn apply(&mut self, part: Part<'_>, recorder: &mut Recorder<'_>) {
+        // A dead entry that is still in the content, so that an overwrite can take its place.
+        let mut doomed: Option<(Dot, Blob)> = None;
+        let decoded = part.facts(|fact| {
+            let (first, last) = fact.span();
+            let seen = self.content.seen.get(first.replica);
+            match fact {
+                Fact::Live { dot, wall, key, value } => {
+                    let key = Blob::from(key);
+                    if dot.counter > seen {
+                        let dead = doomed.take_if(|(_, of)| *of == key).map(|(dead, _)| dead);
+                        let entry = Entry { dot, wall, value: value.into() };
+                        let old = self.content.add(&key, entry, dead);
+                        recorder.touch(&key, old.as_ref().map(Slot::shown));
+                        self.live.insert(dot, key);
+                        recorder.fact(fact);
+                    }
+                }
+                Fact::Dead { .. } => self.bury((first, last), seen, &mut doomed, recorder),
+            }
+            if last.counter > seen {
+                self.content.seen.raise(last);
+                recorder.raised(last);
+            }
+            Ok(())
+        });
+        self.discard(doomed, recorder);
+        debug_assert!(decoded.is_ok(), "the part was checked");
+    }
+
+    /// Removes the entries from `first` to `last`, of whose replica `seen` writes are known. Leaves
+    /// the latest in `doomed`.
+    fn bury(
+        &mut self,
+        (first, last): (Dot, Dot),
+        seen: u64,
+        doomed: &mut Option<(Dot, Blob)>,
+        recorder: &mut Recorder<'_>,
+    ) {
+        let mut several = Vec::new();
+        if first < last && first.counter <= seen {
+            several.extend(self.live.range(Included(&first), Included(&last)).map(|(dot, _)| *dot));
+        }
+        for dot in several.into_iter().chain((first == last).then_some(first)) {
+            if let Some(key) = self.live.remove(&dot) {
+                self.discard(doomed.replace((dot, key)), recorder);
+                recorder.fact(Fact::dead(dot));
+            }
+        }
+        // EVT-12: dots that arrive dead are an effect too, because another replica may hold them.
+        if last.counter > seen {
+            recorder.fact(Fact::Dead { first: first.replica.dot(seen + 1), last: last.counter });
+        }
+    }
+
+    fn discard(&mut self, entry: Option<(Dot, Blob)>, recorder: &mut Recorder<'_>) {
+        if let Some((dot, key)) = entry {
+            recorder.touch(&key, self.content.discard(&key, dot).as_ref().map(Slot::shown));
+        }
+    }
+}
+
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("State").field(&self.content).finish()
+    }
+}
+
+/// Rebuilds a [`State`] from a snapshot and the deltas that followed it.
+#[derive(Debug, Default)]
+pub struct Loader {
+    state: State,
+    reader: PartReader,
+    /// True if the last part did not end its delta.
+    unfinished: bool,
+}
+
+impl Loader {
+    /// Merges the next bytes. Chunks may have any size.
+    ///
+    /// # Errors
+    /// Fails if the bytes are damaged or some are missing. The loader must not be used afterwards.
+    pub fn feed(&mut self, chunk: &[u8]) -> Result<(), DeltaError> {
+        self.reader.read(chunk, |part| {
+            self.unfinished = !part.last;
+            self.state.merge_part(part, &mut Recorder::default())
+        })
+    }
+
+    /// Returns the state.
+    ///
+    /// # Errors
+    /// Fails if the bytes ended in the middle of a delta.
+    pub fn finish(self) -> Result<State, DeltaError> {
+        if self.unfinished || !self.reader.is_empty() {
+            return Err(DeltaError::Truncated);
+        }
+        Ok(self.state)
+    }
+}

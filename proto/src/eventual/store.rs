@@ -1,0 +1,130 @@
+//! Decides what a durable replica writes to its storage, and when.
+
+use alloc::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::{state::State, vocabulary::Report};
+use crate::limits;
+
+/// Tracks a replica's log records and snapshots until they are synced (EVT-20, EVT-21).
+#[derive(Debug)]
+pub(super) struct Store {
+    mode: Mode,
+    /// The ticket of the latest batch or snapshot.
+    ticket: u64,
+    pending: VecDeque<Pending>,
+    /// The bytes of pending records.
+    queued: usize,
+    /// The bytes of local writes that are not synced.
+    unsynced: usize,
+    /// The part of `unsynced` that is in no pending record or snapshot.
+    skipped: usize,
+    /// The bytes of the records after the latest snapshot.
+    logged: u64,
+    /// The ticket of the snapshot that is being written.
+    snapshot: Option<u64>,
+    snapshot_after: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// Each batch becomes a record.
+    Logging,
+    /// The log lacks batches, so it can continue only after a snapshot.
+    Behind,
+    /// The storage is unusable.
+    Failed,
+}
+
+#[derive(Debug)]
+struct Pending {
+    ticket: u64,
+    queued: usize,
+    unsynced: usize,
+}
+
+impl Store {
+    pub(super) const fn new(snapshot_after: u64) -> Self {
+        Self {
+            mode: Mode::Logging,
+            ticket: 0,
+            pending: VecDeque::new(),
+            queued: 0,
+            unsynced: 0,
+            skipped: 0,
+            logged: 0,
+            snapshot: None,
+            snapshot_after,
+        }
+    }
+
+    pub(super) const fn ticket(&self) -> u64 {
+        self.ticket
+    }
+
+    pub(super) const fn unsynced(&self) -> usize {
+        self.unsynced
+    }
+
+    pub(super) const fn on_loaded(&mut self, log_bytes: u64) {
+        self.logged = log_bytes;
+    }
+
+    /// Returns the record for a batch, unless a later snapshot has to cover it. A slow disk thus
+    /// neither stops merging nor makes a queue grow.
+    pub(super) fn append(&mut self, batch: &Bytes, local: bool) -> Option<Report> {
+        let (queued, unsynced) = (batch.len(), if local { batch.len() } else { 0 });
+        self.ticket += 1;
+        self.unsynced += unsynced;
+        let full = self.pending.len() >= limits::STORE_TASKS / 2
+            || self.queued + queued > limits::STORE_QUEUE_BYTES / 2;
+        if full && self.mode == Mode::Logging {
+            self.mode = Mode::Behind;
+        }
+        if self.mode != Mode::Logging {
+            self.skipped += unsynced;
+            return None;
+        }
+        self.queued += queued;
+        self.logged += queued as u64;
+        self.pending.push_back(Pending { ticket: self.ticket, queued, unsynced });
+        Some(Report::Persist { ticket: self.ticket, record: batch.clone() })
+    }
+
+    /// Returns a snapshot if one is due. A `closing` replica also compacts a short log.
+    pub(super) fn snapshot(&mut self, state: &State, closing: bool) -> Option<Report> {
+        let content = state.content().encoded_bytes();
+        let due = match self.mode {
+            Mode::Logging if closing => self.logged > 2 * content + 4_096,
+            Mode::Logging => self.logged > content.max(self.snapshot_after),
+            Mode::Behind => closing || self.pending.is_empty(),
+            Mode::Failed => false,
+        };
+        // The last snapshot cannot wait for the previous one if it alone covers some batches.
+        if !due || self.snapshot.is_some() && !(closing && self.mode == Mode::Behind) {
+            return None;
+        }
+        self.ticket += 1;
+        (self.mode, self.logged, self.snapshot) = (Mode::Logging, 0, Some(self.ticket));
+        let unsynced = core::mem::take(&mut self.skipped);
+        self.pending.push_back(Pending { ticket: self.ticket, queued: 0, unsynced });
+        Some(Report::Snapshot { ticket: self.ticket, state: state.clone() })
+    }
+
+    pub(super) fn on_persisted(&mut self, ticket: u64) {
+        self.snapshot.take_if(|snapshot| *snapshot <= ticket);
+        while let Some(done) = self.pending.front().filter(|done| done.ticket <= ticket) {
+            self.queued -= done.queued;
+            self.unsynced -= done.unsynced;
+            self.pending.pop_front();
+        }
+    }
+
+    /// Forgets all pending work, because the storage failed or has been reopened.
+    pub(super) fn restart(&mut self, usable: bool) {
+        self.mode = if usable { Mode::Behind } else { Mode::Failed };
+        self.pending.clear();
+        (self.queued, self.skipped, self.snapshot) = (0, self.unsynced, None);
+    }
+}

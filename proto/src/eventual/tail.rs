@@ -1,0 +1,83 @@
+//! The recent deltas of a replica, from which it serves neighbours that are slightly behind.
+
+use alloc::{boxed::Box, collections::VecDeque};
+
+use bytes::Bytes;
+
+use super::vector::{Dot, Vector};
+use crate::limits;
+
+/// The latest batches of effects, numbered in local order (EVT-12).
+#[derive(Debug, Default)]
+pub(super) struct Tail {
+    batches: VecDeque<Batch>,
+    /// The number of the first batch.
+    start: u64,
+    bytes: usize,
+    /// The replica's version vector before the first batch.
+    floor: Vector,
+}
+
+/// The effects of one step.
+#[derive(Debug)]
+pub(super) struct Batch {
+    /// Whole deltas.
+    pub(super) bytes: Bytes,
+    /// The rows of the version vector that they raised.
+    pub(super) raised: Box<[Dot]>,
+}
+
+impl Tail {
+    pub(super) fn new(floor: Vector) -> Self {
+        Self { floor, ..Self::default() }
+    }
+
+    pub(super) fn push(&mut self, batch: Batch) {
+        self.bytes += batch.cost();
+        self.batches.push_back(batch);
+    }
+
+    /// Evicts the oldest batches until the tail is within its limit.
+    pub(super) fn trim(&mut self) {
+        while self.bytes > limits::EVENTUAL_TAIL_BYTES
+            && let Some(batch) = self.batches.pop_front()
+        {
+            self.start += 1;
+            self.bytes -= batch.cost();
+            batch.raised.iter().for_each(|dot| self.floor.raise(*dot));
+        }
+    }
+
+    /// Returns the number of the next batch.
+    pub(super) fn end(&self) -> u64 {
+        self.start + self.batches.len() as u64
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<&Batch> {
+        self.batches.get(usize::try_from(number.checked_sub(self.start)?).ok()?)
+    }
+
+    /// Returns the first batch that a peer with the vector `theirs` lacks, or `None` if it lacks
+    /// evicted ones. The peer is known to have all before `cursor`.
+    pub(super) fn first_missing(&self, cursor: Option<u64>, theirs: &Vector) -> Option<u64> {
+        let mut next = match cursor {
+            Some(cursor) if cursor >= self.start => cursor,
+            _ if theirs.covers(&self.floor) => self.start,
+            _ => return None,
+        };
+        while self.get(next).is_some_and(|it| it.raised.iter().all(|dot| theirs.contains(*dot))) {
+            next += 1;
+        }
+        Some(next)
+    }
+}
+
+impl Batch {
+    fn cost(&self) -> usize {
+        size_of::<Self>() + self.bytes.len() + size_of_val(&*self.raised)
+    }
+}

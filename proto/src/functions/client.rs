@@ -1,0 +1,472 @@
+//! The client side of calls: handler selection, retries, hedging and timeouts.
+
+mod callers;
+mod queueing;
+mod responses;
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::{
+    Failure, Flow, Form, Report, Returned, Target, Terms,
+    backlog::PinnedHandler,
+    context::{Cx, Timer},
+    frames,
+    handlers::{Caller, Choice},
+    health::Outcome,
+    idempotency_key::Key,
+    key_bindings::{self, Binding, KeyBindings},
+};
+use crate::{
+    by_peer::ByPeer,
+    discovery::Abilities,
+    ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
+    limits,
+    time::Instant,
+    trace::wants_spans,
+    wire::CloseCode,
+};
+
+/// The callers and calls of this node.
+#[derive(Debug)]
+pub(super) struct Client {
+    callers: BTreeMap<CallerId, Caller>,
+    by_function: BTreeSet<(FunctionId, CallerId)>,
+    /// The callers for which each peer is a handler; links with these peers are wanted.
+    known: ByPeer<CallerId>,
+    calls: BTreeMap<CallId, Call>,
+    attempts: BTreeMap<u64, Attempt>,
+    keys: KeyBindings,
+    /// The functions that this node serves itself.
+    own: BTreeSet<FunctionId>,
+    /// Peers that are shutting down, with the connection on which they announced it. A restarted
+    /// peer has a different one.
+    draining: BTreeMap<PeerId, Option<LinkId>>,
+    /// Callers whose backlog may be able to advance.
+    ready: BTreeSet<CallerId>,
+    /// Calls that this node's own shutdown waits for.
+    awaited: BTreeSet<CallId>,
+    last: u64,
+}
+
+/// An outgoing call that is waiting for its response.
+#[derive(Debug)]
+struct Call {
+    caller: CallerId,
+    argument: Bytes,
+    terms: Terms,
+    begun: Instant,
+    /// The handlers that refused the call or disconnected in the current round of retries.
+    tried: BTreeSet<PeerId>,
+    /// The handlers that had no capacity for this call since it was last queued.
+    full: BTreeSet<PeerId>,
+    /// The numbers of the attempts in flight.
+    attempts: BTreeSet<u64>,
+    /// The close code of the most recent refusal.
+    refusal: Option<CloseCode>,
+    /// True if a handler disconnected while it had the call.
+    lost: bool,
+    /// The idempotency key, scoped to the function.
+    key: Option<Key>,
+    /// The first 16 bytes of the idempotency key before scoping, which is the form sent to
+    /// handlers.
+    head: [u8; 16],
+    rounds: u32,
+    /// True once a handler has started this streaming call.
+    began: bool,
+}
+
+impl Call {
+    fn left(&self, now: Instant) -> Duration {
+        self.terms.timeout.saturating_sub(now.since(self.begun))
+    }
+
+    /// Returns the idempotency key and options to send to a handler. If options are not
+    /// `supported`, the handler gets only 16 bytes of the key.
+    fn options(
+        &self,
+        bound: Option<Binding>,
+        supported: bool,
+    ) -> (Option<[u8; 16]>, frames::Options) {
+        let Some(key) = self.key.map(|key| Key { head: self.head, ..key }) else {
+            return Default::default();
+        };
+        if supported {
+            let timeout = millis(self.terms.timeout);
+            return (Some(key.head), frames::Options { tail: key.tail, timeout, queue: false });
+        }
+        let shares_head = bound.is_some_and(|bound| bound.shares_head);
+        (Some(if shares_head { key.folded() } else { key.head }), frames::Options::default())
+    }
+}
+
+/// One attempt to run a call on one handler.
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    call: CallId,
+    peer: PeerId,
+    at: Instant,
+    /// Whether the attempt's duration counts as a latency sample; false for streaming calls.
+    timed: bool,
+}
+
+impl Client {
+    pub(super) const fn new() -> Self {
+        Self {
+            callers: BTreeMap::new(),
+            by_function: BTreeSet::new(),
+            known: ByPeer::new(),
+            calls: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            keys: KeyBindings::new(),
+            own: BTreeSet::new(),
+            draining: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            awaited: BTreeSet::new(),
+            last: 0,
+        }
+    }
+
+    pub(super) fn call(
+        &mut self,
+        id: CallId,
+        caller: CallerId,
+        (argument, terms, key): (Bytes, Terms, Option<Key>),
+        cx: &mut Cx<'_>,
+    ) {
+        let scoped = |key: Key| Some(key.scoped(self.callers.get(&caller)?.function.as_bytes()));
+        let call = Call {
+            caller,
+            argument,
+            terms,
+            begun: cx.now(),
+            tried: BTreeSet::new(),
+            full: BTreeSet::new(),
+            attempts: BTreeSet::new(),
+            refusal: None,
+            lost: false,
+            key: key.and_then(scoped),
+            head: key.map_or([0; 16], |key| key.head),
+            rounds: 0,
+            began: false,
+        };
+        if self.calls.len() >= limits::CALLS {
+            let failure = if self.may_have_run(&call) {
+                Failure::Aborted(CloseCode::BUSY)
+            } else {
+                Failure::Busy
+            };
+            let (result, took) = (Err(failure), Duration::ZERO);
+            return cx.report(Report::Answered { call: id, result, took });
+        }
+        // A retry of a keyed call needs no slot, so it does not queue.
+        let is_retry = self.bound(&call).is_some();
+        self.calls.insert(id, call);
+        cx.shared.timers.set(Timer::Deadline(id), Some(cx.env.now.mono + terms.timeout));
+        if is_retry { self.dispatch(id, cx) } else { self.enqueue_or_dispatch(id, cx) }
+    }
+
+    /// FUN-04: sends a call to the best handler that has not been tried yet.
+    fn dispatch(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get(&id) else { return };
+        if self.key_is_lost(call) {
+            return self.end(id, Err(Failure::Lost), cx);
+        }
+        match self.choose(call, false, cx) {
+            Choice::Handler(peer) => self.attempt(id, peer, false, cx),
+            _ if !call.attempts.is_empty() => {}
+            Choice::Full => self.enqueue(id, cx),
+            Choice::NoHandler => self.wait(id, cx),
+        }
+    }
+
+    fn bound(&self, call: &Call) -> Option<Binding> {
+        self.keys.get(call.key.as_ref()?)
+    }
+
+    /// FUN-06: returns `true` if the call's key is bound to a handler that has left or restarted,
+    /// so that a retry could run the call twice.
+    fn key_is_lost(&self, call: &Call) -> bool {
+        self.bound(call).is_some_and(|Binding { peer, process_start, .. }| {
+            let handler = self.callers.get(&call.caller).and_then(|it| it.handlers.get(&peer));
+            handler.is_none_or(|it| key_bindings::process_start(&it.entry) != process_start)
+        })
+    }
+
+    fn pin(&self, call: &Call) -> PinnedHandler {
+        match call.terms.target {
+            Target::Best => self.bound(call).map(|bound| bound.peer),
+            Target::Peer(only) => Some(only),
+        }
+    }
+
+    /// Picks a handler for a call. A `queued` call respects the handlers' concurrency windows;
+    /// other calls ignore them.
+    fn choose(&self, call: &Call, queued: bool, cx: &Cx<'_>) -> Choice {
+        let Some(caller) = self.callers.get(&call.caller) else { return Choice::NoHandler };
+        let pin = self.pin(call);
+        let may = |peer: &PeerId| {
+            let meant = pin.map_or_else(|| !self.draining.contains_key(peer), |pin| pin == *peer);
+            if meant && !call.tried.contains(peer) { cx.rtt(peer) } else { None }
+        };
+        caller.best(cx.now(), may, |peer, handler| {
+            let asked = call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
+            !asked && !call.full.contains(peer) && (!queued || handler.has_room())
+        })
+    }
+
+    fn attempt(&mut self, id: CallId, peer: PeerId, queued: bool, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let (form, now) = (call.terms.form, cx.now());
+        if form != Form::PLAIN && !cx.has_ability(&peer, Abilities::CALL_STREAMS) {
+            // FUN-08: the handler's version does not support streaming calls.
+            call.refusal = Some(CloseCode::FUNCTION_OTHER_FORM);
+            call.tried.insert(peer);
+            return self.dispatch(id, cx);
+        }
+        let Some(channel) = cx.channel_to(peer) else { return };
+        let Some(caller) = self.callers.get_mut(&call.caller) else { return };
+        let function = caller.function;
+        let Some(handler) = caller.begin(&peer, now) else { return };
+        let bound = call
+            .key
+            .map(|key| self.keys.begin(key, peer, key_bindings::process_start(&handler.entry)));
+        let supported = handler.entry.abilities().has(Abilities::CALL_OPTIONS);
+        let (key, options) = call.options(bound, supported);
+        self.last += 1;
+        let number = self.last;
+        let prefix = frames::Call {
+            number,
+            function,
+            left: millis(call.left(now)),
+            key,
+            size: call.argument.len() as u32,
+            span: call.terms.span.filter(|_| wants_spans(Some(&handler.entry))),
+            options: frames::Options { queue: queued && supported, ..options },
+        };
+        if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
+            if form == Form::PLAIN {
+                rpc.call(prefix, call.argument.clone());
+            } else {
+                let window = if form.streamed { limits::FLOW_WINDOW } else { 0 };
+                rpc.stream(frames::Streamed { call: prefix, form, window }, call.argument.clone());
+            }
+        }
+        call.attempts.insert(number);
+        let timed = form == Form::PLAIN;
+        self.attempts.insert(number, Attempt { call: id, peer, at: now, timed });
+        // Keyed calls are not hedged because they would run twice, and streaming calls because
+        // neither finishes first.
+        let alone = call.attempts.len() == 1 && form == Form::PLAIN;
+        if let (Some(after), None, true) = (call.terms.hedge, call.key, alone) {
+            cx.shared.timers.set(Timer::Hedge(id), Some(now + after));
+        }
+        cx.flush(channel);
+    }
+
+    /// Parks a call until a handler is available. Handlers that refused it are retried after a
+    /// backoff.
+    fn wait(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get(&id) else { return };
+        let again = !call.tried.is_empty();
+        if let Some(code) = call.refusal {
+            // During a rolling restart another handler is about to appear.
+            let passes = is_overload(code)
+                || code == CloseCode::FUNCTION_DRAINING && call.terms.target == Target::Best;
+            if !passes && cx.now().since(call.begun) >= limits::CALL_GRACE {
+                let failure =
+                    if self.may_have_run(call) { Failure::Lost } else { Failure::Rejected(code) };
+                return self.end(id, Err(failure), cx);
+            }
+        } else if call.lost && call.key.is_none() && matches!(call.terms.target, Target::Peer(_)) {
+            return self.end(id, Err(Failure::Lost), cx);
+        }
+        if again {
+            let wait = limits::CALL_AGAIN_MIN.saturating_mul(1 << call.rounds.min(7));
+            let at = cx.now() + wait.min(limits::CALL_AGAIN_MAX);
+            cx.shared.timers.set(Timer::Retry(id), Some(at));
+        }
+        if let Some(caller) = self.callers.get_mut(&call.caller) {
+            caller.waiting.insert(id);
+        }
+    }
+
+    /// Handles an expired timer of the calling side.
+    pub(super) fn on_timer(&mut self, timer: Timer, cx: &mut Cx<'_>) {
+        match timer {
+            Timer::Deadline(id) => self.on_deadline(id, cx),
+            Timer::Retry(id) => {
+                // A call that was woken in the meantime must not go to a second handler.
+                if let Some(call) = self.calls.get_mut(&id)
+                    && self.callers.get_mut(&call.caller).is_some_and(|it| it.waiting.remove(&id))
+                {
+                    call.tried.clear();
+                    call.rounds += 1;
+                    self.dispatch(id, cx);
+                }
+            }
+            Timer::Hedge(id) => {
+                if self.calls.get(&id).is_some_and(|call| !call.attempts.is_empty()) {
+                    self.dispatch(id, cx);
+                }
+            }
+            Timer::Probe(caller) => self.probe(caller, cx),
+            Timer::Queued(..) | Timer::Keyed(_) => {}
+            Timer::Tickets(peer) => self.on_peer_changed(&peer, cx),
+            Timer::Idle(channel) => {
+                let Some(rpc) = cx.shared.channels.get(&channel) else { return };
+                let busy = self.attempts.values().any(|attempt| attempt.peer == rpc.peer);
+                let last = rpc.used.filter(|_| !busy).unwrap_or(cx.env.now.mono);
+                let over = last + limits::LINE_IDLE;
+                if over > cx.env.now.mono {
+                    cx.shared.timers.set(timer, Some(over));
+                } else {
+                    cx.close(channel, CloseCode::SUCCESS);
+                }
+            }
+        }
+    }
+
+    fn on_deadline(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.get(&id) else { return };
+        let failure = match (call.attempts.is_empty(), self.may_have_run(call), call.refusal) {
+            (false, ..) => Failure::Timeout,
+            (true, true, _) => Failure::Lost,
+            (true, false, Some(code)) => Failure::Rejected(code),
+            (true, false, None) => Failure::Unavailable,
+        };
+        self.end(id, Err(failure), cx);
+    }
+
+    /// Returns `true` if a handler may have run this call, or an earlier call with the same key.
+    fn may_have_run(&self, call: &Call) -> bool {
+        call.lost || self.bound(call).is_some()
+    }
+
+    fn end(&mut self, id: CallId, result: Result<Returned, Failure>, cx: &mut Cx<'_>) {
+        if let Some(call) = self.calls.get(&id) {
+            let took = cx.now().since(call.begun);
+            self.cancel(id, cx);
+            cx.report(Report::Answered { call: id, result, took });
+        }
+    }
+
+    /// Cancels a call, and tells the handlers that have it to stop.
+    pub(super) fn cancel(&mut self, id: CallId, cx: &mut Cx<'_>) {
+        let Some(call) = self.calls.remove(&id) else { return };
+        for timer in [Timer::Deadline(id), Timer::Retry(id), Timer::Hedge(id)] {
+            cx.shared.timers.cancel(&timer);
+        }
+        if let Some(caller) = self.callers.get_mut(&call.caller) {
+            caller.waiting.remove(&id);
+            caller.backlog.remove(id);
+        }
+        self.awaited.remove(&id);
+        for number in call.attempts {
+            let Some(attempt) = self.finish_attempt(number, (call.caller, Outcome::Cancelled), cx)
+            else {
+                continue;
+            };
+            let channel = cx.shared.ours.get(&attempt.peer).copied();
+            let mut was_unsent = false;
+            cx.with_channel(channel.map(|channel| (channel, number)), |rpc, number| {
+                was_unsent = rpc.cancel(number);
+            });
+            call.key.into_iter().for_each(|key| self.keys.end(key, !was_unsent));
+        }
+    }
+
+    /// Removes a finished attempt, and records its outcome and latency for handler selection.
+    fn finish_attempt(
+        &mut self,
+        number: u64,
+        (id, outcome): (CallerId, Outcome),
+        cx: &mut Cx<'_>,
+    ) -> Option<Attempt> {
+        let attempt = self.attempts.remove(&number)?;
+        if let Some(caller) = self.callers.get_mut(&id) {
+            if let Some(handler) = caller.handlers.get_mut(&attempt.peer) {
+                handler.end(outcome, attempt.timed.then(|| cx.now().since(attempt.at)), cx.now());
+            }
+            if !caller.backlog.is_empty() {
+                self.ready.insert(id);
+            }
+        }
+        if let Some(channel) = cx.shared.ours.get(&attempt.peer)
+            && let Some(rpc) = cx.shared.channels.get_mut(channel)
+            && rpc.used.replace(cx.env.now.mono).is_none()
+            && attempt.peer != cx.env.catalog.local_id()
+        {
+            // Use one idle timer per channel, not per call. When it fires it checks whether the
+            // channel was used.
+            let idle = cx.env.now.mono + limits::LINE_IDLE;
+            cx.shared.timers.set(Timer::Idle(*channel), Some(idle));
+        }
+        Some(attempt)
+    }
+
+    /// FUN-08: records that a handler has started a streaming call, which cancels the call's
+    /// timeout.
+    pub(super) fn on_stream_started(
+        &mut self,
+        peer: &PeerId,
+        number: u64,
+        cx: &mut Cx<'_>,
+    ) -> Option<Flow> {
+        let id = self.attempts.get(&number).filter(|attempt| attempt.peer == *peer)?.call;
+        let call = self.calls.get_mut(&id)?;
+        if !core::mem::replace(&mut call.began, true) {
+            let handler =
+                self.callers.get_mut(&call.caller).and_then(|it| it.handlers.get_mut(peer));
+            handler.into_iter().for_each(|handler| handler.streams = true);
+            cx.shared.timers.cancel(&Timer::Deadline(id));
+        }
+        Some(Flow::Call(id))
+    }
+
+    /// Returns the channel and the call number of a streaming call.
+    pub(super) fn channel_of(&self, flow: Flow, cx: &Cx<'_>) -> Option<(ChannelId, u64)> {
+        let Flow::Call(id) = flow else { return None };
+        let number = *self.calls.get(&id)?.attempts.first()?;
+        let channel = cx.shared.ours.get(&self.attempts.get(&number)?.peer)?;
+        Some((*channel, number))
+    }
+
+    /// FUN-13: records the calls that are in flight or in a backlog, so that the shutdown waits for
+    /// them.
+    pub(super) fn drain(&mut self) {
+        let in_flight = self.calls.iter().filter(|(id, call)| {
+            !call.attempts.is_empty()
+                || self.callers.get(&call.caller).is_some_and(|it| it.backlog.contains(**id))
+        });
+        self.awaited = in_flight.map(|(id, _)| *id).collect();
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.awaited.is_empty()
+    }
+
+    /// Fails all pending calls, because the node is shutting down.
+    pub(super) fn shutdown(&mut self, cx: &mut Cx<'_>) {
+        for id in self.calls.keys().copied().collect::<Vec<_>>() {
+            let may_have_run =
+                self.may_have_run(&self.calls[&id]) || !self.calls[&id].attempts.is_empty();
+            let failure = if may_have_run { Failure::Lost } else { Failure::Unavailable };
+            self.end(id, Err(failure), cx);
+        }
+    }
+}
+
+/// Returns `true` if this close code means that the handler is temporarily overloaded.
+const fn is_overload(code: CloseCode) -> bool {
+    matches!(code, CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY)
+}
+
+fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}

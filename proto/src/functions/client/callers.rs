@@ -1,0 +1,187 @@
+//! The callers of this node, and which peers are their handlers.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use super::Client;
+use crate::{
+    discovery::PeerEntry,
+    functions::{
+        Action, Demands, Ranking, Report,
+        context::{Cx, Timer},
+        handlers::{Caller, Handler},
+    },
+    ids::{CallerId, FunctionId, PeerId},
+    limits,
+    wire::CloseCode,
+};
+
+impl Client {
+    pub(in crate::functions) fn open(
+        &mut self,
+        id: CallerId,
+        function: FunctionId,
+        (demands, ranking): (Demands, Ranking),
+        cx: &mut Cx<'_>,
+    ) {
+        self.callers.insert(id, Caller::new(function, demands, ranking));
+        self.by_function.insert((function, id));
+        for peer in cx.env.catalog.peers().filter(|entry| entry.serves(&function)) {
+            self.update_handler(id, &peer.id(), Some(peer), cx);
+        }
+    }
+
+    pub(in crate::functions) fn close(&mut self, id: CallerId, cx: &mut Cx<'_>) {
+        let calls = self.calls.iter().filter(|(_, call)| call.caller == id);
+        for call in calls.map(|(call, _)| *call).collect::<Vec<_>>() {
+            self.cancel(call, cx);
+        }
+        let Some(caller) = self.callers.remove(&id) else { return };
+        self.by_function.remove(&(caller.function, id));
+        cx.shared.timers.cancel(&Timer::Probe(id));
+        for peer in caller.handlers.keys() {
+            if self.known.remove(peer, &id) && !cx.is_me(peer) {
+                cx.out.push(Action::Unwant(*peer));
+                // A monitoring client calls many nodes in turn, and each open channel would keep
+                // its connection alive.
+                let visits = cx.env.catalog.local().is_some_and(|ours| ours.is_guest());
+                if let Some(rpc) = cx.shared.ours.get(peer).copied().filter(|_| visits) {
+                    cx.close(rpc, CloseCode::SUCCESS);
+                }
+            }
+        }
+    }
+
+    /// FUN-14: lets a caller use the handler on this node.
+    pub(in crate::functions) fn include_own(&mut self, id: CallerId, cx: &mut Cx<'_>) {
+        let Some(caller) = self.callers.get_mut(&id) else { return };
+        caller.own = true;
+        let me = cx.env.catalog.local_id();
+        self.update_handler(id, &me, cx.entry(&me), cx);
+    }
+
+    /// Records whether this node serves a function.
+    pub(in crate::functions) fn set_own(
+        &mut self,
+        function: FunctionId,
+        served: bool,
+        cx: &mut Cx<'_>,
+    ) {
+        if served {
+            self.own.insert(function);
+        } else {
+            self.own.remove(&function);
+        }
+        let me = cx.env.catalog.local_id();
+        let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
+        for id in self.by_function.range(all).map(|(_, id)| *id).collect::<Vec<_>>() {
+            self.update_handler(id, &me, cx.entry(&me), cx);
+        }
+    }
+
+    /// Re-evaluates a peer: its entry, its tickets or its link changed.
+    pub(in crate::functions) fn on_peer_changed(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if self.draining.get(peer).is_some_and(|link| *link != cx.link(peer)) {
+            self.draining.remove(peer);
+        }
+        let entry = cx.entry(peer);
+        if entry.is_none() {
+            self.draining.remove(peer);
+        }
+        let mut concerned: BTreeSet<CallerId> = self.known.of(peer).collect();
+        let served: Vec<FunctionId> = match entry {
+            Some(_) if cx.is_me(peer) => self.own.iter().copied().collect(),
+            Some(it) => it.functions().iter().chain(it.hidden_functions()).copied().collect(),
+            None => Vec::new(),
+        };
+        for function in served {
+            let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
+            concerned.extend(self.by_function.range(all).map(|(_, id)| *id));
+        }
+        for id in concerned {
+            self.update_handler(id, peer, entry, cx);
+        }
+    }
+
+    /// Returns the handlers known to this node's callers of a function, or `None` if it has no
+    /// callers.
+    pub(in crate::functions) fn handlers_of(
+        &self,
+        function: &FunctionId,
+    ) -> Option<BTreeSet<PeerId>> {
+        let mut callers = self.callers_of(*function).peekable();
+        callers.peek()?;
+        Some(callers.flat_map(|caller| caller.handlers.keys().copied()).collect())
+    }
+
+    /// Returns this node's callers of a function.
+    pub(in crate::functions) fn callers_of(
+        &self,
+        function: FunctionId,
+    ) -> impl Iterator<Item = &Caller> {
+        let all = (function, CallerId(0))..=(function, CallerId(u64::MAX));
+        self.by_function.range(all).filter_map(|(_, id)| self.callers.get(id))
+    }
+
+    /// Re-evaluates whether a peer is an acceptable handler for a caller, and updates the caller's
+    /// list.
+    fn update_handler(
+        &mut self,
+        id: CallerId,
+        peer: &PeerId,
+        entry: Option<&PeerEntry>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(caller) = self.callers.get_mut(&id) else { return };
+        let remote = !cx.is_me(peer);
+        let entry = entry.filter(|entry| match remote {
+            true => entry.serves(&caller.function),
+            false => caller.own && self.own.contains(&caller.function),
+        });
+        let entry = entry.filter(|entry| cx.check_peer(&caller.demands, entry).is_ok());
+        let known = caller.handlers.contains_key(peer);
+        let room = caller.handlers.len() < limits::HANDLERS;
+        let changed = match (entry, caller.handlers.get_mut(peer)) {
+            (Some(entry), Some(handler)) if handler.entry == *entry => false,
+            (Some(entry), Some(handler)) => {
+                handler.entry = entry.clone();
+                handler.rank = caller.ranking.of(&cx.info(entry));
+                true
+            }
+            (Some(entry), None) if room => {
+                let rank = caller.ranking.of(&cx.info(entry));
+                caller.handlers.insert(*peer, Handler::new(entry.clone(), rank));
+                true
+            }
+            (Some(_), None) => false,
+            (None, _) => caller.handlers.remove(peer).is_some(),
+        };
+        let knows = caller.handlers.contains_key(peer);
+        if changed {
+            let peers = caller.entries();
+            cx.report(Report::Handlers { caller: id, peers });
+        }
+        if knows && !known && self.known.add(*peer, id) && remote {
+            cx.out.push(Action::Want(*peer));
+        } else if known && !knows && self.known.remove(peer, &id) && remote {
+            cx.out.push(Action::Unwant(*peer));
+        }
+        if knows || changed {
+            self.wake(id, cx);
+        }
+    }
+
+    /// Retries the calls that were waiting for a handler.
+    fn wake(&mut self, id: CallerId, cx: &mut Cx<'_>) {
+        let Some(caller) = self.callers.get_mut(&id) else { return };
+        self.ready.insert(id);
+        for call in core::mem::take(&mut caller.waiting) {
+            self.dispatch(call, cx);
+        }
+    }
+
+    /// Handles a new connection to a peer.
+    pub(in crate::functions) fn connected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        // Check its entry again: the peer may have restarted and lost its keys (FUN-06).
+        self.on_peer_changed(peer, cx);
+    }
+}

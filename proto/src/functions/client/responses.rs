@@ -1,0 +1,150 @@
+//! The caller's handling of responses, refusals and closed channels.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use bytes::Bytes;
+
+use super::{Client, is_overload};
+use crate::{
+    functions::{
+        Failure, Form, Returned,
+        context::{Cx, Direction},
+        frames,
+        health::Outcome,
+        rpc_channel::RpcChannel,
+    },
+    ids::{CallId, PeerId},
+    wire::CloseCode,
+};
+
+impl Client {
+    pub(in crate::functions) fn answered(
+        &mut self,
+        peer: &PeerId,
+        answer: frames::Answer,
+        value: Bytes,
+        cx: &mut Cx<'_>,
+    ) {
+        let outcome = if answer.failed { Outcome::Error } else { Outcome::Success };
+        let Some(id) = self.take(answer.number, peer, outcome, cx) else { return };
+        let Some(call) = self.calls.get(&id) else { return };
+        call.key.into_iter().for_each(|key| self.keys.end(key, true));
+        if let Some(caller) = self.callers.get(&call.caller) {
+            cx.shared.refusals.forget(&(Direction::Called, caller.function, *peer));
+        }
+        let returned = if answer.failed { Returned::Err(value) } else { Returned::Ok(value) };
+        self.end(id, Ok(returned), cx);
+    }
+
+    /// FUN-04: handles a refusal by retrying the call on another handler, queueing it or failing
+    /// it.
+    pub(in crate::functions) fn refused(
+        &mut self,
+        peer: &PeerId,
+        number: u64,
+        code: CloseCode,
+        cx: &mut Cx<'_>,
+    ) {
+        let (outcome, ran) = match code {
+            CloseCode::FUNCTION_FAILED => (Outcome::Panic, true),
+            CloseCode::FUNCTION_TIMED_OUT => (Outcome::Error, true),
+            CloseCode::FUNCTION_STOPPED | CloseCode::FUNCTION_ALREADY_EXECUTED => {
+                (Outcome::Neutral, true)
+            }
+            CloseCode::FUNCTION_DRAINING => (Outcome::Neutral, false),
+            _ if is_overload(code) => (Outcome::Full, false),
+            _ => (Outcome::Error, false),
+        };
+        let Some(id) = self.take(number, peer, outcome, cx) else { return };
+        if code == CloseCode::FUNCTION_DRAINING {
+            self.draining.insert(*peer, cx.link(peer));
+        }
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        if let Some(caller) = self.callers.get(&call.caller) {
+            cx.refused((Direction::Called, caller.function, *peer), code);
+        }
+        let key_may_have_run = call.key.is_some_and(|key| {
+            self.keys.end(key, ran);
+            self.keys.get(&key).is_some_and(|bound| bound.may_have_run)
+        });
+        let failure = match code {
+            // A request that caused a panic would cause one on other handlers too.
+            CloseCode::FUNCTION_FAILED => Failure::Rejected(code),
+            CloseCode::FUNCTION_TIMED_OUT | CloseCode::FUNCTION_ALREADY_EXECUTED => {
+                Failure::Aborted(code)
+            }
+            CloseCode::FUNCTION_STOPPED if call.terms.form != Form::PLAIN => Failure::Lost,
+            // An upload fails at an item, after the function has read the ones before it.
+            _ if call.began && call.terms.form.fed => Failure::Aborted(code),
+            _ if call.began => Failure::Rejected(code),
+            _ if outcome == Outcome::Full => {
+                call.refusal = Some(code);
+                call.full.insert(*peer);
+                return self.enqueue_or_dispatch(id, cx);
+            }
+            // An earlier attempt may have run, and this refusal does not rule that out.
+            _ if key_may_have_run => Failure::Lost,
+            _ => {
+                call.lost |= ran;
+                call.refusal = if ran { call.refusal } else { Some(code) };
+                call.tried.insert(*peer);
+                return self.dispatch(id, cx);
+            }
+        };
+        self.end(id, Err(failure), cx);
+    }
+
+    /// FUN-13: handles a peer that has finished its graceful shutdown. It has answered every call
+    /// that it started, so its other calls are retried elsewhere.
+    pub(in crate::functions) fn peer_drained(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        self.draining.insert(*peer, cx.link(peer));
+        for number in self.attempts_at(peer) {
+            self.refused(peer, number, CloseCode::FUNCTION_DRAINING, cx);
+        }
+    }
+
+    /// Retries the calls of a closed channel on other handlers, unless they must not run twice.
+    pub(in crate::functions) fn lost(&mut self, rpc: &RpcChannel, cx: &mut Cx<'_>) {
+        let unsent: BTreeSet<u64> = Cx::unsent(rpc).into_iter().collect();
+        for number in self.attempts_at(&rpc.peer) {
+            let Some(id) = self.take(number, &rpc.peer, Outcome::Neutral, cx) else { continue };
+            let Some(call) = self.calls.get_mut(&id) else { continue };
+            let sent = !unsent.contains(&number);
+            call.key.into_iter().for_each(|key| self.keys.end(key, sent));
+            if !sent {
+                // The call did not start, so try another handler.
+            } else if call.terms.form != Form::PLAIN {
+                // Items may already have been exchanged, so another handler cannot take over.
+                self.end(id, Err(Failure::Lost), cx);
+                continue;
+            } else {
+                call.lost = true;
+                if call.key.is_none() {
+                    call.tried.insert(rpc.peer);
+                }
+            }
+            self.dispatch(id, cx);
+        }
+    }
+
+    fn attempts_at(&self, peer: &PeerId) -> Vec<u64> {
+        let there = self.attempts.iter().filter(|(_, attempt)| attempt.peer == *peer);
+        there.map(|(number, _)| *number).collect()
+    }
+
+    /// Ends the attempt with this number at this peer, and returns the id of its call.
+    fn take(
+        &mut self,
+        number: u64,
+        peer: &PeerId,
+        outcome: Outcome,
+        cx: &mut Cx<'_>,
+    ) -> Option<CallId> {
+        let id = self.attempts.get(&number).filter(|attempt| attempt.peer == *peer)?.call;
+        let call = self.calls.get_mut(&id)?;
+        call.attempts.remove(&number);
+        let caller = call.caller;
+        self.finish_attempt(number, (caller, outcome), cx)?;
+        Some(id)
+    }
+}

@@ -1,0 +1,102 @@
+//! The caller's table of idempotency keys, which binds each key to the handler that may have run
+//! it.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use super::idempotency_key::Key;
+use crate::{discovery::PeerEntry, ids::PeerId, limits};
+
+/// Identifies one run of a peer's process by its start time. The incarnation is not enough, because
+/// it can repeat if the clock was set back.
+pub(super) fn process_start(entry: &PeerEntry) -> i64 {
+    entry.started_at().timestamp_millis()
+}
+
+/// Maps each idempotency key, scoped to a function, to the only handler that may receive calls with
+/// it.
+#[derive(Debug)]
+pub(super) struct KeyBindings {
+    bound: BTreeMap<Key, Binding>,
+    /// Keys whose calls have ended, the oldest first.
+    ended: VecDeque<Key>,
+}
+
+/// The binding of an idempotency key to one handler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Binding {
+    pub(super) peer: PeerId,
+    /// The start time of the handler's process. A restarted handler has forgotten the key.
+    pub(super) process_start: i64,
+    /// The number of calls with this key that are in flight.
+    in_flight: u32,
+    /// True if the function may have run there.
+    pub(super) may_have_run: bool,
+    /// True if an earlier key has the same first 16 bytes. A handler that compares only those is
+    /// then sent a hash of the whole key.
+    pub(super) shares_head: bool,
+}
+
+impl KeyBindings {
+    pub(super) const fn new() -> Self {
+        Self { bound: BTreeMap::new(), ended: VecDeque::new() }
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<Binding> {
+        self.bound.get(key).copied()
+    }
+
+    /// Records that a keyed call is sent to a handler, and binds the key to it.
+    pub(super) fn begin(&mut self, key: Key, peer: PeerId, process_start: i64) -> Binding {
+        let shares_head = self.bound.range(key.siblings()).next().is_some();
+        let fresh = Binding { peer, process_start, in_flight: 0, may_have_run: false, shares_head };
+        let bound = self.bound.entry(key).or_insert(fresh);
+        bound.in_flight += 1;
+        *bound
+    }
+
+    /// Records that a keyed call has finished. The binding is removed if the function never ran and
+    /// no other call is in flight.
+    pub(super) fn end(&mut self, key: Key, may_have_run: bool) {
+        let Some(bound) = self.bound.get_mut(&key) else { return };
+        bound.in_flight = bound.in_flight.saturating_sub(1);
+        if may_have_run && !core::mem::replace(&mut bound.may_have_run, true) {
+            self.ended.push_back(key);
+        } else if !bound.may_have_run && bound.in_flight == 0 {
+            self.bound.remove(&key);
+        }
+        // As many as a handler remembers.
+        while self.ended.len() > limits::KEYS_KEPT {
+            let Some(oldest) = self.ended.pop_front() else { return };
+            self.bound.remove(&oldest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fun_06_a_key_stays_bound_if_the_function_may_have_run() {
+        let (mut keys, key) = (KeyBindings::new(), Key { head: [1; 16], tail: None });
+        let peer = PeerId::from_bytes([1; 32]);
+        keys.begin(key, peer, 7);
+        keys.begin(key, peer, 7);
+        keys.end(key, false);
+        assert!(keys.get(&key).is_some(), "another call with this key is in flight");
+        keys.end(key, false);
+        assert_eq!(keys.get(&key), None);
+        keys.begin(key, peer, 7);
+        keys.end(key, true);
+        keys.begin(key, peer, 7);
+        keys.end(key, false);
+        assert!(keys.get(&key).is_some_and(|bound| bound.may_have_run));
+        for n in 0..limits::KEYS_KEPT as u64 {
+            let mut other = [2; 16];
+            other[..8].copy_from_slice(&n.to_be_bytes());
+            keys.begin(Key { head: other, tail: None }, peer, 7);
+            keys.end(Key { head: other, tail: None }, true);
+        }
+        assert_eq!((keys.get(&key), keys.bound.len()), (None, limits::KEYS_KEPT));
+    }
+}

@@ -1,0 +1,129 @@
+//! The handler's table of idempotency keys and their cached responses (FUN-09).
+
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+};
+
+use super::{Returned, idempotency_key::Key};
+use crate::{ids::InvocationId, limits, wire::CloseCode};
+
+/// The state of a keyed call.
+#[derive(Clone, Debug)]
+pub(super) enum KeyState {
+    InProgress(InvocationId),
+    Finished(Box<Result<Returned, CloseCode>>),
+    /// The function ran, and its response was evicted.
+    Executed,
+}
+
+/// The running and finished calls with an idempotency key. Keys are scoped to a caller and a
+/// function.
+#[derive(Debug, Default)]
+pub(super) struct ResponseCache {
+    calls: BTreeMap<Key, KeyState>,
+    /// For a key that was stored with only its first 16 bytes, the second half of the first full
+    /// key that matched it.
+    claimed: BTreeMap<Key, [u8; 16]>,
+    /// Keys with a cached response and its size, oldest first.
+    cached: VecDeque<(Key, usize)>,
+    bytes: usize,
+    /// Keys whose response was evicted, oldest first.
+    executed: VecDeque<Key>,
+}
+
+impl ResponseCache {
+    /// Looks up an idempotency key. A 16-byte key from an older caller matches by prefix.
+    pub(super) fn find(&mut self, key: Key) -> Option<KeyState> {
+        let Some(tail) = key.tail else {
+            return self.calls.range(key.siblings()).next().map(|(_, known)| known.clone());
+        };
+        if let Some(known) = self.calls.get(&key) {
+            return Some(known.clone());
+        }
+        let short = Key { tail: None, ..key };
+        let known = self.calls.get(&short)?;
+        (*self.claimed.entry(short).or_insert(tail) == tail).then(|| known.clone())
+    }
+
+    pub(super) fn start(&mut self, key: Key, invocation: InvocationId) {
+        self.calls.insert(key, KeyState::InProgress(invocation));
+    }
+
+    /// Caches a response. Evicts the oldest responses first, and their keys much later.
+    pub(super) fn finish(&mut self, key: Key, outcome: Result<Returned, CloseCode>) {
+        let size = match &outcome {
+            Ok(Returned::Ok(bytes) | Returned::Err(bytes)) => bytes.len(),
+            // The function never started, so a retry may run it.
+            Err(CloseCode::FUNCTION_NOT_FOUND | CloseCode::FUNCTION_BAD_ARGUMENT) => {
+                return self.forget(&key);
+            }
+            Err(_) => 0,
+        };
+        self.calls.insert(key, KeyState::Finished(Box::new(outcome)));
+        self.cached.push_back((key, size));
+        self.bytes += size;
+        while (self.cached.len() > limits::ANSWERS_KEPT || self.bytes > limits::ANSWERS_KEPT_BYTES)
+            && let Some((oldest, size)) = self.cached.pop_front()
+        {
+            self.bytes -= size;
+            self.calls.insert(oldest, KeyState::Executed);
+            self.executed.push_back(oldest);
+        }
+        while self.cached.len() + self.executed.len() > limits::KEYS_KEPT
+            && let Some(oldest) = self.executed.pop_front()
+        {
+            self.forget(&oldest);
+        }
+    }
+
+    fn forget(&mut self, key: &Key) {
+        self.calls.remove(key);
+        self.claimed.remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(n: usize, tail: Option<u8>) -> Key {
+        Key { head: (n as u128).to_be_bytes(), tail: tail.map(|tail| [tail; 16]) }
+    }
+
+    const FAILED: Result<Returned, CloseCode> = Err(CloseCode::FUNCTION_FAILED);
+
+    #[test]
+    fn fun_09_keys_outlive_responses_up_to_their_own_limit() {
+        let mut responses = ResponseCache::default();
+        responses.start(key(0, None), InvocationId(1));
+        let last = limits::KEYS_KEPT + 1;
+        (1..=last).for_each(|n| responses.finish(key(n, None), FAILED));
+        assert!(matches!(responses.find(key(0, None)), Some(KeyState::InProgress(_))));
+        assert!(responses.find(key(1, None)).is_none());
+        for n in [2, last - limits::ANSWERS_KEPT] {
+            assert!(matches!(responses.find(key(n, None)), Some(KeyState::Executed)));
+        }
+        let oldest = key(last - limits::ANSWERS_KEPT + 1, None);
+        assert!(matches!(responses.find(oldest), Some(KeyState::Finished(_))));
+        assert_eq!(responses.calls.len(), limits::KEYS_KEPT + 1);
+    }
+
+    #[test]
+    fn fun_09_a_short_key_matches_one_whole_key() {
+        let mut responses = ResponseCache::default();
+        responses.finish(key(1, None), FAILED);
+        responses.finish(key(2, Some(7)), FAILED);
+        let lookups = [(1, Some(7)), (1, Some(8)), (1, Some(7)), (2, None), (2, Some(8))];
+        let found = lookups.map(|(n, tail)| responses.find(key(n, tail)).is_some());
+        assert_eq!(found, [true, false, true, true, false]);
+    }
+
+    #[test]
+    fn fun_09_a_call_that_never_started_leaves_no_key() {
+        let mut responses = ResponseCache::default();
+        responses.start(key(1, None), InvocationId(1));
+        responses.finish(key(1, None), Err(CloseCode::FUNCTION_NOT_FOUND));
+        assert!(responses.find(key(1, None)).is_none());
+    }
+}

@@ -1,0 +1,449 @@
+//! The server side of calls: admission, running invocations and responses.
+
+mod call_queue;
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use self::call_queue::Queue;
+use super::{
+    Demands, Flow, Form, Report, Returned,
+    context::{Cx, Direction, Timer},
+    frames::{Answer, Call, Streamed},
+    idempotency_key::Key,
+    response_cache::{KeyState, ResponseCache},
+};
+use crate::{
+    discovery::{Abilities, PeerEntry},
+    ids::{ChannelId, FunctionId, InvocationId, PeerId},
+    limits,
+    time::Instant,
+    wire::CloseCode,
+};
+
+/// The functions that this node serves, and the calls that run.
+#[derive(Debug)]
+pub(super) struct Server {
+    served: BTreeMap<FunctionId, Served>,
+    running: BTreeMap<InvocationId, Running>,
+    /// The invocation that each pending call waits for, by channel and call number.
+    waiting: BTreeMap<(ChannelId, u64), InvocationId>,
+    /// The number of pending calls on each channel.
+    counts: BTreeMap<ChannelId, usize>,
+    responses: ResponseCache,
+    queue: Queue,
+    /// True once the node is shutting down.
+    draining: bool,
+    last: u64,
+}
+
+#[derive(Debug)]
+struct Served {
+    form: Form,
+    demands: Demands,
+    max_concurrent: usize,
+    running: usize,
+    keyed_timeout: Option<Duration>,
+    /// The channel that most recently got a slot from the queue, for round-robin fairness.
+    turn: ChannelId,
+}
+
+/// A call that has arrived in full.
+#[derive(Debug)]
+pub(super) struct Incoming {
+    pub(super) channel: ChannelId,
+    pub(super) peer: PeerId,
+    pub(super) call: Call,
+    pub(super) streamed: Option<Streamed>,
+    pub(super) argument: Bytes,
+}
+
+impl Incoming {
+    const fn number(&self) -> (ChannelId, u64) {
+        (self.channel, self.call.number)
+    }
+
+    /// Returns the idempotency key, scoped to the caller and the function. Streaming calls have
+    /// none, because their responses cannot be cached.
+    fn key(&self) -> Option<Key> {
+        let head = self.call.key.filter(|_| self.streamed.is_none())?;
+        let scope = [*self.peer.as_bytes(), *self.call.function.as_bytes()];
+        Some(Key { head, tail: self.call.options.tail }.scoped(scope.as_flattened()))
+    }
+}
+
+/// A running invocation of a function.
+#[derive(Debug)]
+struct Running {
+    function: FunctionId,
+    key: Option<Key>,
+    started: Instant,
+    /// The calls waiting for its result; more than one if a keyed call was retried.
+    waiting: Vec<(ChannelId, u64)>,
+}
+
+impl Server {
+    pub(super) fn new() -> Self {
+        Self {
+            served: BTreeMap::new(),
+            running: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            counts: BTreeMap::new(),
+            responses: ResponseCache::default(),
+            queue: Queue::default(),
+            draining: false,
+            last: 0,
+        }
+    }
+
+    pub(super) fn serve(
+        &mut self,
+        function: FunctionId,
+        form: Form,
+        (demands, max_concurrent): (Demands, usize),
+    ) {
+        let (keyed_timeout, turn) = (None, ChannelId(0));
+        let served = Served { form, demands, max_concurrent, running: 0, keyed_timeout, turn };
+        self.served.insert(function, served);
+    }
+
+    pub(super) fn set_keyed_timeout(&mut self, function: &FunctionId, timeout: Duration) {
+        self.served.get_mut(function).into_iter().for_each(|it| it.keyed_timeout = Some(timeout));
+    }
+
+    /// Stops serving a function. Its queued and running calls are refused, so that their callers
+    /// retry elsewhere.
+    pub(super) fn withdraw(&mut self, function: &FunctionId, cx: &mut Cx<'_>) {
+        self.served.remove(function);
+        self.refuse_queued(*function, CloseCode::FUNCTION_NOT_FOUND, cx);
+        let running = self.running.iter().filter(|(_, running)| running.function == *function);
+        for id in running.map(|(id, _)| *id).collect::<Vec<_>>() {
+            cx.report(Report::Abandoned(id));
+            self.answer(id, Err(CloseCode::FUNCTION_STOPPED), cx);
+        }
+    }
+
+    /// FUN-13: refuses all calls that have not started.
+    pub(super) fn drain(&mut self, cx: &mut Cx<'_>) {
+        self.draining = true;
+        for function in self.served.keys().copied().collect::<Vec<_>>() {
+            self.refuse_queued(function, CloseCode::FUNCTION_DRAINING, cx);
+        }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    pub(super) fn serves(&self, function: &FunctionId) -> bool {
+        self.served.contains_key(function)
+    }
+
+    /// FUN-03: starts, queues or refuses an incoming call.
+    pub(super) fn call(&mut self, incoming: Incoming, cx: &mut Cx<'_>) {
+        let Call { function, number, left, options, .. } = incoming.call;
+        let (channel, of) = (incoming.channel, (Direction::Served, function, incoming.peer));
+        let code = match self.admit(&incoming, cx) {
+            Ok(start) => {
+                cx.shared.refusals.forget(&of);
+                if let Some((entry, key)) = start {
+                    self.start(incoming, entry, key, cx);
+                }
+                return;
+            }
+            Err(code) => code,
+        };
+        if code == CloseCode::FUNCTION_NO_CAPACITY && options.queue && self.may_queue(&incoming) {
+            // The refusal must reach the caller before its deadline.
+            let wait = limits::CALL_QUEUE_WAIT.min(Duration::from_millis(left.into()) / 2);
+            cx.shared.timers.set(Timer::Queued(channel, number), Some(cx.env.now.mono + wait));
+            return self.queue.push(incoming, cx.now());
+        }
+        cx.refused(of, code);
+        // TKT-10: peers outside the zone must not learn that the function exists, so only members
+        // get these codes.
+        let member = matches!(
+            code,
+            CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY | CloseCode::FUNCTION_DRAINING
+        );
+        let ours = cx.env.catalog.local().filter(|_| !member);
+        let hides = ours.is_some_and(|ours| ours.entry().hides_function(&function));
+        refuse(channel, number, if hides { CloseCode::FUNCTION_NOT_FOUND } else { code }, cx);
+    }
+
+    /// Checks a call. Returns its caller and key if it may start, and `None` for a retry, which needs no slot.
+    fn admit<'a>(
+        &mut self,
+        incoming: &Incoming,
+        cx: &mut Cx<'a>,
+    ) -> Result<Option<(&'a PeerEntry, Option<Key>)>, CloseCode> {
+        let Incoming { channel, peer, call, streamed, .. } = incoming;
+        let entry = cx.entry(peer).ok_or(CloseCode::UNKNOWN_PEER)?;
+        let key = incoming.key();
+        if let Some(known) = key.and_then(|key| self.responses.find(key)) {
+            self.retried(incoming, known, cx);
+            return Ok(None);
+        }
+        let served = self.served.get(&call.function).ok_or(CloseCode::FUNCTION_NOT_FOUND)?;
+        cx.check_peer(&served.demands, entry)?;
+        if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
+            return Err(CloseCode::FUNCTION_OTHER_FORM);
+        }
+        if self.draining {
+            return Err(CloseCode::FUNCTION_DRAINING);
+        }
+        if served.running >= served.max_concurrent {
+            return Err(CloseCode::FUNCTION_NO_CAPACITY);
+        }
+        let no_room =
+            || cx.shared.channels.get(channel).is_some_and(|rpc| !rpc.has_room_for_flow());
+        if self.counts.get(channel).is_some_and(|count| *count >= limits::CALLS_PER_PEER)
+            || served.form.fed && no_room()
+        {
+            return Err(CloseCode::BUSY);
+        }
+        Ok(Some((entry, key)))
+    }
+
+    /// FUN-09: answers a retry from the key table, or lets it wait for the call that runs.
+    fn retried(&mut self, incoming: &Incoming, known: KeyState, cx: &mut Cx<'_>) {
+        let (channel, number) = incoming.number();
+        match known {
+            KeyState::Finished(outcome) => reply(channel, number, *outcome, cx),
+            KeyState::Executed => {
+                reply(channel, number, Err(CloseCode::FUNCTION_ALREADY_EXECUTED), cx);
+            }
+            KeyState::InProgress(id) => {
+                if let Some(running) = self.running.get_mut(&id) {
+                    running.waiting.push((channel, number));
+                    self.wait((channel, number), id);
+                    self.limit_keyed(id, &incoming.call, cx);
+                }
+            }
+        }
+    }
+
+    fn start(&mut self, incoming: Incoming, entry: &PeerEntry, key: Option<Key>, cx: &mut Cx<'_>) {
+        let Incoming { channel, call, streamed, argument, .. } = incoming;
+        if let Some(streamed) = &streamed {
+            cx.with_channel(Some((channel, call.number)), |rpc, _| rpc.take_stream(streamed));
+        }
+        self.served.get_mut(&call.function).into_iter().for_each(|served| served.running += 1);
+        self.last += 1;
+        let id = InvocationId(self.last);
+        let (started, waiting) = (cx.now(), alloc::vec![(channel, call.number)]);
+        self.running.insert(id, Running { function: call.function, key, started, waiting });
+        self.wait((channel, call.number), id);
+        if let Some(key) = key {
+            self.responses.start(key, id);
+            self.limit_keyed(id, &call, cx);
+        }
+        cx.report(Report::Invoke {
+            invocation: id,
+            function: call.function,
+            peer: entry.clone(),
+            argument,
+            left: Duration::from_millis(call.left.into()),
+            span: call.span,
+        });
+        if let Some(streamed) = streamed {
+            cx.report(Report::Room(Flow::Invocation(id), streamed.window));
+        }
+    }
+
+    /// FUN-10: sets the time limit of a call with an idempotency key. It counts from the call's
+    /// start, so retries cannot keep a hung call alive.
+    fn limit_keyed(&self, id: InvocationId, call: &Call, cx: &mut Cx<'_>) {
+        let Some(running) = self.running.get(&id) else { return };
+        let timeout = Duration::from_millis(call.options.timeout.max(call.left).into());
+        let default = (timeout * limits::KEYED_TIMEOUTS).max(limits::KEYED_TIMEOUT_MIN);
+        let limit = self.served.get(&call.function).and_then(|served| served.keyed_timeout);
+        let (timer, at) = (Timer::Keyed(id), running.started + limit.unwrap_or(default));
+        cx.shared.timers.set(timer, cx.shared.timers.at(&timer).max(Some(at)));
+    }
+
+    /// Stops a keyed call that has run for too long. Its key stays, so it does not run again.
+    pub(super) fn keyed_timeout(&mut self, id: InvocationId, cx: &mut Cx<'_>) {
+        let Some(Running { function, started, .. }) = self.running.get(&id) else { return };
+        let ran_for = cx.now().since(*started);
+        tracing::warn!(%function, ?ran_for, "stopped a call with an idempotency key because it ran for too long; `with_keyed_timeout` allows more time");
+        cx.report(Report::Abandoned(id));
+        self.answer(id, Err(CloseCode::FUNCTION_TIMED_OUT), cx);
+    }
+
+    fn may_queue(&self, incoming: &Incoming) -> bool {
+        let slots = self.served.get(&incoming.call.function).map_or(0, |it| it.max_concurrent);
+        slots > 0 && self.queue.has_room(incoming, slots.max(limits::CALLS_QUEUED))
+    }
+
+    /// FUN-11: gives the free slots of a function to queued calls.
+    fn start_queued(&mut self, function: FunctionId, cx: &mut Cx<'_>) {
+        while !self.queue.is_empty()
+            && let Some(served) = self.served.get_mut(&function)
+            && served.running < served.max_concurrent
+            && let Some(next) = self.queue.next(function, served.turn)
+        {
+            served.turn = next.0;
+            let Some((mut incoming, since)) = self.dequeue(next, cx) else { return };
+            let waited = u32::try_from(cx.now().since(since).as_millis()).unwrap_or(u32::MAX);
+            incoming.call.left = incoming.call.left.saturating_sub(waited);
+            self.call(incoming, cx);
+        }
+    }
+
+    fn dequeue(&mut self, call: (ChannelId, u64), cx: &mut Cx<'_>) -> Option<(Incoming, Instant)> {
+        let queued = self.queue.remove(call)?;
+        cx.shared.timers.cancel(&Timer::Queued(call.0, call.1));
+        Some(queued)
+    }
+
+    /// Removes a call from the queue and refuses it with `code`.
+    pub(super) fn reject_queued(
+        &mut self,
+        call: (ChannelId, u64),
+        code: CloseCode,
+        cx: &mut Cx<'_>,
+    ) {
+        if self.dequeue(call, cx).is_some() {
+            refuse(call.0, call.1, code, cx);
+        }
+    }
+
+    fn refuse_queued(&mut self, function: FunctionId, code: CloseCode, cx: &mut Cx<'_>) {
+        for call in self.queue.of_function(function) {
+            self.reject_queued(call, code, cx);
+        }
+    }
+
+    /// Returns the channel and the call number of a streaming invocation.
+    pub(super) fn channel_of(&self, flow: Flow) -> Option<(ChannelId, u64)> {
+        let Flow::Invocation(id) = flow else { return None };
+        self.running.get(&id)?.waiting.first().copied()
+    }
+
+    /// Returns the flow of the invocation that serves a streaming call.
+    pub(super) fn flow_of(&self, call: (ChannelId, u64)) -> Option<Flow> {
+        self.waiting.get(&call).copied().map(Flow::Invocation)
+    }
+
+    /// Sends an invocation's result to every call that waits for it.
+    pub(super) fn answer(
+        &mut self,
+        id: InvocationId,
+        outcome: Result<Returned, CloseCode>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(running) = self.stop(id) else { return };
+        if let Some(key) = running.key {
+            self.responses.finish(key, outcome.clone());
+            cx.shared.timers.cancel(&Timer::Keyed(id));
+        }
+        let broken_upload = matches!(outcome, Err(CloseCode::FUNCTION_BAD_ARGUMENT))
+            && self.served.get(&running.function).is_some_and(|served| served.form.fed);
+        for (channel, number) in running.waiting {
+            if broken_upload && is_legacy_caller(channel, cx) {
+                // An older caller would conclude that the function did not run.
+                refuse(channel, number, CloseCode::FUNCTION_FAILED, cx);
+            } else {
+                reply(channel, number, outcome.clone(), cx);
+            }
+        }
+        self.start_queued(running.function, cx);
+    }
+
+    fn stop(&mut self, id: InvocationId) -> Option<Running> {
+        let running = self.running.remove(&id)?;
+        for call in &running.waiting {
+            self.leave(*call);
+        }
+        if let Some(served) = self.served.get_mut(&running.function) {
+            served.running = served.running.saturating_sub(1);
+        }
+        Some(running)
+    }
+
+    fn wait(&mut self, call: (ChannelId, u64), id: InvocationId) {
+        if self.waiting.insert(call, id).is_none() {
+            *self.counts.entry(call.0).or_insert(0) += 1;
+        }
+    }
+
+    /// Removes a pending call, and returns the invocation that it was waiting for.
+    fn leave(&mut self, call: (ChannelId, u64)) -> Option<InvocationId> {
+        let id = self.waiting.remove(&call)?;
+        if let Some(count) = self.counts.get_mut(&call.0) {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(&call.0);
+            }
+        }
+        Some(id)
+    }
+
+    /// Cancels a call, and stops its invocation unless it is keyed or other calls wait for it.
+    pub(super) fn cancel(&mut self, call: (ChannelId, u64), cx: &mut Cx<'_>) {
+        self.dequeue(call, cx);
+        let Some(id) = self.leave(call) else { return };
+        let Some(running) = self.running.get_mut(&id) else { return };
+        running.waiting.retain(|other| *other != call);
+        // A keyed call continues, so that a retry finds its response.
+        if running.waiting.is_empty()
+            && running.key.is_none()
+            && let Some(stopped) = self.stop(id)
+        {
+            cx.report(Report::Abandoned(id));
+            self.start_queued(stopped.function, cx);
+        }
+    }
+
+    /// Cancels all calls that arrived on a channel.
+    pub(super) fn cancel_all(&mut self, channel: ChannelId, cx: &mut Cx<'_>) {
+        let all = self.waiting.range((channel, 0)..=(channel, u64::MAX));
+        // Queued calls go first, or they would start in the slots of the others.
+        let mut calls = self.queue.of_channel(channel);
+        calls.extend(all.map(|(call, _)| *call));
+        for call in calls {
+            self.cancel(call, cx);
+        }
+    }
+
+    /// Stops serving all functions, because the node is shutting down.
+    pub(super) fn shutdown(&mut self, cx: &mut Cx<'_>) {
+        for function in self.served.keys().copied().collect::<Vec<_>>() {
+            self.withdraw(&function, cx);
+        }
+    }
+}
+
+fn reply(channel: ChannelId, number: u64, outcome: Result<Returned, CloseCode>, cx: &mut Cx<'_>) {
+    let (value, failed) = match outcome {
+        Ok(Returned::Ok(value)) => (value, false),
+        Ok(Returned::Err(value)) => (value, true),
+        // An older caller would take these codes for a refusal, and run the call elsewhere.
+        Err(CloseCode::FUNCTION_ALREADY_EXECUTED | CloseCode::FUNCTION_TIMED_OUT)
+            if is_legacy_caller(channel, cx) =>
+        {
+            return refuse(channel, number, CloseCode::FUNCTION_STOPPED, cx);
+        }
+        Err(code) => return refuse(channel, number, code, cx),
+    };
+    if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
+        rpc.answer(Answer { number, failed, size: value.len() as u32 }, value);
+    }
+    cx.flush(channel);
+}
+
+fn refuse(channel: ChannelId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
+    if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
+        rpc.refuse(number, code);
+    }
+    cx.flush(channel);
+}
+
+/// Returns `true` if the caller on this channel lacks the ability `CALL_OPTIONS`.
+fn is_legacy_caller(channel: ChannelId, cx: &Cx<'_>) -> bool {
+    let rpc = cx.shared.channels.get(&channel);
+    rpc.is_some_and(|rpc| !cx.has_ability(&rpc.peer, Abilities::CALL_OPTIONS))
+}

@@ -1,0 +1,163 @@
+//! Tracks the peers of a group: those to connect to, the voters to keep dialling, and those that a
+//! bootstrap waits for.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use super::{Bonds, Peer, bond::Bond, frames::Announcement};
+use crate::{
+    discovery::PeerEntry,
+    groups::{
+        GroupConfig,
+        context::{Cx, Timer},
+    },
+    ids::PeerId,
+    limits,
+    time::Instant,
+    wire::CloseCode,
+};
+
+impl Bonds {
+    /// GRP-03: re-evaluates a peer after its record, its connection or this member's state changed.
+    pub(in crate::groups) fn consider(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if self.mine.is_none() || *peer == cx.me {
+            return;
+        }
+        let bonded = self.peers.get(peer).is_some_and(|peer| peer.bond.is_some());
+        let Some(entry) = cx.env.catalog.get(peer) else {
+            // A missing record does not close a bond: a leaving member announces it, and a crashed
+            // one disconnects.
+            if !bonded {
+                self.forget(peer, cx);
+            }
+            return;
+        };
+        let common = self.common(entry);
+        if !bonded && common.is_none() {
+            // A group in a zone is advertised only to directly connected peers.
+            let hidden = cx.env.catalog.local().is_some_and(|ours| ours.hides_group(&self.group));
+            if !hidden || cx.shared.links.contains_key(peer) {
+                self.awaited.remove(peer);
+            }
+            return self.forget(peer, cx);
+        }
+        if let Err(code) = self.admission.check(entry, cx) {
+            self.refuse(peer, code, cx);
+            self.awaited.remove(peer);
+            self.forget(peer, cx);
+            return self.admission.schedule_recheck(*peer, code, cx);
+        }
+        if !self.peers.contains_key(peer) && !self.admit(peer, cx) {
+            return;
+        }
+        if let Some(prover) = common.filter(|_| !bonded) {
+            self.attempt(peer, prover, cx);
+        }
+    }
+
+    /// Closes the bond with a peer that disconnected.
+    pub(in crate::groups) fn on_disconnected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        self.end(peer, CloseCode::UNEXPECTED, cx);
+        cx.set_timer(Timer::Bond(self.group, *peer), None);
+        self.consider(peer, cx);
+    }
+
+    /// Handles a bond's timer: either the handshake timed out or a retry is due.
+    pub(in crate::groups) fn on_timer(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        let bonding = self.peers.get(peer).and_then(|kept| kept.bond.as_ref());
+        match bonding.map(Bond::is_up) {
+            Some(true) => {}
+            Some(false) => self.refuse(peer, CloseCode::GROUP_TIMEOUT, cx),
+            None => self.consider(peer, cx),
+        }
+    }
+
+    /// GRP-04: closes the bond if the member's tickets have expired, or schedules the next check.
+    pub(in crate::groups) fn check_tickets(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if !self.peers.contains_key(peer) {
+            return self.consider(peer, cx);
+        }
+        // Without a peer record there is nothing new to validate. The member will disconnect soon.
+        let Some(entry) = cx.env.catalog.get(peer) else { return };
+        if let Err(code) = self.admission.check(entry, cx) {
+            self.refuse(peer, code, cx);
+            self.awaited.remove(peer);
+            self.forget(peer, cx);
+        }
+    }
+
+    /// Re-evaluates every peer whose record lists the group.
+    pub(super) fn check_all_peers(&mut self, cx: &mut Cx<'_>) {
+        let listed = cx.env.catalog.peers().filter(|entry| self.common(entry).is_some());
+        for peer in listed.map(PeerEntry::id).collect::<Vec<_>>() {
+            self.consider(&peer, cx);
+        }
+    }
+
+    /// Starts tracking a peer. Returns false if [`limits::BONDS`] peers are already tracked.
+    pub(super) fn admit(&mut self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
+        if self.peers.len() >= limits::BONDS {
+            return false;
+        }
+        self.peers.insert(*peer, Peer::default());
+        self.wait_for(*peer, cx.now());
+        cx.want(*peer, self.group);
+        true
+    }
+
+    pub(super) fn forget(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if self.peers.remove(peer).is_some() && !self.pinned.contains(peer) {
+            cx.unwant(*peer, self.group);
+        }
+        cx.set_timer(Timer::Bond(self.group, *peer), None);
+        cx.set_timer(Timer::Tickets(self.group, *peer), None);
+    }
+
+    /// GRP-03: keeps dialling these voters, even after the catalog has dropped them.
+    pub(in crate::groups) fn pin(&mut self, voters: BTreeSet<PeerId>, cx: &mut Cx<'_>) {
+        for peer in voters.difference(&self.pinned) {
+            cx.want(*peer, self.group);
+        }
+        for peer in self.pinned.difference(&voters).filter(|peer| !self.peers.contains_key(peer)) {
+            cx.unwant(*peer, self.group);
+        }
+        self.pinned = voters;
+    }
+
+    /// GRP-60: returns the unconnected peers that may have the group's data.
+    pub(in crate::groups) fn awaited(&self) -> impl ExactSizeIterator<Item = PeerId> + '_ {
+        self.awaited.keys().copied()
+    }
+
+    /// GRP-60: stops waiting for peers that left, and for those whose timeout applies and has passed.
+    pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &Cx<'_>) {
+        let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
+        let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);
+        self.awaited.retain(|peer, since| {
+            let expires = outnumbered || !config.durable && catalog.get(peer).is_none();
+            let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout;
+            catalog.tombstone(peer).is_none() && !(expires && overdue)
+        });
+    }
+
+    /// Stops waiting for any peer.
+    pub(in crate::groups) fn clear_awaited(&mut self) {
+        self.awaited.clear();
+    }
+
+    /// Makes the bootstrap wait for a disconnected member that has writes or could commit some on
+    /// its own.
+    pub(super) fn on_lost(&mut self, peer: PeerId, announced: &Announcement, now: Instant) {
+        let guest = self.up == 0
+            && announced.is_durable()
+            && !self.mine().is_some_and(Announcement::is_durable);
+        if !announced.left && announced.holds && (announced.commands > 0 || guest) {
+            self.wait_for(peer, now);
+        }
+    }
+
+    fn wait_for(&mut self, peer: PeerId, now: Instant) {
+        if self.awaited.len() < limits::BONDS {
+            self.awaited.entry(peer).or_insert(now);
+        }
+    }
+}

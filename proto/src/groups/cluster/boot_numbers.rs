@@ -1,0 +1,111 @@
+//! Tracks the boot numbers of other members. A member restarted from an older copy of its storage
+//! reuses a boot number, which reveals the rollback.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+
+use crate::{groups::bonds::frames::BootId, limits, raft::Seat};
+
+/// The latest boot seen from one replica.
+#[derive(Clone, Copy, Debug)]
+struct LastBoot {
+    boot: u64,
+    /// The random id of that boot. Unknown if it was seen before this member restarted.
+    start: Option<u64>,
+    /// When this record was last updated, as a counter. The oldest record is evicted first.
+    at: u64,
+}
+
+/// The result of comparing a member's boot number with the one seen before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) enum BootCheck {
+    /// The same boot as last time.
+    Known,
+    /// A newer boot, which should be persisted.
+    Later,
+    /// GRP-18: a lower boot number, or a different boot with the same number. The member's storage
+    /// is an older copy.
+    RolledBack,
+}
+
+/// The highest boot number seen from each replica.
+#[derive(Debug)]
+pub(in crate::groups) struct BootNumbers {
+    seen: BTreeMap<Seat, LastBoot>,
+    changes: u64,
+}
+
+impl BootNumbers {
+    /// Creates an empty table.
+    pub(super) const fn new() -> Self {
+        Self { seen: BTreeMap::new(), changes: 0 }
+    }
+
+    /// Creates the table from the boot numbers in storage.
+    pub(super) fn stored(stored: Vec<(Seat, u64)>) -> Self {
+        let mut boots = Self::new();
+        for (seat, boot) in stored {
+            boots.remember(seat, boot, None);
+        }
+        boots
+    }
+
+    /// Compares the boot that a member announced with the one seen before, and records it.
+    pub(in crate::groups) fn meet(
+        &mut self,
+        seat: Seat,
+        BootId { boot, start }: BootId,
+    ) -> BootCheck {
+        let met = match self.seen.get(&seat) {
+            Some(seen) if boot < seen.boot => return BootCheck::RolledBack,
+            Some(seen) if boot == seen.boot => match seen.start {
+                Some(known) if known != start => return BootCheck::RolledBack,
+                Some(_) => return BootCheck::Known,
+                None => BootCheck::Known,
+            },
+            _ => BootCheck::Later,
+        };
+        self.remember(seat, boot, Some(start));
+        met
+    }
+
+    fn remember(&mut self, seat: Seat, boot: u64, start: Option<u64>) {
+        self.changes += 1;
+        self.seen.insert(seat, LastBoot { boot, start, at: self.changes });
+        if self.seen.len() > limits::REMEMBERED_BOOTS {
+            let oldest = self.seen.iter().min_by_key(|(_, seen)| seen.at).map(|(seat, _)| *seat);
+            oldest.map(|seat| self.seen.remove(&seat));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{fixtures::seat, raft::SeatId};
+
+    #[test]
+    fn grp_18_a_reused_boot_number_reveals_a_rollback() {
+        let mut boots = BootNumbers::stored(Vec::from([(seat(1), 3)]));
+        assert_eq!(
+            boots.meet(seat(1), BootId { boot: 3, start: 70 }),
+            BootCheck::Known,
+            "the start seen before ours"
+        );
+        assert_eq!(boots.meet(seat(1), BootId { boot: 3, start: 71 }), BootCheck::RolledBack);
+        assert_eq!(boots.meet(seat(1), BootId { boot: 4, start: 71 }), BootCheck::Later);
+        assert_eq!(boots.meet(seat(1), BootId { boot: 4, start: 71 }), BootCheck::Known);
+        assert_eq!(boots.meet(seat(1), BootId { boot: 3, start: 70 }), BootCheck::RolledBack);
+        assert_eq!(boots.meet(seat(2), BootId { boot: 0, start: 1 }), BootCheck::Later);
+    }
+
+    #[test]
+    fn the_boot_table_is_bounded() {
+        let mut boots = BootNumbers::new();
+        for at in 0..limits::REMEMBERED_BOOTS as u32 + 9 {
+            let mut id = [0; 16];
+            id[..4].copy_from_slice(&at.to_be_bytes());
+            boots.meet(Seat { id: SeatId(id), ..seat(1) }, BootId { boot: 1, start: 1 });
+        }
+        assert_eq!(boots.seen.len(), limits::REMEMBERED_BOOTS);
+    }
+}

@@ -1,0 +1,91 @@
+//! Bootstrap: when a member may start a lineage, and when that lineage may accept its first write.
+
+use core::time::Duration;
+
+use super::ClusterState;
+use crate::{
+    groups::{
+        ConsensusConfig,
+        bonds::Bonds,
+        context::{Cx, Search},
+    },
+    limits,
+    raft::Seat,
+    time::Instant,
+};
+
+/// The wait before a bootstrap (GRP-10).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BootstrapTimer {
+    /// No bootstrap is planned.
+    Idle,
+    /// Known members have not responded; they are checked again at this time.
+    Delayed(Instant),
+    /// The member bootstraps at this time.
+    Until(Instant),
+    /// The wait is over.
+    Due,
+}
+
+impl BootstrapTimer {
+    pub(super) const fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::Delayed(at) | Self::Until(at) => Some(at),
+            Self::Idle | Self::Due => None,
+        }
+    }
+
+    /// Handles the deadline. Returns true if it had passed.
+    pub(super) fn on_timeout(&mut self, now: Instant) -> bool {
+        *self = match *self {
+            Self::Delayed(at) if at <= now => Self::Idle,
+            Self::Until(at) if at <= now => Self::Due,
+            _ => return false,
+        };
+        true
+    }
+}
+
+impl ClusterState {
+    /// GRP-10: starts the wait before a bootstrap, unless it is running.
+    pub(super) fn wait(&mut self, timing: &ConsensusConfig, cx: &Cx<'_>) {
+        if matches!(self.bootstrap_timer, BootstrapTimer::Until(_) | BootstrapTimer::Due) {
+            return;
+        }
+        let default = timing.bootstrap_delay == ConsensusConfig::default().bootstrap_delay;
+        // A member that was in a lineage gives its leader the full time to return.
+        let wait = if default && cx.shared.search == Search::Done && self.tenure == 0 {
+            limits::MEETING
+        } else {
+            let jitter =
+                u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
+            timing.bootstrap_delay
+                + timing.election_timeout
+                + Duration::from_nanos(self.rng.below(jitter))
+        };
+        self.bootstrap_timer = BootstrapTimer::Until(cx.now() + wait);
+    }
+
+    /// GRP-65: true if this leader must not accept the first command yet. Until then other members may
+    /// replace the lineage, so a majority of the known members has to be ready to store that command.
+    pub(in crate::groups) fn delays_first_command(&self, bonds: &Bonds, cx: &Cx<'_>) -> bool {
+        let Some(raft) = self.raft().filter(|raft| raft.log().commands() == 0) else {
+            return false;
+        };
+        let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
+        let ready = 1 + raft.caught_up().filter(votes).count();
+        let searching = cx.shared.is_searching() && ready == 1 && !self.forced;
+        searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
+    }
+
+    /// GRP-65: true if no command of this lineage was committed, and half of its voters have started over.
+    pub(super) fn is_abandoned(&self, bonds: &Bonds) -> bool {
+        let Some(replica) = self.replica().filter(|replica| replica.commands_at_risk() == 0) else {
+            return false;
+        };
+        let (raft, seats) = (replica.raft(), self.seats(bonds));
+        let voters = &raft.membership().voters;
+        let gone = voters.iter().filter(|seat| seats.is_superseded(seat)).count();
+        raft.leader().is_none() && gone * 2 >= voters.len()
+    }
+}

@@ -1,0 +1,91 @@
+//! Evidence that the cluster already exists, which stops a durable member from bootstrapping a
+//! second one.
+
+use crate::groups::{Index, SetAside};
+
+/// What a member knows about an existing cluster that forbids it to bootstrap (GRP-55).
+#[derive(Debug)]
+pub(super) struct BootstrapGuard {
+    /// True if this member's storage replaced storage that was, or may have been, lost.
+    lost: bool,
+    /// The index of the last command known to be in the lost storage.
+    reached: Option<Index>,
+    /// The storage files that the driver quarantined.
+    aside: Option<SetAside>,
+    /// True if this member has seen a member of an established lineage.
+    met: bool,
+    /// True if an operator allowed this member to bootstrap regardless.
+    released: bool,
+}
+
+impl BootstrapGuard {
+    /// Creates the state of a member that knows of no cluster.
+    pub(super) const fn new() -> Self {
+        Self { lost: false, reached: None, aside: None, met: false, released: false }
+    }
+
+    /// Returns true if storage was lost. It may have been refilled since.
+    pub(super) const fn has_lost(&self) -> bool {
+        self.lost
+    }
+
+    pub(super) const fn has_met(&self) -> bool {
+        self.met
+    }
+
+    pub(super) const fn is_released(&self) -> bool {
+        self.released
+    }
+
+    /// Records the loss of storage that held commands up to `reached`, if known.
+    pub(super) fn lose(&mut self, reached: Option<Index>) {
+        self.lost = true;
+        self.reached = reached.or(self.reached);
+    }
+
+    /// Records whether the data of the lost storage is `still` missing.
+    pub(super) const fn refilling(&mut self, still: bool) {
+        self.lost = still;
+    }
+
+    /// Records that the driver found quarantined storage files.
+    pub(super) fn set_aside(&mut self, store: SetAside) {
+        self.lost |= store.had_commands();
+        self.reached = store.reached.or(self.reached);
+        self.aside = Some(store);
+    }
+
+    /// Describes the quarantined storage, for an operator.
+    pub(super) fn aside(&self) -> SetAside {
+        let files = self.aside.as_ref().map(|store| store.files.clone());
+        SetAside::new(files.unwrap_or_default(), self.reached)
+    }
+
+    /// Records that an established lineage exists.
+    pub(super) const fn meet(&mut self) {
+        self.met = true;
+    }
+
+    /// Records that an operator allowed this member to bootstrap.
+    pub(super) const fn release(&mut self) {
+        self.released = true;
+    }
+
+    /// Revokes the operator's permission to bootstrap, because the member joined another lineage.
+    pub(super) const fn follow(&mut self) {
+        self.released = false;
+    }
+
+    /// Returns the boot number to store for [`LOST_STORE`](super::LOST_STORE).
+    pub(super) fn mark(&self) -> u64 {
+        self.reached.map_or(1, |reached| reached.0.saturating_add(1))
+    }
+
+    /// Restores the record of a loss from the boot number stored for
+    /// [`LOST_STORE`](super::LOST_STORE).
+    pub(super) fn on_mark(&mut self, mark: Option<u64>) {
+        if let Some(mark) = mark {
+            self.lose((mark > 1).then(|| Index(mark - 1)));
+        }
+    }
+}

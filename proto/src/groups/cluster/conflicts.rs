@@ -1,0 +1,201 @@
+//! Split-brain negotiation: the leaders of established lineages exchange their weights and log the
+//! result (GRP-14). The decision rule and its safety argument are in
+//! [`split_brain`](crate::groups::split_brain).
+
+use alloc::{collections::BTreeMap, vec::Vec};
+
+use super::{ClusterState, replica::Replica};
+use crate::{
+    discovery::Abilities,
+    groups::{
+        bonds::{
+            Bonds,
+            frames::{Announcement, Frame},
+        },
+        commands::control::Control,
+        context::Cx,
+        dirty_flags::Changes,
+        split_brain::{Negotiation, SplitBrainState, Weight},
+    },
+    ids::PeerId,
+    raft::{Lineage, Role},
+};
+
+/// A leader's negotiation state with conflicting lineages. It is reset on every leader change.
+#[derive(Debug)]
+pub(super) struct Conflicts {
+    /// This lineage's weight against each other lineage, fixed when their leaders first exchange
+    /// messages.
+    weighs: BTreeMap<Lineage, Weight>,
+    /// The last message sent to each conflicting leader.
+    sent: BTreeMap<PeerId, Negotiation>,
+    /// The last message received from each conflicting leader.
+    received: BTreeMap<PeerId, Negotiation>,
+    /// True if Raft refused a decision, which has to be retried.
+    again: bool,
+    /// A member too old to decode decisions. No decision is made while it is connected.
+    blocked_by: Option<PeerId>,
+}
+
+/// The leader and id of a conflicting established lineage.
+pub(in crate::groups) type OtherLeader = (PeerId, Lineage);
+
+/// The split-brain state of this lineage at two points in the log.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct SplitBrainStates {
+    /// The state according to the applied entries.
+    pub(in crate::groups) applied: SplitBrainState,
+    /// The state according to the leader's whole log.
+    pub(in crate::groups) logged: SplitBrainState,
+}
+
+impl Conflicts {
+    /// Creates the state with no known conflicts.
+    pub(super) const fn new() -> Self {
+        Self {
+            weighs: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            received: BTreeMap::new(),
+            again: false,
+            blocked_by: None,
+        }
+    }
+
+    /// Forgets the last message sent to a leader, which may have been lost, so that it is sent
+    /// again.
+    pub(super) fn forget(&mut self, peer: &PeerId) {
+        self.sent.remove(peer);
+    }
+
+    /// Stores a message from the leader of another lineage.
+    pub(super) fn hear(&mut self, peer: PeerId, word: Negotiation) {
+        self.received.insert(peer, word);
+    }
+
+    /// Returns true if a refused or blocked decision should be retried.
+    pub(super) const fn should_retry(&self) -> bool {
+        self.again || self.blocked_by.is_some()
+    }
+
+    /// Drops the state of all conflicting lineages except those in `met`.
+    fn meet(&mut self, met: &[OtherLeader]) {
+        self.again = false;
+        self.weighs.retain(|lineage, _| met.iter().any(|(_, other)| other == lineage));
+        self.received.retain(|peer, word| met.contains(&(*peer, word.weight.lineage.0)));
+    }
+}
+
+impl ClusterState {
+    /// Resets the split-brain negotiation after a leader change.
+    pub(in crate::groups) fn reset_conflicts(&mut self) {
+        self.conflicts = Conflicts::new();
+    }
+
+    /// Returns the outdated member that blocks split-brain decisions, if any.
+    pub(in crate::groups) const fn blocked_by(&self) -> Option<PeerId> {
+        self.conflicts.blocked_by
+    }
+
+    /// Records that Raft refused a split-brain decision, so that it is retried.
+    pub(in crate::groups) const fn decide_again(&mut self) {
+        self.conflicts.again = true;
+    }
+
+    /// Returns the conflicting leaders to negotiate with, if this member leads an established
+    /// lineage.
+    pub(in crate::groups) fn negotiate_conflicts(
+        &mut self,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> (Vec<OtherLeader>, Changes) {
+        let leads =
+            |replica: &&Replica| replica.raft().role() == Role::Leader && replica.is_established();
+        let Some(own) = self.replica().filter(leads).map(Replica::lineage) else {
+            return (Vec::new(), Changes::NONE);
+        };
+        let rival = |(peer, announced): (PeerId, &Announcement)| {
+            let lineage = announced.lineage.filter(|lineage| *lineage != own)?;
+            (announced.leads && announced.established).then_some((peer, lineage))
+        };
+        let mut met: Vec<OtherLeader> = bonds.peers().filter_map(rival).collect();
+        self.conflicts.meet(&met);
+        let blocked_by = met.first().and_then(|_| outdated_member(bonds, cx));
+        if blocked_by.is_some() {
+            met.clear();
+        }
+        let before = core::mem::replace(&mut self.conflicts.blocked_by, blocked_by);
+        (met, Changes::STATUS.when(before != blocked_by))
+    }
+
+    /// Sends a conflicting leader this lineage's weight, and whether it `yields` at an operator's
+    /// request. Returns the entry to append as a result, if any.
+    pub(in crate::groups) fn negotiate(
+        &mut self,
+        (peer, lineage): OtherLeader,
+        states: SplitBrainStates,
+        yields: bool,
+        bonds: &mut Bonds,
+        cx: &mut Cx<'_>,
+    ) -> Option<Control> {
+        let SplitBrainStates { applied, logged } = states;
+        let weight = self.weight_against((peer, lineage), applied, bonds, cx);
+        let weight = *self.conflicts.weighs.entry(lineage).or_insert(weight);
+        let weight = applied.claimed.map_or(weight, |claimed| claimed.max(weight));
+        let theirs = self.conflicts.received.get(&peer).copied();
+        let SplitBrainState { claimed, stopped } = applied;
+        let takes_over = stopped.is_none() && theirs.is_some_and(|theirs| theirs.yields);
+        let word = Negotiation { weight, claimed, stopped, yields, takes_over };
+        if self.conflicts.sent.insert(peer, word) != Some(word) {
+            bonds.send(&peer, &Frame::Negotiation(word), cx);
+        }
+        let theirs = theirs?;
+        if yields && theirs.takes_over {
+            Some(Control::Yield { to: lineage })
+        } else if theirs.yields && logged.is_stopped() {
+            Some(Control::Decided(logged.override_stop(weight)))
+        } else {
+            logged.decide(weight, &theirs).map(Control::Decided)
+        }
+    }
+
+    /// Returns this lineage's current priority in a split brain.
+    pub(in crate::groups) fn weight(&self, applied: SplitBrainState) -> Weight {
+        let announced = applied.claimed.map_or(0, |claimed| claimed.said);
+        Weight::new(
+            announced,
+            self.voters(),
+            self.replica().map(Replica::lineage).unwrap_or_default(),
+        )
+    }
+
+    fn voters(&self) -> usize {
+        self.raft().map_or(0, |raft| raft.membership().voters.len())
+    }
+
+    /// Returns the weight to send to one conflicting leader. Any value is safe, because both sides
+    /// compare the same two.
+    fn weight_against(
+        &self,
+        (peer, rival): OtherLeader,
+        applied: SplitBrainState,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> Weight {
+        let weight = self.weight(applied);
+        // A leader running an older version sends its number of commands, which any standing
+        // exceeds. Give way unless this side is clearly larger.
+        let theirs = bonds
+            .peers()
+            .filter(|(_, announced)| announced.holds && announced.lineage == Some(rival));
+        if !cx.has_ability(&peer, Abilities::LIFECYCLE) && self.voters() <= theirs.count().max(2) {
+            return Weight { standing: 0, ..weight };
+        }
+        weight
+    }
+}
+
+/// Returns a connected member whose version cannot decode split-brain decisions. None is logged
+/// while there is one.
+pub(in crate::groups) fn outdated_member(bonds: &Bonds, cx: &Cx<'_>) -> Option<PeerId> {
+    bonds.peers().map(|(peer, _)| peer).find(|peer| !cx.supports_split_brain_decisions(peer))
+}

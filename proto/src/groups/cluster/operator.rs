@@ -1,0 +1,235 @@
+//! Operator requests: leadership transfer, forced recovery and split-brain resolution.
+
+use alloc::collections::BTreeSet;
+
+use super::ClusterState;
+use crate::{
+    groups::{
+        OperatorError,
+        bonds::{Bonds, frames::Announcement},
+        config::GroupConfig,
+        context::Cx,
+    },
+    ids::{PeerId, RequestId},
+    raft::{Lineage, LogIndex, Role, Seat, Snapshot},
+    time::Instant,
+};
+
+/// A pending operator request and its deadline.
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    request: RequestId,
+    until: Instant,
+}
+
+/// A pending request to discard this lineage in favour of another.
+#[derive(Clone, Copy, Debug)]
+struct Yielding {
+    waiting: Waiting,
+    to: Lineage,
+    /// True once the `Yield` entry has been appended.
+    logged: bool,
+}
+
+/// The pending operator requests. A new request replaces an older one of the same kind, which
+/// fails.
+#[derive(Debug, Default)]
+pub(in crate::groups) struct Operator {
+    transfer: Option<Waiting>,
+    yielding: Option<Yielding>,
+    /// A request to make this stopped lineage accept writes again.
+    resuming: Option<Waiting>,
+    /// A recovery that waits for this snapshot.
+    recovering: Option<(RequestId, Snapshot)>,
+}
+
+impl Operator {
+    /// Returns the earliest deadline of the pending requests.
+    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
+        let yielding = self.yielding.iter().map(|yielding| &yielding.waiting);
+        let others = self.transfer.iter().chain(&self.resuming);
+        others.chain(yielding).map(|waiting| waiting.until).min()
+    }
+
+    /// Removes and returns the requests that timed out. A recovery has no timeout; it ends with its
+    /// snapshot.
+    pub(in crate::groups) fn on_timeout(
+        &mut self,
+        now: Instant,
+    ) -> impl Iterator<Item = RequestId> + use<> {
+        let transfer = self.transfer.take_if(|waiting| waiting.until <= now);
+        let yielding = self.yielding.take_if(|late| late.waiting.until <= now);
+        let resuming = self.resuming.take_if(|waiting| waiting.until <= now);
+        let late = [transfer, yielding.map(|yielding| yielding.waiting), resuming];
+        late.into_iter().flatten().map(|waiting| waiting.request)
+    }
+
+    /// Removes and returns all requests, because the group is closing.
+    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        let Self { transfer, yielding, resuming, recovering } = core::mem::take(self);
+        let yielding = yielding.map(|yielding| yielding.waiting);
+        let all =
+            [transfer, yielding, resuming].into_iter().flatten().map(|waiting| waiting.request);
+        all.chain(recovering.map(|(request, _)| request))
+    }
+
+    /// Records a leadership transfer request. Returns the request that it replaces.
+    pub(in crate::groups) fn transfer(
+        &mut self,
+        request: RequestId,
+        until: Instant,
+    ) -> Option<RequestId> {
+        self.transfer.replace(Waiting { request, until }).map(|earlier| earlier.request)
+    }
+
+    /// Removes and returns the transfer request, after another member became leader.
+    pub(in crate::groups) fn transferred(&mut self) -> Option<RequestId> {
+        self.transfer.take().map(|done| done.request)
+    }
+
+    /// Records a request to resume this stopped lineage. Returns the request that it replaces.
+    pub(in crate::groups) fn resume(
+        &mut self,
+        request: RequestId,
+        until: Instant,
+    ) -> Option<RequestId> {
+        self.resuming.replace(Waiting { request, until }).map(|earlier| earlier.request)
+    }
+
+    /// Removes and returns the resume request, after the lineage has resumed.
+    pub(in crate::groups) fn resumed(&mut self) -> Option<RequestId> {
+        self.resuming.take().map(|done| done.request)
+    }
+
+    /// Records a recovery that waits for `snapshot` to be written.
+    pub(in crate::groups) fn recover(&mut self, request: RequestId, snapshot: Snapshot) {
+        self.recovering = Some((request, snapshot));
+    }
+
+    /// True while a recovery waits for its snapshot.
+    pub(in crate::groups) const fn is_recovering(&self) -> bool {
+        self.recovering.is_some()
+    }
+
+    /// Removes and returns the recovery whose snapshot at `at` could not be written.
+    pub(in crate::groups) fn recovery_failed(&mut self, at: LogIndex) -> Option<RequestId> {
+        self.recovering
+            .take_if(|(_, snapshot)| snapshot.last.index == at)
+            .map(|(request, _)| request)
+    }
+
+    /// Removes and returns the recovery that was waiting for the snapshot `frozen`.
+    pub(in crate::groups) fn recovered(&mut self, frozen: &Snapshot) -> Option<RequestId> {
+        let waits = self.recovering.take_if(|(_, snapshot)| snapshot == frozen);
+        waits.map(|(request, _)| request)
+    }
+
+    /// Records a request to discard this lineage in favour of `to`.
+    pub(in crate::groups) fn give_up(&mut self, request: RequestId, until: Instant, to: Lineage) {
+        let waiting = Waiting { request, until };
+        self.yielding = Some(Yielding { waiting, to, logged: false });
+    }
+
+    /// Returns true if this lineage should yield to `lineage` once that one confirms that it
+    /// continues.
+    pub(in crate::groups) fn yields_to(&self, lineage: Lineage) -> bool {
+        self.yielding.is_some_and(|yielding| yielding.to == lineage && !yielding.logged)
+    }
+
+    /// Records whether the `Yield` entry was appended.
+    pub(in crate::groups) const fn logged(&mut self, taken: bool) {
+        if let Some(yielding) = &mut self.yielding {
+            yielding.logged = taken;
+        }
+    }
+
+    /// Removes and returns the completed request to yield to `to`.
+    pub(in crate::groups) fn yielded(&mut self, to: Lineage) -> Option<RequestId> {
+        let done = self.yielding.take_if(|yielding| yielding.to == to);
+        done.map(|done| done.waiting.request)
+    }
+}
+
+impl ClusterState {
+    /// GRP-25: validates the target of a leadership transfer. Returns `Ok(None)` if any voter will
+    /// do.
+    pub(in crate::groups) fn successor(
+        &self,
+        to: Option<PeerId>,
+        bonds: &Bonds,
+    ) -> Result<Option<Seat>, OperatorError> {
+        let leads = self.raft().filter(|raft| raft.role() == Role::Leader);
+        let raft = leads.ok_or(OperatorError::NotLeader)?;
+        let able = |seat: &Seat| {
+            let announced = bonds.get(&seat.peer);
+            announced.is_some_and(|announced| announced.seat == seat.id && announced.can_vote)
+        };
+        let mut able = raft.membership().seats().into_iter().filter(able);
+        match to {
+            Some(peer) => {
+                let seat = able.find(|seat| seat.peer == peer);
+                seat.map(Some).ok_or(OperatorError::NotAVoter(peer))
+            }
+            None => able.next().map(|_| None).ok_or(OperatorError::NotAVoter(self.me)),
+        }
+    }
+
+    /// GRP-17: checks that this member can recover without the voters listed in `gone`.
+    pub(in crate::groups) fn check_recovery(
+        &self,
+        gone: &BTreeSet<PeerId>,
+        bonds: &Bonds,
+    ) -> Result<(), OperatorError> {
+        let raft = self.raft().ok_or(OperatorError::NothingToRecover)?;
+        if raft.leader().is_some() || raft.log().last().index.0 == 0 {
+            return Err(OperatorError::NothingToRecover);
+        }
+        let seats = self.seats(bonds);
+        for seat in raft.membership().seats() {
+            // A peer that reconnected with a new replica id has certainly lost the old replica.
+            if seats.is_superseded(&seat) {
+                continue;
+            }
+            match (gone.contains(&seat.peer), seats.is_linked(&seat)) {
+                (true, true) => return Err(OperatorError::NotGone(seat.peer)),
+                (false, false) => return Err(OperatorError::NotLinked(seat.peer)),
+                _ => {}
+            }
+        }
+        let (lineage, mine) = (Some(raft.lineage()), raft.log().last());
+        let ahead = |announced: &Announcement| announced.lineage == lineage && announced.end > mine;
+        match bonds.peers().find(|(_, announced)| ahead(announced)) {
+            Some((peer, _)) => Err(OperatorError::BehindAnother(peer)),
+            None => Ok(()),
+        }
+    }
+
+    /// GRP-55, GRP-60: lets a member without data bootstrap although it waits for others. `None` if it
+    /// does not wait, or has data to recover from.
+    pub(in crate::groups) fn release(
+        &mut self,
+        config: &GroupConfig,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) -> Option<Result<(), OperatorError>> {
+        let stuck = self.leader().is_none() || self.leads() && self.delays_first_command(bonds, cx);
+        let empty = !self.is_loading() && self.raft().is_none_or(|raft| raft.log().commands() == 0);
+        let waits = self.must_wait_for_voter(config)
+            || cx.shared.seeds.is_some()
+            || bonds.awaited().len() > 0
+            || !self.reaches_half()
+            || self.must_not_lead(bonds);
+        if !(stuck && empty && waits && config.can_vote) {
+            return None;
+        }
+        let knows = |(peer, announced): (PeerId, &Announcement)| {
+            (announced.established || announced.commands > 0 || announced.leads).then_some(peer)
+        };
+        if let Some(peer) = bonds.peers().find_map(knows) {
+            return Some(Err(OperatorError::BehindAnother(peer)));
+        }
+        self.guard.release();
+        self.forced = true;
+        Some(Ok(()))
+    }
+}

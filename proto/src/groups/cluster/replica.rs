@@ -1,0 +1,345 @@
+//! A member's replica: its Raft instance, and what it knows about its lineage beyond Raft's state.
+
+use alloc::{boxed::Box, vec::Vec};
+use core::time::Duration;
+
+use crate::{
+    core::{Core as _, Outbox},
+    groups::{bonds::Bonds, index::Index},
+    ids::PeerId,
+    raft::{
+        Action, Event, InternalEvent, Lineage, LogIndex, Membership, Message, Position, Raft, Role,
+        Run, Seat, Snapshot,
+    },
+    time::Instant,
+    wire,
+};
+
+/// Whether a member is loading, empty, or a replica in a lineage.
+#[derive(Debug)]
+pub(in crate::groups) enum Phase {
+    /// Storage is being opened or recreated.
+    Loading {
+        /// True if the old contents of the storage are being discarded.
+        anew: bool,
+        /// True if storage can be neither opened nor recreated, or belongs to another peer. The
+        /// driver may retry, but requests fail instead of waiting.
+        given_up: bool,
+    },
+    /// The member belongs to no lineage.
+    Empty,
+    /// The member has a log, as a voter or as a learner.
+    Member(Box<Replica>),
+}
+
+/// A member's replica in one lineage: the Raft instance and related state.
+#[derive(Debug)]
+pub(in crate::groups) struct Replica {
+    raft: Raft,
+    /// The lineage that this one was forked from, and the index of its last command.
+    parent: Option<(Lineage, Index)>,
+    /// True if the lineage is never discarded automatically: its log has listed a second voter, or
+    /// has commands that must be kept (GRP-12).
+    established: bool,
+    /// True if this process bootstrapped the lineage, and so has seen its whole log.
+    founded: bool,
+    /// True if the log was loaded without a commit point, so any part of it may be committed.
+    commit_unknown: bool,
+    /// The number of commands known to be committed.
+    committed: u64,
+    /// The voter set as of the last entry dispatched to the state machine.
+    voters: Membership,
+    /// The connected members of this lineage as last reported to Raft, and whether each may vote.
+    linked: Vec<(Seat, bool)>,
+    /// True if other members have joined, so that copies of the log may exist elsewhere.
+    shared: bool,
+    /// The replica ids of all connected members, as last reported to Raft.
+    met: Vec<Seat>,
+    heard: LeaderProgress,
+}
+
+/// Facts about the leader that Raft does not keep.
+#[derive(Debug, Default)]
+struct LeaderProgress {
+    leader: Option<Seat>,
+    /// The first commit index received from the leader. This member is catching up until it reaches
+    /// it.
+    goal: Option<LogIndex>,
+    /// The sender of a large message that is still arriving, and when Raft was last told about it.
+    receiving: Option<(Seat, Instant)>,
+}
+
+impl Replica {
+    /// Wraps a Raft instance, given the voters and committed commands at the start of its log.
+    pub(super) fn new(raft: Raft, voters: Membership, committed: u64) -> Self {
+        Self {
+            raft: raft.thrifty().paced(),
+            parent: None,
+            established: false,
+            founded: false,
+            commit_unknown: false,
+            committed,
+            voters,
+            linked: Vec::new(),
+            shared: false,
+            met: Vec::new(),
+            heard: LeaderProgress::default(),
+        }
+    }
+
+    /// Marks the replica as the one that bootstrapped the lineage.
+    pub(super) const fn founded(mut self) -> Self {
+        self.founded = true;
+        self
+    }
+
+    /// Marks the replica as loaded from storage.
+    pub(super) const fn resumed(mut self) -> Self {
+        self.commit_unknown = true;
+        self
+    }
+
+    /// Marks the replica as forked from `lineage` after `commands`.
+    pub(super) const fn with_parent(mut self, lineage: Lineage, commands: Index) -> Self {
+        self.parent = Some((lineage, commands));
+        self
+    }
+
+    // --- views -----------------------------------------------------------------------------
+
+    pub(in crate::groups) const fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    pub(in crate::groups) const fn lineage(&self) -> Lineage {
+        self.raft.lineage()
+    }
+
+    /// Returns the lineage that this one was forked from, and the index of its last command.
+    pub(in crate::groups) const fn parent(&self) -> Option<(Lineage, Index)> {
+        self.parent
+    }
+
+    /// Returns true if the lineage is never discarded automatically.
+    pub(in crate::groups) const fn is_established(&self) -> bool {
+        self.established
+    }
+
+    /// Returns the number of commands known to be committed.
+    pub(in crate::groups) const fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// Returns the number of commands that would be lost if this replica were discarded.
+    pub(in crate::groups) fn commands_at_risk(&self) -> u64 {
+        if self.commit_unknown { self.raft.log().commands() } else { self.committed }
+    }
+
+    /// True if a committed or later voter set lists the peer.
+    pub(in crate::groups) fn lists(&self, peer: &PeerId) -> bool {
+        let mut sets = self.voters.sets().chain(self.raft.membership().sets());
+        sets.any(|set| set.iter().any(|seat| seat.peer == *peer))
+    }
+
+    /// Returns true if no other member can have this log: this member bootstrapped, and no other
+    /// joined.
+    pub(super) fn is_alone(&self) -> bool {
+        self.raft.holds() && !self.established && !self.shared
+    }
+
+    /// Returns true while this member may lack committed entries. A new leader does not know the
+    /// commit index until it commits an entry of its own term (Raft dissertation, §6.4).
+    pub(in crate::groups) fn is_catching_up(&self) -> bool {
+        let (raft, commit) = (&self.raft, self.raft.commit());
+        let certain = raft.log().term_at(commit) == Some(raft.term());
+        let behind = self.heard.goal.is_some_and(|goal| commit < goal);
+        !certain || self.heard.leader.is_none() || behind
+    }
+
+    /// Returns the metadata for a snapshot taken after the entries in `run`.
+    pub(in crate::groups) fn snapshot(&self, run: &Run, commands: Index) -> Snapshot {
+        Snapshot {
+            lineage: self.lineage(),
+            last: run.end(),
+            membership: self.voters.clone(),
+            commands: commands.0,
+        }
+    }
+
+    // --- Raft ------------------------------------------------------------------------------
+
+    /// Passes an event to Raft.
+    pub(in crate::groups) fn handle(
+        &mut self,
+        now: Instant,
+        event: Event,
+        out: &mut Outbox<Action>,
+    ) {
+        self.raft.handle(now, event, out);
+    }
+
+    /// Passes an internal event to Raft.
+    pub(in crate::groups) fn handle_internal(
+        &mut self,
+        now: Instant,
+        event: InternalEvent,
+        out: &mut Outbox<Action>,
+    ) {
+        self.raft.handle_internal(now, event, out);
+    }
+
+    /// Sets the log size at which proposals are refused.
+    pub(in crate::groups) const fn limit_log(&mut self, bytes: u64) {
+        self.raft.limit_log(bytes);
+    }
+
+    /// Adds the commands in `run` to the committed count.
+    pub(in crate::groups) fn commit(&mut self, run: &Run) {
+        self.committed += run.commands();
+        self.commit_unknown = false;
+    }
+
+    /// Handles a change of role or leader.
+    pub(in crate::groups) fn on_role(&mut self, role: Role, leader: Option<Seat>) {
+        if role == Role::Leader {
+            (self.heard.leader, self.heard.goal) = (leader, None);
+        }
+    }
+
+    /// Records the first commit index from a new leader, which this member must reach to count as
+    /// up to date.
+    pub(in crate::groups) fn hear(&mut self, leader: Seat, message: &Message) {
+        let commit = match message {
+            Message::Append(append) => append.commit,
+            Message::Behind { base, .. } => base.index,
+            _ => return,
+        };
+        if self.heard.leader != Some(leader) {
+            self.heard.leader = Some(leader);
+            self.heard.goal = Some(commit);
+        }
+    }
+
+    /// GRP-08: records that part of a large entry arrived. Returns true, at most once per `pause`,
+    /// if Raft should be told.
+    pub(in crate::groups) fn on_receiving(
+        &mut self,
+        from: Seat,
+        now: Instant,
+        pause: Duration,
+    ) -> bool {
+        let lately = |(last, at): (Seat, Instant)| last == from && now.since(at) < pause;
+        let tell = !self.heard.receiving.is_some_and(lately);
+        if tell {
+            self.heard.receiving = Some((from, now));
+        }
+        tell
+    }
+
+    /// GRP-57: forbids or allows this member to lead. Returns true if the setting changed.
+    pub(in crate::groups) fn block_leadership(&mut self, back: bool, now: Instant) -> bool {
+        let changes = back != self.raft.leadership_blocked();
+        if changes {
+            self.raft.block_leadership(back, now);
+        }
+        changes
+    }
+
+    // --- members ---------------------------------------------------------------------------
+
+    /// GRP-21: returns an event with the replica ids of all connected members, in any lineage, if
+    /// they changed. A voter that returned empty loses its vote even if it joined another lineage
+    /// first.
+    pub(in crate::groups) fn meet(&mut self, bonds: &Bonds) -> Option<Event> {
+        let met = bonds.peers().map(|(peer, announced)| Seat { peer, id: announced.seat });
+        let met: Vec<Seat> = met.collect();
+        let changed = self.met != met;
+        changed.then(|| {
+            self.met.clone_from(&met);
+            Event::Met(met)
+        })
+    }
+
+    /// Returns the events that tell Raft which members of its lineage connected or disconnected.
+    /// `admits` selects the members to replicate to, and `reads` those eligible as voters.
+    pub(in crate::groups) fn link(
+        &mut self,
+        bonds: &Bonds,
+        admits: impl Fn(&PeerId) -> bool,
+        reads: impl Fn(&PeerId) -> bool,
+    ) -> Vec<Event> {
+        let lineage = Some(self.lineage());
+        let members =
+            bonds.peers().filter(|(_, announced)| announced.lineage == lineage && !announced.left);
+        let mut wanted: Vec<(Seat, bool)> = members
+            .filter(|(peer, _)| admits(peer))
+            .map(|(peer, announced)| {
+                let can_vote = announced.can_vote && reads(&peer);
+                (Seat { peer, id: announced.seat }, can_vote)
+            })
+            .collect();
+        wanted.sort_unstable();
+        self.shared |= !wanted.is_empty();
+        let known = core::mem::replace(&mut self.linked, wanted);
+        let stays = |seat: &Seat| self.linked.iter().any(|(linked, _)| linked == seat);
+        let gone = known.iter().filter(|(seat, _)| !stays(seat));
+        let mut events: Vec<Event> = gone.map(|(seat, _)| Event::Unlinked(*seat)).collect();
+        let new = self.linked.iter().filter(|member| !known.contains(member));
+        events.extend(new.map(|&(seat, can_vote)| Event::Linked { seat, can_vote }));
+        events
+    }
+
+    /// Tells Raft the heartbeat interval that each connected member uses as leader.
+    pub(in crate::groups) fn note_heartbeats(&mut self, bonds: &Bonds) {
+        for (seat, _) in &self.linked {
+            if let Some(heartbeat) = bonds.heartbeat(&seat.peer) {
+                self.raft.note_heartbeat(seat, heartbeat);
+            }
+        }
+    }
+
+    // --- the log ---------------------------------------------------------------------------
+
+    /// GRP-12: permanently marks the lineage as established once its log lists a second voter, or
+    /// has a command and `counts` is true (storage is durable, or initial members are required).
+    pub(super) fn update_established(&mut self, counts: bool) {
+        if self.established {
+            return;
+        }
+        let raft = &self.raft;
+        let crowd = raft.membership().sets().any(|set| set.len() > 1);
+        let kept = counts && raft.holds() && raft.log().commands() > 0;
+        // A voter that did not bootstrap is the second voter, even if the first left in the same
+        // change. A compacted log does not show the earlier voters.
+        let heir = raft.holds() && !self.founded;
+        let compacted = raft.log().base().index.0 > 0 && !self.founded;
+        let handed_on = heir || compacted || self.parent.is_some();
+        self.established |= crowd || kept || handed_on && raft.log().commands() > 0;
+    }
+
+    /// Handles a committed membership entry.
+    pub(in crate::groups) fn on_voters(&mut self, run: &Run) {
+        if let Ok(voters) = wire::decode::<Membership>(&run.data) {
+            self.voters = voters;
+        }
+    }
+
+    /// Records the parent lineage from a committed fork entry.
+    pub(in crate::groups) const fn on_forked(&mut self, from: Lineage, commands: Index) {
+        self.parent = Some((from, commands));
+    }
+
+    /// Adopts the voters of the snapshot that the state machine was restored from.
+    pub(in crate::groups) fn on_installed(&mut self, snapshot: &Snapshot) {
+        self.voters = snapshot.membership.clone();
+    }
+
+    /// Updates the committed count after Raft has installed a snapshot. Returns true if Raft kept
+    /// its log, which previously started at `base`.
+    pub(in crate::groups) fn keeps_log(&mut self, snapshot: &Snapshot, base: Position) -> bool {
+        if self.raft.commit() >= snapshot.last.index {
+            self.committed = self.committed.max(snapshot.commands);
+        }
+        self.raft.log().base() == base
+    }
+}

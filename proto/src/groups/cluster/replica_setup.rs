@@ -1,0 +1,197 @@
+//! Creates the Raft replica when a member bootstraps, joins, forks or resumes a lineage, and resets
+//! it.
+
+use alloc::vec::Vec;
+
+use super::{
+    ClusterState, LOST_STORE,
+    boot_numbers::BootNumbers,
+    bootstrap::BootstrapTimer,
+    replica::{Phase, Replica},
+};
+use crate::{
+    groups::{Index, commands::control::Control, config::GroupConfig},
+    ids::PeerId,
+    raft::{self, Lineage, Membership, Raft, Run, Seat, SeatId, Snapshot, Stored, sole},
+    rng::Rng,
+    time::{Instant, Now, UnixMillis},
+};
+
+impl ClusterState {
+    /// GRP-10: creates the replica for the only voter of a new lineage. Returns `None` unless this
+    /// member is empty.
+    pub(in crate::groups) fn found(&mut self, config: &GroupConfig, now: Now) -> Option<Replica> {
+        let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
+        self.bootstrap_timer = BootstrapTimer::Idle;
+        let lineage = Lineage::new(half(&mut self.rng), now.wall);
+        let raft = Raft::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
+        self.known_members.forget_unreachable();
+        Some(Replica::new(raft, sole(seat), 0).founded())
+    }
+
+    /// GRP-15: creates an empty replica in another member's lineage.
+    pub(in crate::groups) fn follow(
+        &mut self,
+        lineage: Lineage,
+        config: &GroupConfig,
+        now: Instant,
+    ) -> Option<Replica> {
+        let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
+        let config = raft_config(config, seat, lineage);
+        let raft = Raft::new(config, Stored::default(), self.fresh_rng(), now);
+        Some(Replica::new(raft, Membership::default(), 0))
+    }
+
+    /// Returns the log base for a new lineage that inherits this member's whole log.
+    pub(in crate::groups) fn fork_base(&mut self) -> Option<Snapshot> {
+        let (raft, seat) = (self.raft()?, self.store.seat?);
+        let log = raft.log();
+        let behind = log.runs().map(Run::commands).sum::<u64>();
+        let (last, commands) = (log.base(), log.commands() - behind);
+        let lineage = self.successor_lineage()?;
+        Some(Snapshot { lineage, last, membership: sole(seat), commands })
+    }
+
+    /// Returns the log base for a new lineage that starts from a snapshot at log index `dispatched`.
+    pub(in crate::groups) fn frozen_base(
+        &mut self,
+        dispatched: raft::LogIndex,
+        commands: Index,
+    ) -> Option<Snapshot> {
+        let lineage = self.successor_lineage()?;
+        let (raft, seat) = (self.raft()?, self.store.seat?);
+        let last = raft::Position { term: raft.log().term_at(dispatched)?, index: dispatched };
+        Some(Snapshot { lineage, last, membership: sole(seat), commands: commands.0 })
+    }
+
+    /// GRP-16, GRP-17: creates the replica for a new lineage that inherits this member's log after
+    /// `base`.
+    pub(in crate::groups) fn fork(
+        &mut self,
+        base: Snapshot,
+        config: &GroupConfig,
+        now: Instant,
+    ) -> Option<Replica> {
+        let seat = self.store.seat?;
+        let (parent, commands) =
+            self.replica().map(|it| (it.lineage(), it.raft().log().commands()))?;
+        let mark = Control::Fork { from: parent }.encode();
+        let (config, rng) = (raft_config(config, seat, base.lineage), self.fresh_rng());
+        let raft = Raft::fork(config, self.raft()?, base.clone(), mark, rng, now);
+        self.known_members.forget_unreachable();
+        Some(
+            Replica::new(raft, base.membership, base.commands).with_parent(parent, Index(commands)),
+        )
+    }
+
+    /// Creates the replica from the state loaded from storage.
+    pub(in crate::groups) fn resume(
+        &mut self,
+        stored: Stored,
+        config: &GroupConfig,
+        now: Instant,
+    ) -> Option<Replica> {
+        let Snapshot { lineage, membership, commands, .. } = stored.base.clone();
+        let config = raft_config(config, self.store.seat?, lineage);
+        let raft = Raft::new(config, stored, self.fresh_rng(), now);
+        Some(Replica::new(raft, membership, commands).resumed())
+    }
+
+    /// Makes `replica` this member's current replica.
+    pub(in crate::groups) fn enter(&mut self, replica: Replica) {
+        self.phase = Phase::Member(replica.into());
+        self.tenure += 1;
+    }
+
+    // --- storage ---------------------------------------------------------------------------
+
+    /// Adopts the replica id and boot numbers from opened storage. Its log is loaded separately by
+    /// [`resume`](Self::resume).
+    pub(in crate::groups) fn open(&mut self, seat: SeatId, boot: u64, boots: Vec<(Seat, u64)>) {
+        self.store.seat = Some(Seat { peer: self.me, id: seat });
+        self.store.life.boot = boot;
+        let mark = boots.iter().find(|(seat, _)| *seat == LOST_STORE).map(|(_, mark)| *mark);
+        self.guard.on_mark(mark);
+        self.boots = BootNumbers::stored(boots);
+        self.phase = Phase::Empty;
+    }
+
+    /// GRP-19: restarts as an empty member with a new replica id. A `durable` member waits for its
+    /// storage to be recreated.
+    pub(in crate::groups) fn reset_replica(&mut self, durable: bool) {
+        self.tenure += 1;
+        if durable {
+            let given_up = matches!(self.phase, Phase::Loading { given_up: true, .. });
+            self.phase = Phase::Loading { anew: true, given_up };
+        } else {
+            self.store.seat = Some(new_seat(self.me, &mut self.rng));
+            self.phase = Phase::Empty;
+        }
+    }
+
+    /// Returns true if no other member can have this log: this member bootstrapped, and no other
+    /// joined.
+    pub(in crate::groups) fn is_alone(&self) -> bool {
+        self.replica().is_some_and(Replica::is_alone)
+    }
+
+    /// Preserves across a reset whether lost storage still has to be refilled from other members.
+    pub(in crate::groups) fn keep_loss(&mut self) {
+        let still = self.is_refilling();
+        self.guard.refilling(still);
+    }
+
+    /// Records that storage with commands up to `reached` was corrupt or rolled back.
+    pub(in crate::groups) fn lose(&mut self, reached: Option<Index>) {
+        // Losing storage without commands loses no data.
+        if reached != Some(Index::ZERO) {
+            self.guard.lose(reached);
+        }
+    }
+
+    /// Records that storage can currently be neither opened nor recreated.
+    pub(in crate::groups) const fn give_up_store(&mut self) {
+        if let Phase::Loading { given_up, .. } = &mut self.phase {
+            *given_up = true;
+        }
+    }
+
+    /// Returns the lineage id for a fork. It keeps the cluster's creation time, but ranks as
+    /// slightly older than its parent.
+    fn successor_lineage(&mut self) -> Option<Lineage> {
+        let created = self.replica()?.lineage().created();
+        Some(Lineage::new(half(&mut self.rng), UnixMillis(created.0.saturating_sub(1))))
+    }
+
+    fn fresh_rng(&mut self) -> Rng {
+        Rng::new(self.rng.bytes())
+    }
+}
+
+fn raft_config(config: &GroupConfig, seat: Seat, lineage: Lineage) -> raft::Config {
+    let timing = &config.timing;
+    raft::Config {
+        seat,
+        lineage,
+        can_vote: config.can_vote,
+        durable: config.durable,
+        election_timeout: timing.election_timeout,
+        election_jitter: timing.election_timeout_jitter,
+        heartbeat: timing.heartbeat_interval,
+        dead_voter_timeout: timing.dead_voter_timeout,
+        max_voters: config.max_voters,
+        founders: config.founders.clone(),
+    }
+}
+
+/// Generates a random replica id for new storage.
+pub(in crate::groups) fn new_seat(me: PeerId, rng: &mut Rng) -> Seat {
+    Seat { peer: me, id: SeatId(half(rng)) }
+}
+
+/// Returns 128 random bits.
+fn half(rng: &mut Rng) -> [u8; 16] {
+    let mut bits = [0; 16];
+    bits.copy_from_slice(&rng.bytes()[..16]);
+    bits
+}

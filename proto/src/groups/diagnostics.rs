@@ -1,0 +1,76 @@
+//! Diagnostics that explain why a peer is or is not connected in a group.
+
+use alloc::vec::Vec;
+
+use super::{Env, Groups};
+use crate::{
+    ids::{ChannelId, GroupId, PeerId},
+    inspect,
+    links::DownReason,
+    refusals::By,
+    why::{Findings, Question, Reason, Topic, What},
+};
+
+impl Groups {
+    /// Records the code with which a member closed a bond's channel, since it may be a refusal.
+    pub(super) fn bond_refused(&mut self, channel: ChannelId, reason: DownReason) {
+        let bond = self.shared.channels.owner(channel);
+        if let (Some((group, peer)), DownReason::Closed(code)) = (bond, reason) {
+            self.shared.refused(group, peer, By::Them, code);
+        }
+    }
+
+    /// Returns the connection state of each relevant peer, for each group in `question`.
+    pub(crate) fn why(
+        &self,
+        env: Env<'_>,
+        question: &Question,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Vec<Topic> {
+        question.groups.iter().map(|group| self.why_group(env, group, question, link)).collect()
+    }
+
+    /// Fills in how many entries of the log each member lacks, if this node leads the group.
+    pub(crate) fn inspect(&self, topic: &mut inspect::Topic) {
+        let Some(raft) = self.groups.get(&topic.id).and_then(|group| group.cluster.raft()) else {
+            return;
+        };
+        for lag in raft.lags().filter(|lag| lag.linked) {
+            if let Some(member) = topic.partners.iter_mut().find(|it| it.peer == lag.seat.peer) {
+                member.lag = raft.log().last().index.0.saturating_sub(lag.received.0);
+            }
+        }
+    }
+
+    fn why_group(
+        &self,
+        env: Env<'_>,
+        id: &GroupId,
+        question: &Question,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Topic {
+        let mut findings = Findings::default();
+        let bonds = self.groups.get(id).map(|group| &group.bonds);
+        for entry in env.catalog.peers() {
+            let peer = entry.id();
+            let bonded = bonds.is_some_and(|bonds| bonds.get(&peer).is_some());
+            let listed =
+                entry.is_in(id) || entry.groups().iter().any(|group| self.resolve_id(group) == *id);
+            let reason = if bonded {
+                Reason::Connected
+            } else if listed {
+                match self.shared.refusals.get(&(*id, peer)) {
+                    Some(refusal) => Reason::Refused(refusal),
+                    None if env.paths.get(&peer).is_none() => link(&peer),
+                    None => Reason::Connecting,
+                }
+            } else if entry.has_group_of(&question.key) {
+                Reason::OtherMachine
+            } else {
+                continue;
+            };
+            findings.push(peer, reason);
+        }
+        findings.of(What::Joined(*id))
+    }
+}

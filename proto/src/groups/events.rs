@@ -1,0 +1,590 @@
+//! The events and actions of the groups core, and the inputs and outputs of a single group.
+
+use alloc::{boxed::Box, collections::BTreeSet, string::String};
+
+use bytes::Bytes;
+
+use super::{Cursor, GroupConfig, Index, Loaded, Notice, Status, StoreFault};
+use crate::{
+    Digest,
+    channels::ChannelEvent,
+    discovery::Catalog,
+    ids::{ChannelId, GroupId, LinkId, PeerId, RequestId},
+    links::{DownReason, Paths},
+    raft::{Lineage, LogIndex, Position, Seat, Snapshot, Term, Ticket, Write},
+    time::Now,
+    wire::{CloseCode, Head},
+};
+
+/// The read-only environment of one step of [`Groups`](super::Groups).
+#[derive(Clone, Copy, Debug)]
+pub struct Env<'a> {
+    /// The monotonic and the wall clock.
+    pub now: Now,
+    /// The known peers and the groups that they list.
+    pub catalog: &'a Catalog,
+    /// The established connections.
+    pub paths: &'a Paths,
+}
+
+/// An input event for [`Groups`](super::Groups).
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A deadline may have passed.
+    Timeout,
+    /// A connection to a peer was established and admitted.
+    Connected {
+        /// The remote peer.
+        peer: PeerId,
+        /// The id of the connection.
+        link: LinkId,
+        /// The TLS channel binding (RFC 9266), known only to the two ends. Proofs are bound to it.
+        binding: [u8; 32],
+    },
+    /// An admitted connection closed, together with all its channels.
+    Disconnected {
+        /// The remote peer.
+        peer: PeerId,
+    },
+    /// A peer's record was added, changed or removed.
+    PeerChanged(PeerId),
+    /// A peer opened a channel for a group.
+    Accepted {
+        /// The peer that opened the channel.
+        peer: PeerId,
+        /// The id of the new channel.
+        channel: ChannelId,
+    },
+    /// Bytes arrived on a channel.
+    Data {
+        /// The channel that the bytes arrived on.
+        channel: ChannelId,
+        /// The received bytes.
+        chunk: Bytes,
+    },
+    /// The transport accepted bytes from a channel's send queue.
+    Drained {
+        /// The channel that was written to.
+        channel: ChannelId,
+        /// The number of bytes.
+        bytes: u32,
+    },
+    /// A channel closed.
+    ChannelDown {
+        /// The channel that closed.
+        channel: ChannelId,
+        /// Why the channel closed.
+        reason: DownReason,
+    },
+    /// The driver has an input for one group.
+    Input {
+        /// The id of the group.
+        group: GroupId,
+        /// The input for that group.
+        input: Input,
+    },
+    /// The node is shutting down, and leaves all groups.
+    Shutdown,
+}
+
+impl Event {
+    /// Converts a channel event into an event of this core.
+    pub(crate) fn of_channel(channel: ChannelId, event: ChannelEvent) -> Self {
+        match event {
+            ChannelEvent::Accepted(peer) => Self::Accepted { peer, channel },
+            ChannelEvent::Data(chunk) => Self::Data { channel, chunk },
+            ChannelEvent::Drained(bytes) => Self::Drained { channel, bytes },
+            ChannelEvent::Down(reason) => Self::ChannelDown { channel, reason },
+        }
+    }
+}
+
+/// An action that [`Groups`](super::Groups) asks the links core, the driver or the node to perform.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Asks the links core to keep a connection to this peer.
+    Want(PeerId),
+    /// Tells the links core that groups no longer need a connection to this peer.
+    Unwant(PeerId),
+    /// Asks the links core to open a channel.
+    Open {
+        /// The connection to open the channel on.
+        link: LinkId,
+        /// The channel's id.
+        channel: ChannelId,
+    },
+    /// Asks the links core to write to a channel.
+    Write {
+        /// The channel to write to.
+        channel: ChannelId,
+        /// The header bytes, written first.
+        head: Head,
+        /// The reference-counted body, written after the header.
+        body: Bytes,
+    },
+    /// Asks the links core to close a channel.
+    Close {
+        /// The channel to close.
+        channel: ChannelId,
+        /// The close code sent to the peer.
+        code: CloseCode,
+    },
+    /// Passes one group's output to the driver.
+    Output {
+        /// The id of the group.
+        group: GroupId,
+        /// The output of that group.
+        output: Output,
+    },
+    /// Asks the driver to update a metric.
+    Count(Counter),
+    /// Tells the node, after [`Event::Shutdown`], that all groups have been left.
+    Left,
+}
+
+/// An input from the driver to one group.
+///
+/// Inputs are application requests, or results from storage and the state machine.
+#[derive(Clone, Debug)]
+pub enum Input {
+    // --- life ---
+    /// Joins the group. This must be the first input.
+    Join(Box<GroupConfig>),
+    /// Sets whether this member may vote: true while a writer handle exists, false for readers.
+    CanVote(bool),
+    /// Leaves the group gracefully. Completes with [`Output::Closed`].
+    Leave,
+
+    // --- calls ---
+    /// Submits commands, which must fit the current [`Output::Window`]. Completes with one or more
+    /// [`Output::Outcome`]s, which cover every command once.
+    Execute {
+        /// The sequence number of the first command. A node numbers its commands in a group
+        /// consecutively from 0.
+        first: u64,
+        /// The number of commands.
+        count: u32,
+        /// The length-prefixed commands ([`item`](crate::streams::item)).
+        data: Bytes,
+    },
+    /// A linearizable read; ends with [`Output::ReadReady`] or [`Output::ReadFailed`].
+    Read(u64),
+    /// Transfers leadership to another voter.
+    Transfer {
+        /// The id of the request, which ends with [`Output::Reply`].
+        request: RequestId,
+        /// The member to lead, or `None` for the best one.
+        to: Option<PeerId>,
+    },
+    /// Forces a recovery: continues in a new lineage without voters that are permanently lost.
+    Recover {
+        /// The id of the request, which ends with [`Output::Reply`].
+        request: RequestId,
+        /// The voters that are permanently lost.
+        gone: BTreeSet<PeerId>,
+    },
+    /// Resolves a split brain by discarding this lineage in favour of another.
+    Yield {
+        /// The id of the request, which ends with [`Output::Reply`].
+        request: RequestId,
+        /// The lineage that survives.
+        to: Lineage,
+    },
+
+    // --- storage ---
+    /// Storage was opened, at startup or after [`Output::Wipe`], and its boot number incremented.
+    Loaded(Box<Loaded>),
+    /// Storage is unusable. [`Damaged`](StoreFault::Damaged) storage counts as empty, and
+    /// [`Output::Wipe`] follows. [`Failed`](StoreFault::Failed) storage keeps its data: the driver
+    /// reopens it until that succeeds, repeats the unsynced writes, and reports them as usual.
+    StoreFailed(StoreFault),
+    /// A write is durable. Every write is reported, in any order, except that writes from before an
+    /// [`Output::Wipe`] must not be reported after its [`Loaded`](Self::Loaded).
+    Persisted(Ticket),
+
+    // --- the state machine ---
+    /// The state machine has applied all entries up to this log index.
+    Applied(LogIndex),
+    /// The state machine failed and applies no further commands.
+    MachineFailed {
+        /// The log index at which it failed.
+        at: LogIndex,
+        /// The state machine's error message.
+        what: String,
+    },
+    /// The digest of the state machine's state, in response to [`Output::TakeDigest`].
+    StateDigest {
+        /// The log index of the last applied entry.
+        at: LogIndex,
+        /// The digest of the state at that index.
+        digest: Digest,
+    },
+
+    // --- snapshots ---
+    /// The snapshot requested by [`Output::Freeze`] is complete, and durable if there is storage.
+    /// It stays readable until another replaces it.
+    Frozen {
+        /// The part of the log that the snapshot covers.
+        snapshot: Box<Snapshot>,
+        /// The size of the snapshot in bytes.
+        bytes: u64,
+        /// The digest of the snapshot's bytes ([`SnapshotDigest`](super::SnapshotDigest)).
+        digest: Digest,
+    },
+    /// The snapshot requested by [`Output::Freeze`] could not be taken. Nothing changed.
+    FreezeFailed(LogIndex),
+    /// A chunk that [`Output::ReadChunk`] asked for; `None` if it cannot be read.
+    Chunk {
+        /// The id of the read request.
+        read: u64,
+        /// The contents of the chunk.
+        data: Option<Bytes>,
+    },
+    /// One [`Output::FetchChunk`] was stored, so there is room for another.
+    ChunkKept,
+    /// Storage or the state machine refused the snapshot that is being fetched.
+    FetchFailed(String),
+    /// [`Output::Install`] succeeded: the state machine was restored. The snapshot is staged if
+    /// there is storage, and can be read like one taken locally.
+    Installed(LogIndex),
+    /// [`Output::Install`] failed. The state machine is unchanged.
+    InstallFailed {
+        /// The last entry of the snapshot.
+        last: LogIndex,
+        /// The reason for the failure.
+        why: InstallFault,
+    },
+}
+
+/// Why a snapshot was not installed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InstallFault {
+    /// The received bytes do not match the snapshot's digest.
+    #[error("the received snapshot does not match its checksum")]
+    Digest,
+    /// The state machine or storage refused the snapshot.
+    #[error("the snapshot was refused: {0}")]
+    Refused(String),
+}
+
+/// An output from one group to the driver.
+///
+/// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `Freeze`, `Install` and `Reset` concern the state
+/// machine. The driver must execute them sequentially, in the order in which they are emitted.
+#[derive(Clone, Debug)]
+pub enum Output {
+    // --- storage ---
+    /// Persist a write and report [`Input::Persisted`]. An empty write tests whether storage has
+    /// recovered.
+    Persist {
+        /// The id of the write.
+        ticket: Ticket,
+        /// The changes to write.
+        write: Box<Write>,
+    },
+    /// Store a replica's boot number. It must be durable together with the next write.
+    RememberBoot {
+        /// The replica id.
+        seat: Seat,
+        /// The replica's latest boot number.
+        boot: u64,
+    },
+    /// Erase storage and recreate it with a new replica id, then report [`Input::Loaded`]. If a
+    /// notice in the same step reported corruption or a rollback, quarantine the files instead.
+    Wipe,
+
+    // --- the state machine, in order ---
+    /// Apply these commands.
+    Apply(Applying),
+    /// The outcome of local commands. Committed commands are reported after their `Apply`.
+    Outcome {
+        /// The sequence number of the first command.
+        first: u64,
+        /// The number of commands.
+        count: u32,
+        /// The outcome shared by these commands.
+        outcome: Outcome,
+    },
+    /// The linearizable read with this id may be served: all earlier commands were dispatched.
+    ReadReady(u64),
+    /// The linearizable read with this id failed.
+    ReadFailed(u64),
+    /// Take a snapshot of the current state: `head`, followed by the state machine's own data.
+    Freeze {
+        /// The part of the log that the snapshot covers. No entry after `last` has been applied.
+        snapshot: Box<Snapshot>,
+        /// The snapshot header, which holds this core's own state.
+        head: Bytes,
+    },
+    /// Compute a digest of the state after all commands dispatched so far, and report
+    /// [`Input::StateDigest`]. Only emitted if [`GroupConfig::digests`] is set.
+    TakeDigest(LogIndex),
+    /// Restore the state machine from the fetched snapshot, and stage the snapshot in storage.
+    /// [`Input::Installed`] is followed by a [`Persist`](Self::Persist) with a reset or by a
+    /// [`Compact`](Self::Compact), which makes the snapshot the base of the log.
+    Install {
+        /// The part of the log that the snapshot covers.
+        snapshot: Box<Snapshot>,
+        /// The length of the snapshot header in bytes.
+        head: u32,
+        /// The size of the whole snapshot.
+        bytes: u64,
+        /// The expected digest ([`SnapshotDigest`](super::SnapshotDigest)). The driver verifies it
+        /// before changing anything.
+        digest: Digest,
+    },
+    /// Reset the state machine, because its log was discarded. If it cannot be reset
+    /// ([`GroupConfig::restartable`]), it serves no reads until the group is rejoined.
+    Reset,
+
+    // --- snapshots ---
+    /// Drop the stored log up to this position, which the current snapshot covers.
+    Compact(Position),
+    /// Read a chunk of the snapshot that ends at `last`, and report [`Input::Chunk`].
+    ReadChunk {
+        /// The id of the read request.
+        read: u64,
+        /// The last entry of the snapshot.
+        last: LogIndex,
+        /// The number of the chunk, of [`SNAPSHOT_CHUNK`](crate::limits::SNAPSHOT_CHUNK) bytes.
+        chunk: u64,
+    },
+    /// Start storing a snapshot that is being fetched, and discard any partial earlier one.
+    FetchBegin {
+        /// The part of the log that the snapshot covers.
+        snapshot: Box<Snapshot>,
+        /// The size of the whole snapshot.
+        bytes: u64,
+    },
+    /// Store the next chunk of the snapshot being fetched, and report [`Input::ChunkKept`]. Chunks
+    /// arrive in order, and at most [`FETCH_WINDOW`](crate::limits::FETCH_WINDOW) bytes are
+    /// unacknowledged.
+    FetchChunk(Bytes),
+    /// Discard the partially fetched snapshot, which is no longer needed.
+    FetchCancel,
+
+    // --- calls ---
+    /// The leader appended local commands. They are not committed yet, and an outcome follows.
+    Taken {
+        /// The sequence number of the first command.
+        first: u64,
+        /// The number of commands.
+        count: u32,
+        /// The index that the first command will have if it is committed there.
+        index: Index,
+    },
+    /// Flow control: the cumulative limits on what the driver may submit.
+    Window {
+        /// The total number of commands since joining.
+        commands: u64,
+        /// The total bytes of commands, including their length prefixes.
+        bytes: u64,
+    },
+    /// An operator request completed.
+    Reply {
+        /// The request's id.
+        request: RequestId,
+        /// The result of the request.
+        result: Result<(), OperatorError>,
+    },
+
+    // --- what handles see ---
+    /// The status changed.
+    Status(Box<Status>),
+    /// The position of the last command in the log changed.
+    LogPosition(Cursor),
+    /// An event that the operator should know about.
+    Notice(Notice),
+    /// This member has left the group. No further outputs follow.
+    Closed,
+}
+
+/// A batch of committed commands for the state machine to apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applying {
+    /// The term in which the commands were appended.
+    pub term: Term,
+    /// The log index of the first command.
+    pub entry: LogIndex,
+    /// The command index of the first command.
+    pub first: Index,
+    /// The number of commands.
+    pub count: u32,
+    /// The length-prefixed commands, or nothing if `void` is set.
+    pub data: Bytes,
+    /// True if the commands consume indexes but are not applied, because their session had ended or
+    /// they were abandoned.
+    pub void: bool,
+}
+
+impl Applying {
+    /// Returns the log index of the last command.
+    #[must_use]
+    pub const fn through(&self) -> LogIndex {
+        LogIndex(self.entry.0 + self.count as u64 - 1)
+    }
+
+    /// Returns how much this batch counts towards [`APPLY_BYTES`](crate::limits::APPLY_BYTES),
+    /// unless it is void.
+    #[must_use]
+    pub const fn cost(&self) -> usize {
+        cost(self.data.len())
+    }
+}
+
+/// Returns how much a batch of `bytes` counts towards [`APPLY_BYTES`](crate::limits::APPLY_BYTES),
+/// including a fixed overhead.
+pub(super) const fn cost(bytes: usize) -> usize {
+    bytes + 64
+}
+
+/// The outcome of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The command is committed and has been applied on this member.
+    Committed {
+        /// The index of the command, or of the first command of a batch.
+        index: Index,
+    },
+    /// The command was not applied and never will be.
+    Rejected(Rejection),
+    /// The command may have been, or may still be, applied.
+    Unknown,
+}
+
+/// The reason why a command was rejected. Nothing changed, and it will not be applied later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum Rejection {
+    /// No leader was reachable before the command timed out.
+    #[error("timed out waiting for a leader")]
+    Offline,
+    /// This member left the group, or its node shut down.
+    #[error("this member has left the group")]
+    Closed,
+    /// This member's storage cannot be opened. Use another member, or fix the fault reported in
+    /// [`Blocked::StoreFailed`](super::Blocked::StoreFailed).
+    #[error(
+        "this member's storage cannot be opened; use another member, or see the group's status"
+    )]
+    StoreFailed,
+    /// This member may not write.
+    #[error("this member is read-only")]
+    ReadOnly,
+    /// The log has reached its size limit and cannot be compacted by a snapshot.
+    #[error("the log is full")]
+    LogFull,
+    /// The required initial members have not all joined.
+    #[error("not all initial members (founders) have joined yet")]
+    Founders,
+    /// This member left the lineage in which the command was submitted.
+    #[error("this member discarded its log to join another cluster of the same group")]
+    Superseded,
+    /// This member's timing is invalid; see [`Blocked::Timing`](super::Blocked::Timing).
+    #[error("this member's timing configuration is invalid; see the group's status")]
+    Timing,
+    /// This member's lineage lost a split brain and is read-only; see
+    /// [`Blocked::Stopped`](super::Blocked::Stopped).
+    #[error(
+        "split brain detected: this replica is read-only; call `yield_to` to discard its writes, \
+         or `recover` to make it win"
+    )]
+    Conflict,
+    /// [`limits::COMMANDS_QUEUED_BYTES`](crate::limits::COMMANDS_QUEUED_BYTES) of writes are queued on this
+    /// node. Later writes are refused too, until a caller has received this error.
+    #[error(
+        "the write queue is full ({} MiB), and writes since the overflow were refused too; await writes before issuing more",
+        crate::limits::COMMANDS_QUEUED_BYTES >> 20
+    )]
+    QueueFull,
+    /// An earlier write of this node failed, and its future was dropped without being polled. The
+    /// failure is reported once, so a retry can succeed.
+    #[error(
+        "an earlier write of this node that was not awaited failed; check for missing writes, then retry"
+    )]
+    EarlierWriteFailed,
+    /// This node could not open the group: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    #[error(
+        "this node has no room for another group or collection; close some, or combine collections in a Store"
+    )]
+    TooManyGroups,
+}
+
+/// Why an operator's request was refused. Nothing changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OperatorError {
+    /// Only the leader can carry out the request.
+    #[error("this member is not the leader; retry on the leader")]
+    NotLeader,
+    /// The given peer is not a connected voter that could become leader.
+    #[error("{0} is not a connected voter that could take over leadership")]
+    NotAVoter(PeerId),
+    /// A voter that was listed as lost is still connected.
+    #[error("{0} is still connected; nothing changed: retire it, or stop it and retry")]
+    NotGone(PeerId),
+    /// A voter is unreachable but was not listed as lost.
+    #[error(
+        "voter {0} is unreachable but not listed as lost; nothing changed: start it or list it"
+    )]
+    NotLinked(PeerId),
+    /// The given member has a more up-to-date log. Recover on that member.
+    #[error("member {0} has a more up-to-date log; recover on that member")]
+    BehindAnother(PeerId),
+    /// There is nothing to recover: this member has no log, or the group has a leader.
+    #[error("there is nothing to recover: this member has no log, or the group has a leader")]
+    NothingToRecover,
+    /// This member knows of no split brain with the given lineage.
+    #[error("this member knows of no split brain with the given cluster (lineage)")]
+    NoConflict,
+    /// The request timed out, but may still take effect.
+    #[error("the request timed out, and may still take effect")]
+    TimedOut,
+    /// This member has left the group.
+    #[error("this member has left the group")]
+    Closed,
+    /// The request needs a quorum.
+    #[error(
+        "the group has no quorum: restart the missing voters, or call `recover` if they are permanently lost"
+    )]
+    NoQuorum,
+    /// The leader runs a version that does not support the request.
+    #[error(
+        "leader {0} does not support this request; nothing changed: upgrade it or transfer leadership"
+    )]
+    LeaderTooOld(PeerId),
+    /// The snapshot that a recovery starts from could not be written.
+    #[error(
+        "the snapshot for the recovery could not be written; nothing changed: check the disk and retry"
+    )]
+    SnapshotFailed,
+    /// A member runs a version that does not support the feature.
+    #[error("member {0} runs an older version of mosaik; nothing changed: upgrade it and retry")]
+    Outdated(PeerId),
+    /// A voter is unreachable, and may run a version that does not support the feature.
+    #[error(
+        "voter {0} is unreachable, so its version is unknown; nothing changed: start or remove it and retry"
+    )]
+    VersionUnknown(PeerId),
+}
+
+/// A metric update from a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Counter {
+    /// The number of connected members of this group changed to the given value.
+    Bonds(GroupId, usize),
+    /// This node refused a member's handshake with the given code.
+    BondRefused(GroupId, CloseCode),
+    /// A peer violated the group protocol.
+    Violation(GroupId),
+    /// This member started an election.
+    Election(GroupId),
+    /// The known leader changed.
+    LeaderChanged(GroupId),
+    /// A frame of this many bytes was sent.
+    Sent(GroupId, u32),
+    /// A frame of this many bytes was received.
+    Received(GroupId, u32),
+    /// A snapshot was fetched.
+    SnapshotFetched(GroupId),
+}

@@ -1,0 +1,308 @@
+//! Entering and leaving lineages: bootstrap, join, fork, and loading or losing storage.
+
+use super::{Group, STORAGE_PROBE};
+use crate::{
+    groups::{
+        CommitPoint, Index, Loaded, Notice, Output, Rejection, Report, StoreFault,
+        cluster::{Deferral, LOST_STORE, Phase, Replica, Verdict},
+        commit_point::CommitReports,
+        context::Cx,
+        dirty_flags::Changes,
+    },
+    ids::PeerId,
+    limits,
+    raft::{self, Lineage, LogIndex, Snapshot, Stored, Write},
+};
+
+impl Group {
+    // --- deciding --------------------------------------------------------------------------
+
+    /// Decides from all announcements whether to bootstrap, fork, join or stay, and acts on that.
+    pub(super) fn decide(&mut self, cx: &mut Cx<'_>) {
+        self.cluster.look(&self.config, &self.bonds);
+        self.bonds.expire_awaited(&self.config, cx);
+        if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
+            return self.cluster.stop_waiting();
+        }
+        let (votes, stopped) = (self.votes(), self.commands.split_brain().is_stopped());
+        let deferral = self.cluster.defer_restore(votes, stopped, &self.bonds, cx);
+        let leadership_blocked = self.enforce_majority(deferral.is_some(), cx);
+        match deferral {
+            Some(Deferral::Wait) => return,
+            Some(Deferral::Join(lineage)) => {
+                self.leave_lineage(u64::MAX, cx);
+                return self.follow(lineage, cx);
+            }
+            None => {}
+        }
+        let says = (self.votes(), leadership_blocked);
+        let verdict = self.cluster.decide(says, &self.config, &self.bonds, cx);
+        match verdict {
+            Verdict::Found => self.found(cx),
+            Verdict::Fork => self.fork(cx),
+            Verdict::Drop => self.leave_lineage(0, cx),
+            Verdict::Follow(lineage) => self.follow(lineage, cx),
+            Verdict::Stay | Verdict::Wait | Verdict::Conflict(..) => {}
+        }
+        if self.cluster.note_conflict(verdict) {
+            self.changes |= Changes::STATUS;
+            if let Verdict::Conflict(_, lineage) = verdict {
+                self.notice(Notice::Conflict(lineage), cx);
+            }
+        }
+        self.negotiate_conflicts(cx);
+    }
+
+    /// GRP-57: lets Raft lead only while most known members are reachable. Returns true if this
+    /// member must not lead.
+    fn enforce_majority(&mut self, defers: bool, cx: &mut Cx<'_>) -> bool {
+        let back = defers || self.cluster.must_not_lead(&self.bonds);
+        if self
+            .cluster
+            .replica_mut()
+            .is_some_and(|replica| replica.block_leadership(back, cx.now()))
+        {
+            self.changes |= Changes::STATUS;
+            self.raft(raft::Event::Timeout, cx);
+        }
+        back
+    }
+
+    /// Returns true if this member is configured to vote and is not giving up its vote.
+    pub(super) fn votes(&self) -> bool {
+        self.config.can_vote && !self.leaving.resigns()
+    }
+
+    /// Announces this member's state to the others if it changed.
+    pub(super) fn announce(&mut self, cx: &mut Cx<'_>) {
+        let says = (self.votes(), self.is_closed(), self.commands.split_brain().is_stopped());
+        let announced = self.cluster.announcement(says, &self.config, self.bonds.mine());
+        if let Some(announced) = announced.filter(|_| !self.withdrawn) {
+            self.bonds.announce(announced, cx);
+        }
+    }
+
+    // --- entering --------------------------------------------------------------------------
+
+    /// GRP-10: bootstraps a new lineage with this member as its only voter.
+    pub(super) fn found(&mut self, cx: &mut Cx<'_>) {
+        self.leave_lineage(0, cx);
+        if let Some(replica) = self.cluster.found(&self.config, cx.env.now) {
+            self.enter(replica, cx);
+            self.raft(raft::Event::Timeout, cx);
+        }
+    }
+
+    /// GRP-15: joins another member's lineage as an empty replica.
+    fn follow(&mut self, lineage: Lineage, cx: &mut Cx<'_>) {
+        let mine = self.cluster.replica().map(Replica::lineage);
+        let heirs = self.bonds.peers().filter(|(_, announced)| {
+            announced.lineage == Some(lineage) && announced.parent == mine
+        });
+        // A restore skips indexes, so a far higher count proves nothing.
+        let limit =
+            self.cluster.replica().map_or(0, Replica::commands_at_risk) + limits::RESTORE_GAP / 2;
+        let inherited =
+            heirs.map(|(_, announced)| announced.commands).filter(|count| *count < limit).max();
+        self.leave_lineage(inherited.unwrap_or(0), cx);
+        if let Some(replica) = self.cluster.follow(lineage, &self.config, cx.now()) {
+            self.enter(replica, cx);
+        }
+    }
+
+    /// GRP-16, GRP-17: starts a new lineage from this member's log.
+    pub(super) fn fork(&mut self, cx: &mut Cx<'_>) {
+        if let Some(base) = self.cluster.fork_base() {
+            self.fork_after(base, cx);
+        }
+    }
+
+    /// Starts a new lineage from the snapshot `base` and the log entries after it.
+    pub(super) fn fork_after(&mut self, base: Snapshot, cx: &mut Cx<'_>) {
+        if let Some(replica) = self.cluster.fork(base, &self.config, cx.now()) {
+            self.commands.on_fork();
+            self.enter(replica, cx);
+            self.raft(raft::Event::Timeout, cx);
+        }
+    }
+
+    /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
+    fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
+        self.cluster.enter(replica);
+        let (_, snapshots, mut step) = self.parts(cx);
+        snapshots.reset(&mut step);
+        self.moved(cx);
+    }
+
+    /// Announces that this member's lineage or replica id changed.
+    fn moved(&mut self, cx: &mut Cx<'_>) {
+        self.changes |= Changes::ALL;
+        self.announce(cx);
+    }
+
+    // --- leaving a lineage -----------------------------------------------------------------
+
+    /// Leaves this lineage for one that shares its first `inherited` commands, and reports any lost
+    /// writes.
+    fn leave_lineage(&mut self, inherited: u64, cx: &mut Cx<'_>) {
+        let Some(replica) = self.cluster.replica() else { return };
+        let (lineage, lost) = (replica.lineage(), replica.raft().log().commands());
+        if lost > 0 {
+            self.notice(Notice::Superseded { lineage, lost }, cx);
+        }
+        if replica.commands_at_risk() > inherited {
+            self.notice(
+                Notice::WritesDiscarded { lineage, through: Index(replica.commands_at_risk()) },
+                cx,
+            );
+        }
+        self.reset_replica(cx);
+    }
+
+    /// Discards this replica with everything in it.
+    pub(super) fn give_up(&mut self, cx: &mut Cx<'_>) {
+        self.leave_lineage(0, cx);
+    }
+
+    /// GRP-19: restarts as an empty member with a new replica id. A durable member waits for its
+    /// storage to be wiped.
+    fn reset_replica(&mut self, cx: &mut Cx<'_>) {
+        self.cluster.keep_loss();
+        self.commit_reports = CommitReports::default();
+        if !self.commands.index().is_zero() {
+            self.output(Output::Reset, cx);
+            if !self.config.restartable {
+                self.faults.fence("its log was discarded, and it cannot be reset");
+            }
+        }
+        self.commands.on_lineage_left(self.cluster.is_alone());
+        let (_, snapshots, mut step) = self.parts(cx);
+        snapshots.reset(&mut step);
+        self.cluster.reset_replica(self.config.durable);
+        if self.config.durable {
+            self.output(Output::Wipe, cx);
+        }
+        self.moved(cx);
+    }
+
+    // --- storage ---------------------------------------------------------------------------
+
+    pub(super) fn on_loaded(&mut self, loaded: Loaded, cx: &mut Cx<'_>) {
+        if !self.cluster.is_loading() {
+            return;
+        }
+        let foreign = |owner: &PeerId| *owner != cx.me;
+        if let Some(owner) = loaded.owner().filter(foreign) {
+            return self.on_foreign_store(owner, cx);
+        }
+        let Loaded { seat, boot, boots, stored, snapshot } = loaded;
+        self.cluster.open(seat, boot, boots);
+        self.faults.on_loaded();
+        self.update_rejection();
+        self.changes |= Changes::ALL;
+        if stored.base.lineage != Lineage::default() {
+            let base = stored.base.clone();
+            self.resume(stored, cx);
+            let whole = base.last.index == LogIndex(0) || {
+                let at = base.last.index;
+                let sessions = snapshot.and_then(|it| self.snapshots.restore(base, &it));
+                sessions.is_some_and(|sessions| self.commands.restore_sessions(&sessions, at))
+            };
+            if !whole {
+                let what = "the snapshot does not match the start of the log";
+                return self.on_store_failed(StoreFault::Damaged(what.into()), cx);
+            }
+        }
+        if self.cluster.is_refilling() {
+            // Write the marker again even if it exists, because storage evicts the least recently
+            // updated boot record first.
+            let boot = self.cluster.mark();
+            self.output(Output::RememberBoot { seat: LOST_STORE, boot }, cx);
+        }
+    }
+
+    /// GRP-64: applies the log up to the commit point that the driver stored.
+    pub(in crate::groups) fn on_commit_point(&mut self, point: CommitPoint, cx: &mut Cx<'_>) {
+        if self.cluster.replica().is_some_and(|replica| replica.lineage() == point.lineage) {
+            self.handle_internal(raft::InternalEvent::Committed(point.position), cx);
+            self.changes |= Changes::CLUSTER_AND_STATUS;
+        }
+    }
+
+    /// GRP-64: gives the driver the commit point to store, when that is due.
+    pub(super) fn report_commit(&mut self, cx: &mut Cx<'_>) {
+        let (replica, closed) =
+            (self.cluster.replica().filter(|_| self.config.durable), self.is_closed());
+        // A driver does not have to drain reports, so the queue is bounded here.
+        if let Some(point) = self.commit_reports.poll(replica, closed, cx.now())
+            && cx.shared.reports.len() < limits::GROUPS
+        {
+            cx.shared.reports.push_back(Report::Committed { group: self.config.id, point });
+        }
+    }
+
+    /// Resumes the lineage found in storage.
+    fn resume(&mut self, stored: Stored, cx: &mut Cx<'_>) {
+        self.commands.start_after(&stored.base);
+        if let Some(replica) = self.cluster.resume(stored, &self.config, cx.now()) {
+            self.enter(replica, cx);
+        }
+    }
+
+    /// GRP-29: refuses storage that belongs to another peer, without using or wiping it.
+    fn on_foreign_store(&mut self, owner: PeerId, cx: &mut Cx<'_>) {
+        let fault = StoreFault::Foreign(owner);
+        self.notice(Notice::StoreLost(fault.clone()), cx);
+        self.faults.on_store(fault);
+        self.changes |= Changes::STATUS;
+        self.end_without_store(cx);
+    }
+
+    /// GRP-19: handles a storage fault. Only corrupt storage is replaced. Other faults are treated
+    /// as temporary: the data may be intact, and all members may fail at once.
+    pub(super) fn on_store_failed(&mut self, fault: StoreFault, cx: &mut Cx<'_>) {
+        if self.faults.store() != Some(&fault) {
+            self.notice(Notice::StoreLost(fault.clone()), cx);
+        }
+        let passes = matches!(fault, StoreFault::Failed(_));
+        match *self.cluster.phase() {
+            Phase::Loading { anew, .. } if anew || passes => self.end_without_store(cx),
+            _ if passes => self.await_store(cx),
+            _ => self.lose_store(cx),
+        }
+        self.faults.on_store(fault);
+        self.changes |= Changes::STATUS;
+    }
+
+    /// GRP-50: keeps running while storage is failing. Messages that need a durable write are
+    /// delayed, so leadership is transferred.
+    fn await_store(&mut self, cx: &mut Cx<'_>) {
+        self.raft(raft::Event::Transfer(None), cx);
+        self.output(Output::Persist { ticket: STORAGE_PROBE, write: Write::default().into() }, cx);
+    }
+
+    /// Records that storage has recovered and all pending writes are durable.
+    pub(super) fn on_store_recovered(&mut self) {
+        if !self.cluster.is_loading() && self.faults.on_store_recovered() {
+            self.changes |= Changes::STATUS;
+        }
+    }
+
+    /// Returns true if this member has storage that is not already being wiped.
+    pub(super) const fn has_store_to_lose(&self) -> bool {
+        self.config.durable && !matches!(self.cluster.phase(), Phase::Loading { anew: true, .. })
+    }
+
+    /// Restarts as an empty member because storage was corrupt or rolled back.
+    pub(super) fn lose_store(&mut self, cx: &mut Cx<'_>) {
+        let reached = self.cluster.last_stored_index();
+        self.reset_replica(cx);
+        self.cluster.lose(reached);
+    }
+
+    /// Fails all commands and reads, because storage cannot be opened.
+    fn end_without_store(&mut self, cx: &mut Cx<'_>) {
+        self.cluster.give_up_store();
+        self.fail_pending(Rejection::StoreFailed, cx);
+    }
+}

@@ -1,0 +1,109 @@
+//! Group events that an operator should know about.
+
+use core::fmt;
+
+use super::{Index, StoreFault};
+use crate::{
+    Short,
+    ids::PeerId,
+    raft::{Lineage, LogIndex},
+};
+
+/// A group event that an operator should know about, such as a split brain or lost storage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Notice {
+    /// This member discarded its replica to join another lineage.
+    Superseded {
+        /// The lineage that the member left.
+        lineage: Lineage,
+        /// The number of commands in the discarded log. They are lost, except for those that the
+        /// new lineage inherited through a fork
+        /// ([`Status::forked_from`](super::Status::forked_from)).
+        lost: u64,
+    },
+    /// Split brain: another established lineage of this group was detected.
+    Conflict(Lineage),
+    /// The given lineage won a split brain, and this member's lineage no longer accepts commands.
+    Stopped(Lineage),
+    /// This member's state machine has diverged from the other replicas.
+    Diverged {
+        /// The log index at which the states differ.
+        at: LogIndex,
+    },
+    /// A member violated the protocol or lost entries that it had acknowledged.
+    Faulty(PeerId),
+    /// Storage is unusable. If it is corrupt, this member restarts empty. After an I/O failure
+    /// nothing is lost, and the member continues once storage recovers.
+    StoreLost(StoreFault),
+    /// A member was started from an older copy of its storage.
+    RolledBack(PeerId),
+    /// This member discarded committed writes, which may have been acknowledged, and which the
+    /// lineage that it joins is not known to have. Drivers log this as an error.
+    WritesDiscarded {
+        /// The lineage in which the writes were committed.
+        lineage: Lineage,
+        /// The index of the last discarded write.
+        through: Index,
+    },
+    /// This member's storage was restored from a backup or a copy. Later writes are missing unless
+    /// another member has them. Reported by the driver.
+    Restored {
+        /// The index of the last write in the backup or copy.
+        through: Index,
+    },
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Superseded { lineage, lost } => {
+                write!(
+                    f,
+                    "this member left cluster {lineage} to join another cluster of the same \
+                     group, and discarded its log of {lost} commands"
+                )
+            }
+            Self::Conflict(other) => {
+                write!(f, "split brain detected: this group has a second cluster, {other}")
+            }
+            Self::Stopped(other) => {
+                write!(
+                    f,
+                    "split brain resolved: cluster {other} won, and this replica is now read-only"
+                )
+            }
+            Self::Diverged { at } => {
+                write!(
+                    f,
+                    "the state machine diverged from the other replicas at log index {}",
+                    at.0
+                )
+            }
+            Self::Faulty(peer) => {
+                write!(
+                    f,
+                    "member {} violated the protocol or lost acknowledged log entries",
+                    Short(peer)
+                )
+            }
+            Self::StoreLost(fault @ StoreFault::Damaged(_)) => {
+                write!(f, "{fault}; the files were set aside, and this member restarts empty")
+            }
+            Self::StoreLost(fault) => write!(f, "{fault}; the stored data was not modified"),
+            Self::WritesDiscarded { lineage, through } => write!(
+                f,
+                "discarded this replica of cluster {lineage}, with committed writes up to index {through}: \
+                 acknowledged writes are lost unless the cluster that it now joins has them"
+            ),
+            Self::Restored { through } => write!(
+                f,
+                "storage was restored from a backup or copy that ends at index {through}; later writes are \
+                 lost unless another member has them"
+            ),
+            Self::RolledBack(peer) => {
+                write!(f, "member {} was started from an older copy of its storage", Short(peer))
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Optional inputs ([`Fact`]) and outputs ([`Report`]) exchanged between groups and the driver.
+//!
+//! A driver may ignore all of them. Unlike `Input` and `Output`, these enums can gain variants.
+
+use alloc::{string::String, sync::Arc, vec::Vec};
+use core::time::Duration;
+
+use super::{Index, Schema};
+use crate::{
+    ids::{GroupId, PeerId, RequestId},
+    raft::{Lineage, Position},
+    trace::Spans,
+};
+
+/// An optional input from the driver, passed to [`Groups::learn`](super::Groups::learn).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fact {
+    /// The node is searching its address sources (true), or has finished and has heard from the
+    /// peers that it found (false). No group bootstraps during the search (GRP-56). If the driver
+    /// never reports this, groups wait for the full bootstrap delay.
+    Looking(bool),
+    /// The node has not reached enough of its configured seeds, or has done so (`None`). No group
+    /// bootstraps while seeds are missing (GRP-56).
+    AwaitingSeeds(Option<MissingSeeds>),
+    /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
+    Options {
+        /// The id of the group.
+        group: GroupId,
+        /// The new options.
+        options: MemberOptions,
+    },
+    /// The last [`Report::Committed`] that the driver stored, passed back after
+    /// [`Input::Loaded`](super::Input::Loaded). Ignored unless the log contains that entry
+    /// (GRP-64).
+    Committed {
+        /// The id of the group.
+        group: GroupId,
+        /// The stored commit point.
+        point: CommitPoint,
+    },
+    /// The operator removes an unreachable voter. Works on any member, and needs a quorum (GRP-63).
+    RemoveVoter {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+        /// The voter to remove.
+        peer: PeerId,
+    },
+    /// The state machine asks whether a writer is alive, and gets a [`Report::Silence`] (COL-05).
+    Probe {
+        /// The id of the group.
+        group: GroupId,
+        /// The writer to probe.
+        peer: PeerId,
+    },
+    /// Asks whether all voters are reachable and no member runs an older version (COL-11).
+    CheckUpgraded {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+    },
+    /// Sets whether the log and the snapshots hold data that older versions cannot read. If so, the
+    /// log is not replicated to members that run such a version (COL-12).
+    RequireUpgraded {
+        /// The id of the group.
+        group: GroupId,
+        /// True if the data requires the current version.
+        required: bool,
+    },
+    /// This member's previous storage was quarantined because it was damaged or rolled back. Report
+    /// this before each [`Input::Loaded`](super::Input::Loaded) while the files exist. The member
+    /// then does not bootstrap a new cluster (GRP-55).
+    SetAside {
+        /// The group that the storage belonged to.
+        group: GroupId,
+        /// The location and last known index of the quarantined storage.
+        store: SetAside,
+    },
+    /// Registers the legacy id ([`GroupKey::group_id`](super::GroupKey::group_id)) under which
+    /// older versions know a group, and which our peer record also lists (GRP-01). Report this
+    /// before joining. It is forgotten when the group is left.
+    FormerId {
+        /// The current id of the group.
+        group: GroupId,
+        /// The id that earlier versions have for the group.
+        former: GroupId,
+    },
+    /// Registers the schema of a group whose types can change between deployments. Members with
+    /// other versions of the types know the group as `family`, which our peer record also lists
+    /// (GRP-81). Report this before joining.
+    Schema {
+        /// The id of the group.
+        group: GroupId,
+        /// The id that all versions of the types share.
+        family: GroupId,
+        /// The schema of this member's version of the types.
+        schema: Arc<Schema>,
+    },
+    /// Attaches tracing spans to local commands (TRC-04). Report this before their
+    /// [`Input::Execute`](super::Input::Execute).
+    Spans {
+        /// The id of the group.
+        group: GroupId,
+        /// The spans, keyed by the driver's command sequence numbers.
+        spans: Spans,
+    },
+}
+
+/// An optional output for the driver, returned by [`Groups::report`](super::Groups::report).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// The tracing spans of commands that are about to be applied (TRC-04).
+    Spans {
+        /// The id of the group.
+        group: GroupId,
+        /// The spans, keyed by command index.
+        spans: Spans,
+    },
+    /// The response to a [`Fact::Probe`].
+    Silence {
+        /// The id of the group.
+        group: GroupId,
+        /// The writer that was probed.
+        peer: PeerId,
+        /// How long no data has arrived from the writer during an uninterrupted series of probes.
+        silence: Duration,
+    },
+    /// A member with an incompatible schema has the group's data or leads it (GRP-82).
+    SchemaMismatch {
+        /// The id of the group.
+        group: GroupId,
+        /// A description of the incompatibility, for an operator.
+        why: String,
+        /// True if this member has withdrawn, and the driver should stop advertising the group.
+        /// False if it has its own data and continues separately.
+        withdrawn: bool,
+    },
+    /// The commit index of a durable member advanced. A driver that stores it, which needs no
+    /// fsync, can serve local reads after a restart without a quorum (GRP-64). Reports are
+    /// rate-limited.
+    Committed {
+        /// The id of the group.
+        group: GroupId,
+        /// The commit point to store.
+        point: CommitPoint,
+    },
+}
+
+/// A log entry that is committed, and durable on this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommitPoint {
+    /// The lineage of the log.
+    pub lineage: Lineage,
+    /// The term and log index of the entry.
+    pub position: Position,
+}
+
+/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). All are off by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberOptions {
+    /// The member may write even while it cannot vote (GRP-62).
+    pub writes_without_vote: bool,
+    /// A durable member gives up its vote whenever it leaves, as an in-memory member does (GRP-24).
+    pub retires_on_leave: bool,
+}
+
+/// The configured seeds that a node has not reached yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissingSeeds {
+    /// Seeds that have admitted this node, including the node itself if it is a seed.
+    pub reached: usize,
+    /// The number of seeds that the node has to reach.
+    pub needed: usize,
+    /// The seeds not reached yet, as they were configured.
+    pub missing: Vec<String>,
+}
+
+/// Storage that was quarantined: it is unusable, but its files were kept.
+#[doc(alias = "quarantine")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SetAside {
+    /// The location of the files, as text for an operator.
+    pub files: String,
+    /// The index of the last command known to be in the storage, or `None` if it is unreadable.
+    pub reached: Option<Index>,
+}
+
+impl SetAside {
+    /// Describes quarantined storage at `files` that held commands up to `reached`.
+    #[must_use]
+    pub const fn new(files: String, reached: Option<Index>) -> Self {
+        Self { files, reached }
+    }
+
+    /// Returns true if commands may have been lost with the storage.
+    pub(super) fn had_commands(&self) -> bool {
+        self.reached != Some(Index(0))
+    }
+}

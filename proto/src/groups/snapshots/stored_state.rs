@@ -1,0 +1,70 @@
+//! The state that a host loads from a group's storage.
+
+use alloc::{string::String, vec::Vec};
+
+use bytes::Bytes;
+
+use crate::{
+    Digest, PeerId,
+    raft::{Kind, Membership, Seat, SeatId, Stored},
+};
+
+/// The content of a store when it was opened.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// The id of the store.
+    pub seat: SeatId,
+    /// How many times the storage has been opened, including this time.
+    pub boot: u64,
+    /// The highest boot number seen for each other replica.
+    pub boots: Vec<(Seat, u64)>,
+    /// The state that Raft starts from. Its base snapshot contains the cluster id.
+    pub stored: Stored,
+    /// The header, size and digest of the snapshot that precedes the log
+    /// ([`Output::Freeze`](crate::groups::Output::Freeze)).
+    pub snapshot: Option<FrozenHead>,
+}
+
+/// The header, size and digest of a stored snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FrozenHead {
+    /// The header that precedes the state machine's bytes.
+    pub head: Bytes,
+    /// The size of the whole snapshot.
+    pub bytes: u64,
+    /// The digest of the whole snapshot.
+    pub digest: Digest,
+}
+
+/// Why a store cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreFault {
+    /// Data that was durable is missing or corrupt.
+    #[error("the group's storage is corrupt: {0}")]
+    Damaged(String),
+    /// The storage could not be opened, or a write or sync failed. This may be temporary, and does
+    /// not mean that data is corrupt.
+    #[error("the group's storage failed: {0}")]
+    Failed(String),
+    /// The storage belongs to a different peer. It is not modified, and this member stays inactive
+    /// until it rejoins with a matching key and directory.
+    #[error(
+        "the group's storage belongs to peer {0}: start with that peer's secret key, or use a \
+     different data directory"
+    )]
+    Foreign(PeerId),
+}
+
+impl Loaded {
+    /// Returns the peer that owns this storage, as recorded in a voter set or a vote. `None` if it
+    /// has only ever been a learner.
+    pub(in crate::groups) fn owner(&self) -> Option<PeerId> {
+        let memberships = self.stored.runs.iter().filter(|run| run.kind == Kind::Membership);
+        let logged =
+            memberships.filter_map(|run| crate::wire::decode::<Membership>(&run.data).ok());
+        let mut seats = self.stored.base.membership.seats();
+        seats.extend(logged.flat_map(|membership| membership.seats()));
+        seats.extend(self.stored.hard.vote);
+        seats.into_iter().find(|seat| seat.id == self.seat).map(|seat| seat.peer)
+    }
+}

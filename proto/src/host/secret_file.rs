@@ -1,0 +1,49 @@
+//! Loading network secrets from a file.
+
+extern crate std;
+
+use alloc::{format, string::String, vec::Vec};
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use super::key_file::text;
+use crate::{
+    limits,
+    links::{SecretError, Secrets},
+};
+
+impl Secrets {
+    /// Loads secrets from a file in UTF-8 or UTF-16.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, or with [`io::ErrorKind::InvalidData`] if it does not hold
+    /// valid secrets. The message names the file and contains none of its content.
+    pub fn load(path: impl AsRef<Path>) -> io::Result<Self> {
+        let path = path.as_ref();
+        read(path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", name(path))))
+    }
+}
+
+fn read(path: &Path) -> io::Result<Secrets> {
+    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+    let (mut content, limit) = (Vec::new(), limits::SECRET_FILE_BYTES);
+    File::open(path)?.take(limit + 1).read_to_end(&mut content)?;
+    if content.len() as u64 > limit {
+        return Err(invalid(format!("the file is larger than the limit of {limit} bytes")));
+    }
+    let secrets = text(&content).ok_or(SecretError::NotText).and_then(|text| text.parse());
+    secrets.map_err(|error| invalid(format!("{error}")))
+}
+
+/// Returns the path for a message, unless it seems to be a secret that was passed by mistake.
+fn name(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let in_directory = path.ancestors().skip(1).any(|it| it.file_name().is_some() && it.exists());
+    if text.parse::<Secrets>().is_ok() && !text.contains('.') && !in_directory && !path.exists() {
+        return "(path hidden because it looks like a secret)".into();
+    }
+    text.into()
+}

@@ -1,0 +1,126 @@
+//! Diagnostics that record, and log once, why a peer is not connected.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use super::{DialError, Links};
+use crate::{
+    ids::PeerId,
+    inspect::Obstacle,
+    limits,
+    refusals::{By, Refusal},
+    time::Instant,
+    why::{Finding, Findings, Reason},
+    wire::CloseCode,
+};
+
+impl Links {
+    /// Records that one side refused the connection.
+    pub(super) fn refused(&mut self, peer: PeerId, by: By, code: CloseCode, now: Instant) {
+        // This node never dials a connected peer except to migrate, so a replaced connection means
+        // that another node uses our key.
+        if by == By::Them
+            && code == CloseCode::REPLACED
+            && self.unanswered(&peer).is_none()
+            && !core::mem::replace(&mut self.warned_key_reuse, true)
+        {
+            tracing::warn!(%peer, "another node with this node's key replaced its connection, so peers see only one of \
+             them at a time; give each its own key and data directory");
+        }
+        if code.is_about_secret() {
+            // Any host can cause these, so they must not use up the log of other refusals.
+            let refusal = Refusal { by, code };
+            self.refusals.record(peer, refusal, now);
+            if self.mismatch_log.allows(peer, now) {
+                tracing::warn!(%peer, "network secret mismatch: {refusal}");
+            }
+        } else if let Some(refusal) = self.refusals.note_at(peer, by, code, now) {
+            tracing::info!(%peer, "cannot connect to this peer: {refusal}");
+        }
+    }
+
+    /// Records that a dial failed or was refused by the peer.
+    pub(super) fn not_reached(&mut self, peer: PeerId, reason: DialError, now: Instant) {
+        if let DialError::Closed(code) = reason {
+            return self.refused(peer, By::Them, code, now);
+        }
+        if self.paths.get(&peer).is_none()
+            && (self.unreachable.len() < limits::REFUSALS || self.unreachable.contains_key(&peer))
+        {
+            self.unreachable.insert(peer, reason);
+        }
+    }
+
+    /// Clears the recorded failures of a peer that is now connected.
+    pub(super) fn reached(&mut self, peer: &PeerId) {
+        self.refusals.forget(peer);
+        self.unreachable.remove(peer);
+    }
+
+    /// Returns why a peer is not connected, or `Connecting` if no failure is known.
+    pub(crate) fn why(&self, peer: &PeerId) -> Reason {
+        let unreachable = self.unreachable.get(peer).copied().map(Reason::Unreachable);
+        let refused = self.refusals.get(peer).map(Reason::Refused);
+        refused.or(unreachable).unwrap_or(Reason::Connecting)
+    }
+
+    /// Returns the recent refusals with their age, and the unreachable peers, for a diagnostic
+    /// report.
+    pub(crate) fn obstacles(&self, now: Instant) -> impl Iterator<Item = Obstacle> {
+        let mut refusals: Vec<_> = self.refusals.with_ages(now).collect();
+        refusals.sort_by_key(|(.., age)| *age);
+        let refused = refusals.into_iter().filter_map(|(peer, refusal, age)| {
+            let obstacle =
+                Obstacle::of(&Finding { peer: *peer, reason: Reason::Refused(refusal) })?;
+            Some(Obstacle { age_ms: age.as_millis() as u64, ..obstacle })
+        });
+        let unreached = self.unreachable.iter().filter_map(|(peer, error)| {
+            Obstacle::of(&Finding { peer: *peer, reason: Reason::Unreachable(*error) })
+        });
+        refused.take(limits::FINDINGS).chain(unreached.take(limits::FINDINGS))
+    }
+
+    /// Adds a finding for each peer to which there is no link for a known reason.
+    pub(crate) fn why_all(&self, findings: &mut Findings) {
+        for (peer, refusal) in self.refusals.iter() {
+            findings.push(*peer, Reason::Refused(refusal));
+        }
+        let refused = |peer: &PeerId| self.refusals.get(peer).is_some();
+        for (peer, reason) in self.unreachable.iter().filter(|(peer, _)| !refused(peer)) {
+            findings.push(*peer, Reason::Unreachable(*reason));
+        }
+    }
+}
+
+/// The rate limit on warnings about mismatched secrets (LINK-22).
+#[derive(Debug, Default)]
+pub(super) struct MismatchLog {
+    /// The end of the current interval.
+    until: Instant,
+    /// The peers that were logged in the current interval.
+    peers: BTreeSet<PeerId>,
+}
+
+impl MismatchLog {
+    /// Returns true if a mismatch with this peer should be logged now.
+    fn allows(&mut self, peer: PeerId, now: Instant) -> bool {
+        if now >= self.until {
+            *self = Self { until: now + limits::SECRET_WARNING_INTERVAL, peers: BTreeSet::new() };
+        }
+        self.peers.len() < limits::SECRET_WARNINGS && self.peers.insert(peer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_22_mismatches_are_logged_at_a_limited_rate() {
+        let (mut log, peer) = (MismatchLog::default(), |n| PeerId::from_bytes([n; 32]));
+        for now in [Instant::ZERO, Instant::ZERO + limits::SECRET_WARNING_INTERVAL] {
+            assert!(log.allows(peer(0), now) && !log.allows(peer(0), now));
+            let others = (1..=255).filter(|n| log.allows(peer(*n), now));
+            assert_eq!(1 + others.count(), limits::SECRET_WARNINGS);
+        }
+    }
+}

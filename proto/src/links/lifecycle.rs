@@ -1,0 +1,153 @@
+//! Dialling the peers that other cores need, and closing idle connections.
+
+use super::{Action, Env, Interest, Link, Links, Phase, Timer};
+use crate::{
+    core::Outbox,
+    ids::{LinkId, PeerId},
+    limits,
+    wire::CloseCode,
+};
+
+/// How long the dialler keeps an unused connection open.
+const IDLE_GRACE: core::time::Duration = core::time::Duration::from_secs(10);
+
+/// The interest bit of functions, beside those of [`Interest`] and that of NAT traversal.
+const FUNCTIONS: u8 = 16;
+/// The interest bit of eventual collections.
+const EVENTUAL: u8 = 32;
+/// The interests whose peers are members (LINK-19).
+const MEMBERS: u8 = Interest::Groups as u8 | EVENTUAL;
+
+impl Links {
+    /// Sets whether a local caller needs a connection to the peer.
+    pub(crate) fn want_for_functions(&mut self, env: Env<'_>, peer: PeerId, wanted: bool) {
+        if wanted {
+            self.on_want(env, FUNCTIONS, peer, &[]);
+        } else {
+            self.on_unwant(env, FUNCTIONS, peer);
+        }
+    }
+
+    /// Sets whether an eventual collection needs a connection to the peer.
+    pub(crate) fn want_for_eventual(&mut self, env: Env<'_>, peer: PeerId, wanted: bool) {
+        if wanted {
+            self.on_want(env, EVENTUAL, peer, &[]);
+        } else {
+            self.on_unwant(env, EVENTUAL, peer);
+        }
+    }
+
+    pub(super) fn on_want(
+        &mut self,
+        env: Env<'_>,
+        interest: u8,
+        peer: PeerId,
+        addrs: &[core::net::SocketAddr],
+    ) {
+        if peer == self.me || self.closed {
+            return;
+        }
+        let linked = self.paths.get(&peer).is_some();
+        self.dialing.want(peer, interest, addrs, linked, env.now.mono);
+        if interest & MEMBERS != 0 {
+            self.urgent.members.entry(peer).or_default();
+            self.track_member(env, peer);
+        }
+        match self.chosen.get(&peer) {
+            Some(link) => self.timers.cancel(&Timer::Idle(*link)),
+            None => self.arm_dial(peer),
+        }
+    }
+
+    pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: u8, peer: PeerId) {
+        if self.dialing.interests(&peer) & !interest & MEMBERS == 0 {
+            self.urgent.members.remove(&peer);
+        }
+        if self.dialing.unwant(&peer, interest) {
+            self.timers.cancel(&Timer::Dial(peer));
+            if let Some(link) = self.chosen.get(&peer).copied() {
+                self.consider_idle(env, link);
+            }
+        }
+    }
+
+    /// LINK-08: closes the connection to a leaving peer after its data in flight has arrived.
+    pub(super) fn on_retire(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+        let Some(state) = self.links.get_mut(&link) else { return };
+        state.retiring = true;
+        self.timers.set(Timer::Retire(link), Some(env.now.mono + limits::FAREWELL));
+        self.channel_ended(env, link, out);
+    }
+
+    /// Checks whether a connection is still needed after one of its channels closed.
+    pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+        let retiring = self.links.get(&link).is_some_and(|state| state.retiring);
+        if !retiring {
+            self.consider_idle(env, link);
+        } else if self.channels.only_control(link) {
+            self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out);
+        }
+    }
+
+    /// LINK-07: starts the idle timer of an outgoing connection that no core needs.
+    pub(super) fn consider_idle(&mut self, env: Env<'_>, link: LinkId) {
+        let Some(state) = self.links.get(&link) else { return };
+        if self.is_idle(link, state) {
+            self.timers.set(Timer::Idle(link), Some(env.now.mono + IDLE_GRACE));
+        }
+    }
+
+    pub(super) fn is_idle(&self, link: LinkId, state: &Link) -> bool {
+        state.ours
+            && matches!(state.phase, Phase::Admitted)
+            && !self.dialing.is_wanted(&state.peer)
+            && self.channels.only_control(link)
+    }
+
+    pub(super) fn arm_dial(&mut self, peer: PeerId) {
+        let at = if self.chosen.contains_key(&peer) { None } else { self.dialing.due(&peer) };
+        self.timers.set(Timer::Dial(peer), at);
+    }
+
+    pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        while let Some(timer) = self.timers.pop_due(env.now.mono) {
+            match timer {
+                Timer::Handshake(link) => self.refuse(env, link, CloseCode::TIMEOUT, out),
+                Timer::Retire(link) => self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out),
+                Timer::Secret(link) => self.refuse(env, link, CloseCode::SECRET_MISMATCH, out),
+                Timer::Tickets(peer) => self.check_tickets(env, &peer, out),
+                Timer::Idle(link) => {
+                    if self.links.get(&link).is_some_and(|state| self.is_idle(link, state)) {
+                        self.close(env, link, CloseCode::IDLE, out);
+                    }
+                }
+                Timer::Dial(peer) if self.chosen.contains_key(&peer) => {}
+                // A denied peer is rechecked while it is wanted, because the policy may change.
+                Timer::Dial(peer) if !self.policy.may_try(&peer) => {
+                    self.timers.set(timer, Some(env.now.mono + limits::REDIAL_MAX));
+                }
+                Timer::Dial(peer) => {
+                    self.dialing.queue(&peer);
+                    self.start_waiting(env, out);
+                }
+            }
+        }
+    }
+
+    /// Starts queued dials, up to the concurrency limits (LINK-17).
+    pub(super) fn start_waiting(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        while let Some(peer) = self.dialing.next() {
+            // The peer has connected to us or been denied in the meantime.
+            if self.chosen.contains_key(&peer) || !self.policy.may_try(&peer) {
+                self.dialing.put_off(&peer, env.now.mono + limits::REDIAL_MAX);
+                self.arm_dial(peer);
+                continue;
+            }
+            let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);
+            let known = known.or_else(|| self.urgent.members.get(&peer));
+            if let Some(addrs) = self.dialing.start(&peer, known, env.now.mono) {
+                out.push(Action::Dial { peer, addrs });
+            }
+        }
+    }
+}

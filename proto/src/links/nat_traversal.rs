@@ -1,0 +1,125 @@
+//! Connections that NAT traversal creates or replaces, such as hole-punched and relayed ones.
+
+use alloc::collections::BTreeMap;
+
+use super::{Action, DownReason, Env, Links, Policy};
+use crate::{
+    core::Outbox,
+    discovery::{Abilities, PeerEntry},
+    ids::{LinkId, PeerId},
+    wire::CloseCode,
+};
+
+/// The interest bit of NAT traversal, in addition to those of [`Interest`](super::Interest).
+const INTEREST: u8 = 8;
+
+/// A request from the NAT traversal core to the links core.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Steer {
+    Want(PeerId),
+    Unwant(PeerId),
+    /// Accept the next connection although it was not dialled here, and let it replace `replaces`.
+    Invite {
+        link: LinkId,
+        replaces: Option<LinkId>,
+    },
+    /// Close the next connection that is reported.
+    Refuse(LinkId),
+    /// Sets whether this side closes the connection when it is idle.
+    Own {
+        link: LinkId,
+        ours: bool,
+    },
+    /// The relay tunnel that carries this connection has closed.
+    Lose {
+        link: LinkId,
+        code: CloseCode,
+    },
+    /// Reset all dial backoffs.
+    Retry,
+}
+
+/// The state of connections that NAT traversal opens outside of
+/// [`Dialing`](super::dialing::Dialing).
+#[derive(Debug, Default)]
+pub(super) struct Steering {
+    /// True if this node's record advertises support for NAT traversal.
+    pub(super) on: bool,
+    /// The instruction for the next connection that is reported.
+    pub(super) next: Option<Steer>,
+    /// Connections opened by NAT traversal that are waiting for the peer's hello.
+    pub(super) invited: BTreeMap<PeerId, LinkId>,
+}
+
+impl Steering {
+    /// Stops tracking a connection opened by NAT traversal. Returns false if `link` is not one.
+    pub(super) fn answered(&mut self, peer: &PeerId, link: LinkId) -> bool {
+        self.invited.get(peer) == Some(&link) && self.invited.remove(peer).is_some()
+    }
+}
+
+impl Links {
+    /// Returns true if dials and connection events pass through the NAT traversal core.
+    pub(crate) const fn is_steered(&self) -> bool {
+        self.steering.on
+    }
+
+    pub(crate) const fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    pub(crate) fn steer(&mut self, env: Env<'_>, steer: Steer, out: &mut Outbox<Action>) {
+        match steer {
+            Steer::Want(peer) => self.on_want(env, INTEREST, peer, &[]),
+            Steer::Unwant(peer) => self.on_unwant(env, INTEREST, peer),
+            Steer::Invite { .. } | Steer::Refuse(_) => self.steering.next = Some(steer),
+            Steer::Own { link, ours } => {
+                self.links.entry(link).and_modify(|state| state.ours = ours);
+                self.consider_idle(env, link);
+            }
+            Steer::Lose { link, code } if self.links.contains_key(&link) => {
+                out.push(Action::CloseLink { link, code: CloseCode::UNEXPECTED });
+                let moved = code == CloseCode::MOVED;
+                let reason = if moved { DownReason::Closed(code) } else { DownReason::Lost };
+                self.on_link_down(env, link, reason, out);
+            }
+            Steer::Lose { .. } => {}
+            Steer::Retry => {
+                self.dialing.hurry(env.now.mono).into_iter().for_each(|peer| self.arm_dial(peer));
+            }
+        }
+    }
+
+    /// LINK-04, REACH-15: returns true if an outgoing connection is unwanted or duplicates another.
+    pub(super) fn is_superfluous(
+        &mut self,
+        link: LinkId,
+        peer: PeerId,
+        instruction: Option<Steer>,
+    ) -> bool {
+        let second = self.unanswered(&peer).is_some();
+        let asked = self.dialing.on_connected(&peer, link);
+        let chosen = self.chosen.get(&peer).copied();
+        match instruction {
+            _ if second => true,
+            Some(Steer::Invite { link: invited, replaces }) if invited == link => {
+                chosen.is_some() && chosen != replaces
+            }
+            _ => !asked || chosen.is_some(),
+        }
+    }
+
+    /// Returns the outgoing connection to this peer that is waiting for the peer's hello.
+    pub(super) fn unanswered(&self, peer: &PeerId) -> Option<LinkId> {
+        self.steering.invited.get(peer).copied().or_else(|| self.dialing.connected(peer))
+    }
+
+    /// REACH-16: returns the close code for a replaced connection. `MOVED` lets work resume on the
+    /// new one if the peer has not restarted.
+    pub(super) fn succession(&self, entry: &PeerEntry) -> CloseCode {
+        let old = self.chosen.get(&entry.id()).map(|link| &self.links[link]);
+        let same = old.is_some_and(|old| old.order.0 == entry.update_version().incarnation);
+        let moved = same && self.steering.on && entry.abilities().has(Abilities::REACH);
+        if moved { CloseCode::MOVED } else { CloseCode::REPLACED }
+    }
+}

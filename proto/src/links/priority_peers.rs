@@ -1,0 +1,55 @@
+//! Group members and seeds, which are dialled without backoff for as long as they are wanted (LINK-19).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::net::SocketAddr;
+
+use super::{Env, Links};
+use crate::{discovery::EndpointAddr, ids::PeerId, limits};
+
+/// The group members and seeds, which are redialled without backoff because a group may depend on
+/// them.
+#[derive(Debug, Default)]
+pub(super) struct Urgent {
+    seeds: BTreeSet<PeerId>,
+    /// Peers that groups want, with their last addresses, which outlive their catalog entries.
+    pub(super) members: BTreeMap<PeerId, BTreeSet<SocketAddr>>,
+    version: u64,
+}
+
+impl Urgent {
+    pub(super) fn contains(&self, peer: &PeerId) -> bool {
+        self.seeds.contains(peer) || self.members.contains_key(peer)
+    }
+}
+
+impl Links {
+    pub(crate) fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
+        self.urgent.seeds = seeds.take(limits::SEED_DIALS).collect();
+        self
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = EndpointAddr> {
+        self.urgent.members.iter().map(|(id, addrs)| EndpointAddr { id: *id, addrs: addrs.clone() })
+    }
+
+    pub(crate) const fn members_version(&self) -> u64 {
+        self.urgent.version
+    }
+
+    pub(crate) fn is_missing_member(&self, peer: &PeerId) -> bool {
+        self.urgent.members.contains_key(peer) && self.dialing.has_failed(peer)
+    }
+
+    /// Copies a member's addresses from the catalog. New ones are dialled without delay.
+    pub(super) fn track_member(&mut self, env: Env<'_>, peer: PeerId) {
+        let Some(last) = self.urgent.members.get_mut(&peer) else { return };
+        let addrs = BTreeSet::from_iter(env.catalog.last_addrs(&peer));
+        let dropped = addrs.is_empty() && env.catalog.signed(&peer).is_none();
+        if !dropped && addrs != *last {
+            *last = addrs;
+            self.urgent.version += 1;
+            self.dialing.renew(&peer, env.now.mono);
+            self.arm_dial(peer);
+        }
+    }
+}

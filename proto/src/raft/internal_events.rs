@@ -1,0 +1,60 @@
+//! Inputs that only the groups core gives to Raft.
+
+use core::time::Duration;
+
+use super::{Action, Position, Raft, State};
+use crate::{core::Outbox, ids::PeerId, time::Instant};
+
+/// An input from the groups core. It supplements [`Event`](super::Event), which is public and
+/// exhaustive and so cannot gain variants.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum InternalEvent {
+    /// The leader stopped responding: forget it, so that this member may vote for another (GRP-61).
+    SuspectLeader,
+    /// A quorum has no leader: start a pre-vote without waiting for the election timeout (GRP-61).
+    Campaign,
+    /// Remove this voter if it is unreachable (GRP-63).
+    Evict(PeerId),
+    /// This entry was committed before the restart (GRP-64).
+    Committed(Position),
+    /// The channel to this peer has drained and has `room` for this many bytes. `rtt` is the
+    /// minimum round-trip time on a high-latency path (WIN-11, WIN-12).
+    Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
+}
+
+impl Raft {
+    /// Performs one step, like [`handle`](crate::core::Core::handle).
+    pub(crate) fn handle_internal(
+        &mut self,
+        now: Instant,
+        event: InternalEvent,
+        out: &mut Outbox<Action>,
+    ) {
+        match (event, &mut self.state) {
+            (InternalEvent::SuspectLeader, State::Follower) => self.step_down(self.hard.term, now),
+            // An election that this member voted in gets its full time.
+            (InternalEvent::Campaign, State::Follower | State::PreCandidate(_))
+                if self.voted.is_none_or(|at| now.since(at) >= self.config.election_timeout) =>
+            {
+                self.election_at = now;
+                self.on_timeout(now, out);
+            }
+            (InternalEvent::Evict(peer), State::Leader(leader)) => {
+                for member in leader.members.iter_mut().filter(|member| member.seat.peer == peer) {
+                    member.evicted = member.is_unreachable(self.config.election_timeout, now);
+                }
+                leader.membership_dirty = true;
+            }
+            (InternalEvent::Committed(at), _) if self.log.term_at(at.index) == Some(at.term) => {
+                self.commit_to(at.index, out);
+            }
+            (InternalEvent::Channel { peer, room, rtt }, State::Leader(leader)) => {
+                for member in leader.members.iter_mut().filter(|member| member.seat.peer == peer) {
+                    (member.channel_room, member.rtt) = (room, rtt);
+                }
+            }
+            _ => {}
+        }
+        self.settle(now, out);
+    }
+}

@@ -1,0 +1,262 @@
+//! The configuration, events and actions of the NAT traversal core.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::net::{IpAddr, SocketAddr};
+
+use bytes::Bytes;
+
+use super::status::{Reachability, RelayMode};
+use crate::{
+    channels::ChannelEvent,
+    discovery::{Access, Catalog, PeerEntry},
+    ids::{ChannelId, LinkId, PeerId, Side},
+    limits,
+    links::{Policy, Steer},
+    paths::{DialError, DownReason, Paths},
+    time::Now,
+    wire::{CloseCode, Frame, Head},
+};
+
+/// The NAT traversal settings of a node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    /// The node's relay mode.
+    pub mode: RelayMode,
+    /// External addresses at which peers can reach the node, such as a forwarded port.
+    pub stated: BTreeSet<SocketAddr>,
+    /// The maximum rate in bytes per second that the node relays, for all peers together.
+    pub relay_rate: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { mode: RelayMode::default(), stated: BTreeSet::new(), relay_rate: limits::RELAY_RATE }
+    }
+}
+
+/// The part of a node's entry that tells peers how to reach it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Advert {
+    /// The addresses that peers may dial directly at any time.
+    pub addrs: BTreeSet<SocketAddr>,
+    /// The node's NAT status and relays.
+    pub access: Access,
+}
+
+/// The path over which a connection runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// A direct path over a UDP socket.
+    Direct {
+        /// The address from which the peer's packets come.
+        remote: SocketAddr,
+        /// The local IP address that the connection is bound to, if known.
+        local: Option<IpAddr>,
+    },
+    /// A relay tunnel over this signalling channel.
+    Tunnel(ChannelId),
+}
+
+/// An event that the driver passes to the NAT traversal core.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Request {
+    /// The node has started, with [`Config::first_advert`] in its entry.
+    Start {
+        /// The node's NAT traversal settings.
+        config: Config,
+        /// The addresses of the node's sockets on local interfaces.
+        interfaces: BTreeSet<SocketAddr>,
+    },
+    /// The node's interface addresses have changed to these.
+    Interfaces(BTreeSet<SocketAddr>),
+    /// The host may have slept: its wall clock jumped ahead by at least [`limits::SLEEP_MIN`].
+    Woke,
+    /// A port mapping with this external address was created, or with `None` was lost.
+    Mapped(Option<SocketAddr>),
+    /// Announces the path of a new link. Its `LinkUp` must be the next event.
+    Arriving {
+        /// The id of the new link.
+        link: LinkId,
+        /// The peer, as authenticated by the transport.
+        peer: PeerId,
+        /// Whether this node dialled or accepted the link.
+        side: Side,
+        /// The path of the link.
+        route: Route,
+    },
+    /// The remote address of a link has changed.
+    Migrated {
+        /// The link that migrated.
+        link: LinkId,
+        /// The peer's new address.
+        remote: SocketAddr,
+    },
+    /// The result of a [`Report::Check`].
+    Checked {
+        /// The peer that was dialled.
+        peer: PeerId,
+        /// The address at which the peer was dialled.
+        addr: SocketAddr,
+        /// True if the peer responded at that address.
+        open: bool,
+    },
+    /// The transport has a packet to send through a relay tunnel.
+    Packet {
+        /// The signalling channel that carries the tunnel.
+        tunnel: ChannelId,
+        /// The packet, of up to [`limits::TUNNEL_PACKET`] bytes.
+        packet: Bytes,
+    },
+}
+
+/// An action that the NAT traversal core asks the driver to execute.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Report {
+    /// Punch a hole: dial all these addresses at once, for [`limits::ROUND`]. Report success as
+    /// `LinkUp`, and do not report failure.
+    Punch {
+        /// The peer to dial.
+        peer: PeerId,
+        /// The addresses to dial.
+        addrs: Vec<SocketAddr>,
+    },
+    /// Dial through a relay tunnel. Report success as `LinkUp`, and do not report failure.
+    Tunnel {
+        /// The peer to dial.
+        peer: PeerId,
+        /// The signalling channel that carries the tunnel.
+        tunnel: ChannelId,
+    },
+    /// Pass the transport a packet that arrived through a relay tunnel.
+    Packet {
+        /// The signalling channel that carries the tunnel.
+        tunnel: ChannelId,
+        /// The QUIC packet that arrived.
+        packet: Bytes,
+    },
+    /// Cancel all dials to this peer without reporting a result.
+    Abandon(PeerId),
+    /// Check a peer's reachability: dial it from a socket that no link uses, close the connection,
+    /// and report [`Request::Checked`].
+    Check {
+        /// The peer that requested the check.
+        peer: PeerId,
+        /// The address to dial.
+        addr: SocketAddr,
+    },
+    /// The node's address may have changed. Send a packet on every link, and search for peers again
+    /// if there are none.
+    Moved,
+    /// Update the node's entry with this advert and sign it again.
+    Advertise(Advert),
+    /// The node's reachability status has changed.
+    Status(alloc::boxed::Box<Reachability>),
+    /// Increment a metric.
+    Count(Counter),
+}
+
+/// A metric counter of NAT traversal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Counter {
+    /// Hole punching produced a direct link.
+    RoundWon,
+    /// Hole punching that this node initiated timed out.
+    RoundLost,
+    /// This many bytes were relayed for other peers.
+    Relayed(u32),
+    /// A packet was not relayed, because the rate limit or the queue limit was exceeded.
+    Dropped,
+}
+
+/// The node state that the NAT traversal core reads while it handles an event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Env<'a> {
+    pub(crate) now: Now,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) paths: &'a Paths,
+    pub(crate) policy: &'a Policy,
+}
+
+/// An input to the NAT traversal core.
+#[derive(Debug)]
+pub(crate) enum Event {
+    Timeout,
+    Request(Request),
+    /// The links core wants a connection, and expects one `LinkUp` or one [`Action::DialFailed`].
+    Dial {
+        peer: PeerId,
+        addrs: Vec<SocketAddr>,
+    },
+    /// The transport reports that an [`Action::Dial`] failed.
+    DialFailed {
+        peer: PeerId,
+        reason: DialError,
+    },
+    /// A connection to a peer was established and admitted.
+    Connected {
+        link: LinkId,
+        entry: PeerEntry,
+    },
+    /// An admitted link has closed.
+    Disconnected {
+        peer: PeerId,
+        link: LinkId,
+        reason: DownReason,
+    },
+    /// A connection has closed, whether or not it was admitted.
+    Closed(LinkId),
+    PeerChanged(PeerId),
+    Control {
+        peer: PeerId,
+        link: LinkId,
+        frame: Frame,
+    },
+    Channel(ChannelId, ChannelEvent),
+    Shutdown,
+}
+
+/// An output of the NAT traversal core, for the driver or for another core.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Report(Report),
+    /// Asks the transport for a direct dial.
+    Dial {
+        peer: PeerId,
+        addrs: Vec<SocketAddr>,
+    },
+    /// Tells the links core that no path to the peer worked.
+    DialFailed {
+        peer: PeerId,
+        reason: DialError,
+    },
+    Steer(Steer),
+    /// Tells the links and discovery cores to retry their pending dials now.
+    Retry,
+    Send {
+        link: LinkId,
+        kind: u8,
+        payload: Bytes,
+    },
+    Open {
+        link: LinkId,
+        channel: ChannelId,
+    },
+    Write {
+        channel: ChannelId,
+        head: Head,
+        body: Bytes,
+    },
+    Close {
+        channel: ChannelId,
+        code: CloseCode,
+    },
+    CloseLink {
+        link: LinkId,
+        code: CloseCode,
+    },
+}

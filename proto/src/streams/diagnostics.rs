@@ -1,0 +1,122 @@
+//! Diagnostics that explain why a stream is or is not connected.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use super::{
+    Env, Streams,
+    context::Direction,
+    type_matching::{Found, find},
+};
+use crate::{
+    discovery::PeerEntry,
+    ids::{PeerId, StreamId},
+    inspect::{self, Role},
+    refusals::By,
+    why::{Finding, Findings, Question, Reason, Topic, What},
+};
+
+impl Streams {
+    /// Returns the status of each peer for the streams with this name. `link` explains why a peer
+    /// is not connected.
+    pub(crate) fn why(
+        &self,
+        env: Env<'_>,
+        question: &Question,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Vec<Topic> {
+        let named = StreamId::from(question.name.as_str());
+        let ours =
+            env.catalog.local().map(|entry| entry.entry().stream_types().collect::<Vec<_>>());
+        let of_type = ours.into_iter().flatten().filter(|(_, mark)| mark.is_named(&question.name));
+        let typed: BTreeSet<_> = of_type.map(|(stream, _)| stream).collect();
+        let produced = self.serving.keys().filter(|id| **id == named || typed.contains(id));
+        let mut topics: Vec<_> = produced.map(|stream| self.why_produced(stream)).collect();
+
+        let mut consumed: Vec<_> = self.by_stream.iter().map(|(stream, _)| *stream).collect();
+        consumed.dedup();
+        let is_named = |stream: &StreamId| {
+            let mark = self.shared.types.mark(stream);
+            *stream == named || mark.is_some_and(|mark| mark.is_named(&question.name))
+        };
+        let consumed = consumed.iter().filter(|stream| is_named(stream));
+        topics.extend(consumed.map(|stream| self.why_consumed(env, stream, link)));
+        topics
+    }
+
+    /// Lists the peers that produce the named stream, for a node that neither produces nor consumes
+    /// it.
+    pub(crate) fn others(env: Env<'_>, name: &str, findings: &mut Findings) {
+        let named = StreamId::from(name);
+        let has = |entry: &&PeerEntry| {
+            let mut types = entry.stream_types();
+            entry.produces(&named) || types.any(|(_, mark)| mark.is_named(name))
+        };
+        env.catalog.peers().filter(has).for_each(|entry| findings.push(entry.id(), Reason::HasIt));
+    }
+
+    /// Adds a stream's counts to an inspection report, and returns the status of each peer.
+    pub(crate) fn inspect(
+        &self,
+        env: Env<'_>,
+        topic: &mut inspect::Topic,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Vec<Finding> {
+        if topic.role == Role::Producer {
+            let producer = self.serving.get(&topic.id).and_then(|id| self.producers.get(id));
+            producer.into_iter().for_each(|producer| producer.inspect(env.now.mono, topic));
+            return self.why_produced(&topic.id).findings;
+        }
+        let mut findings = self.why_consumed(env, &topic.id, link).findings;
+        // This node's own refusal gives the reason why the producer's ticket was rejected.
+        for found in findings.iter_mut().filter(|found| found.reason == Reason::NotAllowed) {
+            let refusal = self.shared.refusals.get(&(Direction::In, topic.id, found.peer));
+            let ours = refusal.filter(|refusal| refusal.by == By::Us);
+            found.reason = ours.map_or(found.reason, Reason::Refused);
+        }
+        findings
+    }
+
+    fn why_produced(&self, stream: &StreamId) -> Topic {
+        let mut findings = Findings::default();
+        let producer = self.serving.get(stream).and_then(|id| self.producers.get(id));
+        for (peer, reason) in producer.into_iter().flat_map(|producer| producer.peers()) {
+            findings.push(peer, reason);
+        }
+        for ((direction, of, peer), refusal) in self.shared.refusals.iter() {
+            if (*direction, of) == (Direction::Out, stream) {
+                findings.push(*peer, Reason::Refused(refusal));
+            }
+        }
+        findings.of(What::Produces(*stream))
+    }
+
+    fn why_consumed(
+        &self,
+        env: Env<'_>,
+        stream: &StreamId,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Topic {
+        let mut findings = Findings::default();
+        let mark = self.shared.types.mark(stream);
+        for entry in env.catalog.peers() {
+            let peer = entry.id();
+            let states = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+            // The furthest of several consumers counts.
+            let state = states.map(|consumer| consumer.state(&peer)).max().flatten();
+            let refusal = self.shared.refusals.get(&(Direction::In, *stream, peer));
+            let reason = match (find(entry, stream, mark), state) {
+                (_, Some(true)) => Reason::Connected,
+                (Found::Nothing, _) => continue,
+                (Found::Mismatch(difference), _) => Reason::OtherType(difference),
+                (Found::Stream(_), None) => Reason::NotAllowed,
+                (Found::Stream(_), Some(false)) => match refusal {
+                    Some(refusal) => Reason::Refused(refusal),
+                    None if env.paths.get(&peer).is_none() => link(&peer),
+                    None => Reason::Connecting,
+                },
+            };
+            findings.push(peer, reason);
+        }
+        findings.of(What::Consumes(*stream))
+    }
+}

@@ -1,0 +1,32 @@
+//! Taking memory back from producers and consumers when the budget is short (WIN-05).
+
+use alloc::vec::Vec;
+
+use super::{Action, Env, Streams, consumer::Consumer, context::Timer, producer::Producer};
+use crate::{budget::Budget, core::Outbox, limits, time::Instant};
+
+impl Streams {
+    /// Sets the budget for producers and subscriptions that are opened from now on.
+    pub(crate) fn set_budget(&mut self, budget: Budget) {
+        self.shared.budget = budget;
+    }
+
+    /// Schedules [`reclaim`](Self::reclaim) if any buffer of the node got less memory than it wanted.
+    pub(crate) fn watch_budget(&mut self, now: Instant) {
+        if self.shared.budget.take_shortage() && self.shared.timers.at(&Timer::Reclaim).is_none() {
+            self.shared.timers.set(Timer::Reclaim, Some(now + limits::RECLAIM_INTERVAL));
+        }
+    }
+
+    /// Shrinks every window and replay buffer to its share. Busy ones also do that by themselves.
+    pub(super) fn reclaim(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+        for id in self.consumers.keys().copied().collect::<Vec<_>>() {
+            self.with_consumer(env, id, out, Consumer::reclaim);
+        }
+        for id in self.producers.keys().copied().collect::<Vec<_>>() {
+            self.with_producer(env, id, out, Producer::open_window);
+        }
+        // Only new demand schedules another pass, so an idle node stays idle.
+        self.shared.budget.take_shortage();
+    }
+}

@@ -1,0 +1,255 @@
+//! One subscriber of a local producer: its credit, its log position and its unsent bytes.
+
+use alloc::sync::Arc;
+
+use super::{
+    StreamKind, Terms,
+    frames::{self, Credit, Resize, Subscribe},
+    incoming_subscription::half,
+    log::{Cursor, Log, Slice},
+};
+use crate::{
+    discovery::PeerEntry,
+    ids::{ChannelId, PeerId},
+    limits,
+    time::Instant,
+    wire::{FrameReader, Head},
+};
+
+/// The error returned when a consumer's credit grant or window is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Overflow;
+
+/// One accepted consumer.
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    pub(super) peer: PeerId,
+    /// The consumer's entry, as known now.
+    pub(super) entry: PeerEntry,
+    pub(super) channel: ChannelId,
+    pub(super) reader: FrameReader,
+    pub(super) cursor: Cursor,
+    pub(super) terms: Terms,
+    /// The subscriber's consumer group, if it is a worker (STR-29).
+    pub(super) group: Option<Arc<str>>,
+    /// The sequence number that the consumer waits for.
+    expected: u64,
+    /// The consumer's current window in items, and its smallest one on this channel in bytes (STR-06).
+    window: Credit,
+    /// The window in the last `RESIZE`; zero if there was none.
+    pub(super) resized: Credit,
+    /// The number of `RESIZED` frames that still have to be sent.
+    pending_resized: u64,
+    granted: Credit,
+    /// True once a quarter of the consumer's window has been free (STR-08).
+    ready: bool,
+    /// True while the consumer is reading the replay that it requested (STR-19).
+    pub(super) replaying: bool,
+    pub(super) sent: Credit,
+    /// The items and bytes sent on earlier connections, before a migration (REACH-16).
+    pub(super) earlier: Credit,
+    /// True while the channel is closed and the consumer is expected to resume on a new connection.
+    pub(super) migrating: bool,
+    /// Bytes written and not drained.
+    undrained: u64,
+    /// Since when sending has been blocked by missing credit or a full channel.
+    pub(super) stalled_since: Option<Instant>,
+    /// True if the consumer supports `ASK`. Otherwise sent items count as received (STR-24).
+    pub(super) reads_asks: bool,
+    /// The number of the first item that the consumer is not known to have.
+    first_unconfirmed: u64,
+    /// The sequence number at which an `ASK` frame was sent, until the consumer responds.
+    asked: Option<u64>,
+}
+
+/// A frame of items to write.
+#[derive(Debug)]
+pub(super) struct ItemsFrame {
+    pub(super) head: Head,
+    pub(super) body: bytes::Bytes,
+    pub(super) first: u64,
+    pub(super) items: u32,
+    pub(super) payload: u64,
+    /// The range of preceding items that were evicted before they could be sent.
+    pub(super) gap: Option<(u64, u64)>,
+}
+
+impl Outgoing {
+    /// Creates the state of an accepted subscription that starts at `cursor`.
+    pub(super) fn new(
+        peer: PeerId,
+        entry: PeerEntry,
+        channel: ChannelId,
+        reader: FrameReader,
+        subscribe: &Subscribe,
+        (cursor, kind): (Cursor, StreamKind),
+    ) -> Result<Self, Overflow> {
+        let mut outgoing = Self {
+            peer,
+            entry,
+            channel,
+            reader,
+            cursor,
+            terms: Terms { kind, first: cursor.seq, before: cursor.payload },
+            group: None,
+            expected: cursor.seq,
+            window: subscribe.window,
+            resized: Credit::default(),
+            pending_resized: 0,
+            granted: Credit::default(),
+            ready: false,
+            replaying: false,
+            sent: Credit::default(),
+            earlier: Credit::default(),
+            migrating: false,
+            undrained: 0,
+            stalled_since: None,
+            reads_asks: false,
+            first_unconfirmed: cursor.seq,
+            asked: None,
+        };
+        outgoing.grant(subscribe.grant)?;
+        Ok(outgoing)
+    }
+
+    /// Applies a credit grant. STR-05: the totals never decrease and are bounded.
+    pub(super) fn grant(&mut self, total: Credit) -> Result<(), Overflow> {
+        let falls = total.items < self.granted.items || total.bytes < self.granted.bytes;
+        let excessive = total.items - self.sent.items.min(total.items) > limits::GRANT_ITEMS
+            || total.bytes - self.sent.bytes.min(total.bytes) > limits::GRANT_BYTES;
+        if falls || excessive {
+            return Err(Overflow);
+        }
+        self.granted = total;
+        let items = if self.resized.items > 0 { limits::WINDOW_ITEMS } else { u64::MAX };
+        self.ready |= total.items >= self.window.items.min(items).div_ceil(4)
+            && total.bytes >= self.window.bytes.div_ceil(4);
+        Ok(())
+    }
+
+    /// WIN-04: applies a new window, and a grant that may be lower than the last.
+    pub(super) fn resize(&mut self, Resize { window, grant }: Resize) -> Result<(), Overflow> {
+        let valid = (1..=limits::GRANT_ITEMS).contains(&window.items)
+            && (1..=limits::GRANT_BYTES).contains(&window.bytes);
+        if !valid {
+            return Err(Overflow);
+        }
+        self.pending_resized += u64::from(grant.is_below(self.granted));
+        self.granted = self.granted.min(grant);
+        self.window = Credit { items: window.items, bytes: self.window.bytes.min(window.bytes) };
+        self.resized = window;
+        self.grant(grant)
+    }
+
+    /// Returns the next `RESIZED` frame, if one is owed and the channel has room.
+    pub(super) fn next_resized(&mut self) -> Option<(Head, bytes::Bytes)> {
+        self.pending_resized =
+            self.pending_resized.checked_sub(1).filter(|_| !self.is_channel_full())?;
+        let frame = frames::bare(frames::RESIZED);
+        self.add_undrained(frame.0.len());
+        Some(frame)
+    }
+
+    /// Returns the granted bytes minus the window. This value increases whenever the consumer's
+    /// application reads.
+    pub(super) fn consumed_bytes(&self) -> i128 {
+        i128::from(self.granted.bytes) - i128::from(self.resized.bytes.max(self.window.bytes))
+    }
+
+    /// STR-08: restarts the lag timeout if the application took bytes since `before`, even if the
+    /// new credit is not enough for the next item.
+    pub(super) fn note_progress(&mut self, before: i128, now: Instant) {
+        let reads = self.consumed_bytes() > before && self.granted.items > self.sent.items;
+        if reads && !self.is_channel_full() && self.stalled_since.is_some() {
+            self.stalled_since = Some(now);
+        }
+    }
+
+    /// Returns `true` if this consumer applies backpressure. It does not before it first has room
+    /// (STR-08), or during a replay (STR-19).
+    pub(super) const fn applies_backpressure(&self) -> bool {
+        self.ready && !self.replaying
+    }
+
+    /// Returns the next frame of items that credit and channel capacity allow. At most `usable` of
+    /// a resized window is used.
+    pub(super) fn next(&mut self, log: &Log, usable: Credit) -> Option<ItemsFrame> {
+        if self.is_channel_full() || self.cursor.seq >= log.next() {
+            return None;
+        }
+        let items = self.granted.items.saturating_sub(self.sent.items);
+        let bytes = self.granted.bytes.saturating_sub(self.sent.bytes);
+        let Credit { items, bytes } = Credit { items, bytes }.minus(self.resized.minus(usable));
+        // After an oversized item nothing is sent until new credit arrives, not even an empty item.
+        if items == 0 || self.sent.bytes > self.granted.bytes {
+            return None;
+        }
+        // Items that were evicted before this consumer could take them are a gap.
+        if self.cursor.seq < log.first() {
+            self.cursor = log.seek(log.first());
+        }
+        // STR-06: with half the window free, an item of any size goes, alone.
+        let force = bytes >= half(self.window.bytes);
+        let slice = log.take(&mut self.cursor, items, bytes, force)?;
+        let gap = (slice.first > self.expected).then(|| (self.expected, slice.first - 1));
+        self.expected = self.cursor.seq;
+        let head = frames::items_head(slice.first, slice.items, slice.data.len());
+        self.sent.items += u64::from(slice.items);
+        self.sent.bytes += slice.payload;
+        self.undrained += (head.len() + slice.data.len()) as u64;
+        let Slice { first, items, payload, data: body } = slice;
+        Some(ItemsFrame { head, body, first, items, payload, gap })
+    }
+
+    /// Adds a control frame to the bytes that the transport has not accepted yet.
+    pub(super) fn add_undrained(&mut self, bytes: usize) {
+        self.undrained += bytes as u64;
+    }
+
+    /// True if the consumer is known to have all items before `upto`.
+    pub(super) const fn has_all(&self, upto: u64) -> bool {
+        if self.reads_asks { self.first_unconfirmed >= upto } else { self.cursor.seq >= upto }
+    }
+
+    /// Returns the first sequence number that the consumer is not known to have received, inferred
+    /// from its grants.
+    pub(super) fn known(&self) -> u64 {
+        if !self.reads_asks {
+            return self.cursor.seq;
+        }
+        let arrived = self.granted.items.saturating_sub(self.window.items);
+        self.first_unconfirmed.max(self.terms.first.saturating_add(arrived)).min(self.cursor.seq)
+    }
+
+    /// Returns `true`, once, when all items before `upto` are sent and an `ASK` frame should follow
+    /// them.
+    pub(super) const fn may_ask(&mut self, upto: u64) -> bool {
+        let asks = self.reads_asks && self.asked.is_none() && self.cursor.seq >= upto;
+        if asks {
+            self.asked = Some(self.cursor.seq);
+        }
+        asks
+    }
+
+    /// Records that the consumer has received everything sent before the `ASK` frame. Returns
+    /// `false` if none was sent.
+    pub(super) const fn on_have(&mut self) -> bool {
+        match self.asked.take() {
+            Some(all) => {
+                self.first_unconfirmed = all;
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// Returns `true` while too many written bytes are waiting for the transport (STR-16).
+    pub(super) const fn is_channel_full(&self) -> bool {
+        self.undrained >= limits::CHANNEL_DEBT
+    }
+
+    /// Records that the transport accepted written bytes.
+    pub(super) fn drained(&mut self, bytes: u32) {
+        self.undrained = self.undrained.saturating_sub(u64::from(bytes));
+    }
+}

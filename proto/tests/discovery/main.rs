@@ -1,0 +1,10 @@
+//! Tests the discovery core, on its own and in simulated networks.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod clock_skew;
+mod entry_validation;
+mod gossip;
+mod harness;
+mod liveness;
+mod sybil;
+mod zones;

@@ -1,0 +1,31 @@
+//! Tests the groups core in a deterministic simulation of links, disks, state machines and crashes.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod bootstrap;
+mod cluster;
+mod cluster_merges;
+mod cluster_queries;
+mod commands;
+mod delayed_bootstrap;
+mod disk;
+mod divergent_logs;
+mod eventual;
+mod formation;
+mod invariants;
+mod joining_and_leaving;
+mod lifecycle;
+#[cfg(mosaik_mutants)]
+mod mutants;
+mod random_faults;
+mod rejections;
+mod restarts;
+mod snapshot_storage;
+mod snapshots;
+mod split_brain;
+mod state_machine;
+mod status_reports;
+mod storage_faults;
+mod traces;
+mod writer_liveness;
+
+const SECOND: std::time::Duration = std::time::Duration::from_secs(1);

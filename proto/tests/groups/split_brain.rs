@@ -1,0 +1,191 @@
+//! Tests split brain: when two established clusters meet, one continues and the other stops until
+//! an operator resolves the conflict.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mosaik_proto::{
+    discovery::Abilities,
+    groups::{Blocked, GroupConfig, Input, Notice, OperatorError, Outcome, Rejection},
+    ids::RequestId,
+};
+
+use crate::{
+    SECOND,
+    cluster::{Cluster, peer},
+    restarts::{durable, holds_all},
+};
+
+/// Creates durable hosts that each lead their own cluster, and commits `commands[i]` commands on
+/// host `i`.
+fn established(seed: u64, commands: &[usize]) -> (Cluster, Vec<Vec<u64>>) {
+    let mut cluster = Cluster::rivals(seed, commands.len(), |_| GroupConfig {
+        snapshots: seed % 2 == 1,
+        snapshot_after: 1_200,
+        log_tail: 300,
+        ..durable()
+    });
+    let all = (0..commands.len()).map(|at| cluster.commit_many(at, commands[at])).collect();
+    (cluster, all)
+}
+
+fn stopped(cluster: &Cluster, at: usize) -> bool {
+    let status = cluster.hosts[at].status.as_ref();
+    status.is_some_and(|status| matches!(status.blocked, Some(Blocked::Stopped(_))))
+}
+
+/// Checks that host `stops` rejects commands while host `goes_on` accepts them.
+fn decided(cluster: &mut Cluster, goes_on: usize, stops: usize) {
+    cluster.until("one stops", 10 * SECOND, |cluster| {
+        stopped(cluster, stops) && cluster.hosts[goes_on].status().online
+    });
+    let lineage = cluster.hosts[goes_on].lineage().unwrap();
+    let status = cluster.hosts[stops].status();
+    assert_eq!((status.online, &status.blocked), (false, &Some(Blocked::Stopped(lineage))));
+    let refused = cluster.execute(stops);
+    let outcome = cluster.outcome_within(stops, refused, SECOND);
+    assert_eq!(outcome, Outcome::Rejected(Rejection::Conflict));
+    cluster.commit(goes_on);
+}
+
+#[test]
+fn grp_14_of_two_established_histories_one_goes_on() {
+    for seed in 0..30 {
+        let (mut cluster, all) = established(seed, &[2, 40]);
+        cluster.heal();
+        decided(&mut cluster, 1, 0);
+        assert!(cluster.hosts[0].notices.iter().any(|notice| matches!(notice, Notice::Stopped(_))));
+        // Both keep their data and the decision, even when they restart apart.
+        assert_eq!(cluster.hosts[0].machine.commands(), all[0]);
+        cluster.crash_all([0, 1]);
+        cluster.partition(&[0]);
+        cluster.start_all([0, 1]);
+        decided(&mut cluster, 1, 0);
+        // A new member joins the cluster that continues.
+        cluster.heal();
+        let request = RequestId(7);
+        let to = cluster.hosts[1].lineage().unwrap();
+        cluster.until("they meet", 5 * SECOND, |c| c.hosts[0].status().bonds.contains(&peer(1)));
+        cluster.run(SECOND);
+        cluster.input(0, Input::Yield { request, to });
+        cluster.until("one group", 5 * SECOND, Cluster::is_converged);
+        assert_eq!(cluster.replies(0).last(), Some(&(request, Ok(()))));
+        holds_all(&cluster, &all[1]);
+        cluster.commit(0);
+    }
+}
+
+#[test]
+fn grp_14_several_voters_go_before_a_lone_one() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::apart(seed, 4, |_| durable());
+        cluster.join(&[0, 1, 2]);
+        cluster.until("two lead", 10 * SECOND, |cluster| {
+            cluster.hosts.iter().all(|host| host.status().leader.is_some())
+        });
+        cluster.commit(0);
+        cluster.until("three vote", SECOND, |cluster| cluster.hosts[0].status().voters.len() == 3);
+        cluster.commit_many(3, 5);
+        cluster.heal();
+        decided(&mut cluster, 0, 3);
+        // Later leaders keep the decision.
+        let leader = (0..3).find(|at| cluster.hosts[*at].leads()).unwrap();
+        cluster.crash(leader);
+        let other = (leader + 1) % 3;
+        cluster.until("another leads", 10 * SECOND, |c| {
+            c.hosts[other].status().leader.is_some_and(|by| by != peer(leader))
+        });
+        decided(&mut cluster, other, 3);
+    }
+}
+
+#[test]
+fn grp_14_an_operator_has_the_other_one_go_on() {
+    for seed in 0..20 {
+        let (mut cluster, _) = established(seed, &[5, 2]);
+        cluster.heal();
+        decided(&mut cluster, 1, 0);
+        let (request, gone) = (RequestId(1), BTreeSet::new());
+        cluster.input(1, Input::Recover { request, gone: gone.clone() });
+        assert_eq!(cluster.replies(1), [(request, Err(OperatorError::NothingToRecover))]);
+        cluster.input(0, Input::Recover { request, gone });
+        cluster.until("it goes on", SECOND, |c| c.replies(0) == [(request, Ok(()))]);
+        decided(&mut cluster, 0, 1);
+    }
+}
+
+#[test]
+fn grp_14_who_yields_to_one_that_stopped_has_it_go_on_first() {
+    for seed in 0..20 {
+        let (mut cluster, all) = established(seed, &[5, 2]);
+        cluster.heal();
+        decided(&mut cluster, 1, 0);
+        let (request, to) = (RequestId(1), cluster.hosts[0].lineage().unwrap());
+        cluster.input(1, Input::Yield { request, to });
+        cluster.until("one group", 5 * SECOND, Cluster::is_converged);
+        assert_eq!(cluster.replies(1), [(request, Ok(()))]);
+        assert_eq!(cluster.hosts[1].lineage(), Some(to));
+        holds_all(&cluster, &all[0]);
+        cluster.commit(1);
+    }
+}
+
+#[test]
+fn grp_14_three_that_meet_in_turn() {
+    for seed in 0..30 {
+        let (mut cluster, _) = established(seed, &[5, 4, 3]);
+        let order = [[0, 1, 2], [1, 2, 0], [2, 0, 1]][(seed % 3) as usize];
+        cluster.join(&order[..2]);
+        cluster.run(Duration::from_millis(seed * 3));
+        cluster.join(&order[1..]);
+        cluster.run(Duration::from_millis(seed * 2));
+        cluster.heal();
+        cluster.run(5 * SECOND);
+        let stop: Vec<bool> = (0..3).map(|at| stopped(&cluster, at)).collect();
+        assert_eq!(stop, [true, true, false], "seed {seed}\n{}", cluster.describe());
+        cluster.commit(2);
+    }
+}
+
+/// A member of an old version cannot read the decision and would keep leading, so none is made.
+#[test]
+fn grp_14_with_a_member_of_the_first_release_both_go_on() {
+    let (mut cluster, _) = established(3, &[5, 2]);
+    cluster.set_abilities(1, Abilities::NONE);
+    cluster.heal();
+    cluster.run(5 * SECOND);
+    let lineage = cluster.hosts[1].lineage().unwrap();
+    let blocked = Some(Blocked::Undecided { lineage, by: peer(1) });
+    assert_eq!(cluster.hosts[0].status().blocked, blocked);
+    cluster.commit(0);
+    cluster.commit(1);
+    // Upgrade the old member.
+    cluster.set_abilities(1, Abilities::OURS);
+    decided(&mut cluster, 1, 0);
+}
+
+#[test]
+fn grp_14_more_voters_outweigh_age_and_writes() {
+    for seed in 0..10 {
+        let mut cluster = Cluster::apart(seed, 5, |_| durable());
+        for (side, writes) in [(&[3, 4][..], 9), (&[0, 1, 2], 1)] {
+            cluster.join(side);
+            cluster.commit_many(side[0], writes);
+            cluster.run(SECOND);
+        }
+        cluster.heal();
+        decided(&mut cluster, 0, 3);
+    }
+}
+
+#[test]
+fn grp_14_a_leader_elected_after_the_meeting_decides_too() {
+    for seed in 0..10 {
+        let (mut cluster, _) = established(seed, &[5, 2]);
+        cluster.disk_delay = (SECOND / 10, SECOND / 5);
+        let late = (seed % 2) as usize;
+        cluster.crash(late);
+        cluster.heal();
+        cluster.start(late);
+        decided(&mut cluster, 1, 0);
+    }
+}

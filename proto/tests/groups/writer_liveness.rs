@@ -1,0 +1,85 @@
+//! Tests liveness probes of writers, and features that need upgraded members.
+
+use std::time::Duration;
+
+use mosaik_proto::{
+    discovery::Abilities,
+    groups::{Fact, OperatorError, Report},
+    ids::RequestId,
+    limits,
+};
+
+use crate::{
+    SECOND,
+    cluster::{Cluster, group, peer},
+    restarts::{durable, formed, led},
+};
+
+/// Probes a host for five seconds, and returns the longest silence that was reported.
+fn longest_silence(cluster: &mut Cluster, at: usize, host: usize) -> Duration {
+    for _ in 0..20 {
+        cluster.learn(at, Fact::Probe { group: group(), peer: peer(host) });
+        cluster.run(limits::MEMBER_PROBE);
+    }
+    let groups = cluster.hosts[at].groups.as_mut().unwrap();
+    let silences = std::iter::from_fn(|| groups.report()).filter_map(|report| match report {
+        Report::Silence { silence, .. } => Some(silence),
+        _ => None,
+    });
+    silences.max().unwrap()
+}
+
+#[test]
+fn col_05_silence_counts_only_while_a_quorum_responds() {
+    let (mut cluster, leader) = led(1, 3, |_| durable());
+    let [holder, other] = [1, 2].map(|by| (leader + by) % 3);
+    assert!(longest_silence(&mut cluster, other, holder) < SECOND, "an idle writer is pinged");
+    cluster.paused.insert(holder);
+    assert!(longest_silence(&mut cluster, leader, holder) > limits::MEMBER_AWAY);
+    cluster.paused.insert(other);
+    cluster.run(2 * SECOND);
+    assert!(longest_silence(&mut cluster, leader, holder) < limits::MEMBER_AWAY);
+}
+
+#[test]
+fn col_05_a_released_writer_is_alive_while_it_has_a_bond() {
+    let (mut cluster, leader) = led(1, 3, |_| durable());
+    let holder = (leader + 1) % 3;
+    cluster.set_abilities(holder, Abilities::NONE);
+    cluster.paused.insert(holder);
+    assert_eq!(longest_silence(&mut cluster, leader, holder), Duration::ZERO);
+    cluster.crash(holder);
+    assert!(longest_silence(&mut cluster, leader, holder) > limits::MEMBER_AWAY);
+}
+
+#[test]
+fn col_11_an_outdated_member_or_an_unreachable_voter_is_named() {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    let check = |cluster: &mut Cluster| {
+        cluster.learn(0, Fact::CheckUpgraded { group: group(), request: RequestId(1) });
+        cluster.hosts[0].replies.remove(0).1
+    };
+    assert_eq!(check(&mut cluster), Ok(()));
+    cluster.set_abilities(1, Abilities::NONE);
+    assert_eq!(check(&mut cluster), Err(OperatorError::Outdated(peer(1))));
+    cluster.crash(1);
+    cluster.run(SECOND);
+    assert_eq!(check(&mut cluster), Err(OperatorError::VersionUnknown(peer(1))));
+}
+
+#[test]
+fn col_12_an_outdated_member_gets_no_entries_until_it_is_upgraded() {
+    let mut cluster = Cluster::without(1, 2, &[1], |_| durable());
+    cluster.commit(0);
+    cluster.learn(0, Fact::RequireUpgraded { group: group(), required: true });
+    cluster.set_abilities(1, Abilities::NONE);
+    cluster.start(1);
+    cluster.run(90 * SECOND);
+    let status = cluster.hosts[1].status();
+    assert!(!status.online && status.log.index().is_zero(), "{status:?}");
+    cluster.commit(0);
+    cluster.crash(1);
+    cluster.set_abilities(1, Abilities::OURS);
+    cluster.start(1);
+    cluster.commit(1);
+}

@@ -1,0 +1,31 @@
+//! RAFT-08: tests which followers are notified of a commit, and when.
+
+use mosaik_proto::{limits::COMMIT_WORD, raft::Kind};
+
+use crate::{cluster::seat, zero_delay_cluster::Trio};
+
+#[test]
+fn raft_08_the_next_entry_tells_of_a_commit() {
+    let mut trio = Trio::new();
+    for _ in 0..1_000 {
+        trio.propose(None);
+        assert_eq!(trio.behind(), [1, 1], "nobody waits for it");
+        trio.pass(COMMIT_WORD / 20);
+    }
+    assert_eq!(trio.words, [0; 3], "for 50 words' time");
+    trio.pass(COMMIT_WORD);
+    assert_eq!((trio.behind(), trio.words), ([0, 0], [0, 1, 1]), "none came");
+    trio.pass(COMMIT_WORD * 20);
+    assert_eq!(trio.words, [0, 1, 1], "once");
+}
+
+#[test]
+fn raft_08_who_waits_hears_at_once() {
+    let mut trio = Trio::new();
+    trio.propose(Some(seat(2, 0)));
+    assert_eq!((trio.behind(), trio.words), ([1, 0], [0, 0, 1]));
+    trio.propose(Some(seat(0, 0)));
+    assert_eq!(trio.behind(), [1, 1]);
+    trio.propose_as(Kind::Control, None);
+    assert_eq!(trio.behind(), [0, 0], "what is not a command concerns all");
+}

@@ -1,0 +1,16 @@
+//! Tests the Raft core in a deterministic simulation of links, disks and crashes.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod cluster;
+mod commit_notifications;
+mod invariants;
+mod membership_changes;
+#[cfg(mosaik_mutants)]
+mod mutants;
+mod random_faults;
+mod rules;
+mod scenarios;
+mod spare_voters;
+mod zero_delay_cluster;
+
+const SECOND: std::time::Duration = std::time::Duration::from_secs(1);

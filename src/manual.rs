@@ -1,0 +1,62 @@
+//! The guides of the manual. Start with the [`tutorial`].
+//!
+//! # Other pages
+//!
+//! The pages on operations (security, the runbook, upgrades), the reference (guarantees, CLI,
+//! metrics) and the internals are in the repository. `docs/README.md` is their index.
+
+/// Publishes a guide as a module. Its examples are tested if `$feature` is enabled.
+///
+/// Guides use reference-style links. Markdown takes the first definition of a label, so those in
+/// `links.txt` replace the guide's own file paths with rustdoc paths.
+macro_rules! guide {
+    ($module:ident, $file:literal $(, $feature:literal)?) => {
+        #[cfg(any(not(doctest), all(feature = "tokio" $(, feature = $feature)?)))]
+        #[doc = concat!(include_str!("manual/links.txt"), include_str!(concat!("../docs/guides/", $file)))]
+        pub mod $module {}
+    };
+}
+
+guide!(tutorial, "tutorial.md");
+guide!(streams, "streams.md");
+guide!(job_queues, "job-queues.md");
+guide!(functions, "functions.md");
+guide!(collections, "collections.md");
+guide!(eventual_collections, "eventual-collections.md");
+guide!(groups, "groups.md");
+guide!(changing_types, "changing-types.md");
+guide!(tickets, "tickets.md");
+guide!(zones, "zones.md");
+guide!(attestation, "attestation.md", "tdx");
+guide!(traces, "traces.md", "otel");
+guide!(runtimes, "runtimes.md", "smol");
+guide!(write_your_own_driver, "write-your-own-driver.md");
+guide!(coming_from_0_4, "coming-from-0.4.md");
+
+/// Compiles the examples of the other pages.
+#[cfg(all(doctest, feature = "tokio"))]
+mod pages {
+    #[doc = include_str!("../README.md")]
+    struct Readme;
+    #[doc = include_str!("../docs/internals/simulator.md")]
+    struct Simulator;
+    #[cfg(feature = "dht")]
+    #[doc = include_str!("../docs/operations/dht-and-gateways.md")]
+    struct DhtAndGateways;
+    #[doc = include_str!("../docs/operations/hosts.md")]
+    struct Hosts;
+    #[doc = include_str!("../docs/operations/network-tuning.md")]
+    struct NetworkTuning;
+    #[doc = include_str!("../docs/operations/operating-groups.md")]
+    struct OperatingGroups;
+    #[doc = include_str!("../docs/operations/nat-traversal.md")]
+    struct Reach;
+    #[doc = include_str!("../docs/operations/runbook.md")]
+    struct Runbook;
+    #[doc = include_str!("../docs/operations/running-a-node.md")]
+    struct RunningANode;
+    #[doc = include_str!("../docs/operations/security.md")]
+    struct Security;
+    #[doc = include_str!("../docs/reference/cli.md")]
+    struct Cli;
+}

@@ -1,0 +1,228 @@
+//! A shared store of collateral for several platform types.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use mosaik_proto::time::UnixMillis;
+
+use super::{
+    Collateral, CollateralError, collateral_signatures::RootKey, expiry_monitor::ExpiryMonitor,
+};
+
+/// The maximum number of platform types in a store. About fifty support TDX.
+const PLATFORMS: usize = 1_024;
+/// The maximum number of editions for one platform type. The one that expires first is dropped.
+const EDITIONS: usize = 8;
+
+/// The key under which collateral is stored: the platform type and the issuing CA.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Platform {
+    /// Intel's identifier of the platform type.
+    pub(super) fmspc: [u8; 6],
+    /// True if the PCK certificate is from Intel's Processor CA, false if from its Platform CA.
+    pub(super) processor: bool,
+}
+
+/// The collateral for all platform types whose quotes an application accepts.
+///
+/// Clones share their contents, so validators use renewed collateral immediately. The store does
+/// not fetch anything; `docs/guides/attestation.md` explains how to get collateral.
+///
+/// `Collaterals::from` does not fail for collateral with invalid signatures. Such collateral
+/// verifies no quote, and the first successful [`insert`](Self::insert) removes it.
+#[derive(Clone, Default)]
+pub struct Collaterals(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    contents: RwLock<Contents>,
+    /// A counter that is incremented on every change, to invalidate cached verification results.
+    version: AtomicU64,
+    monitor: Mutex<ExpiryMonitor>,
+}
+
+#[derive(Default)]
+struct Contents {
+    platforms: BTreeMap<Platform, Editions>,
+    /// The roots that verifiers of this store trust instead of Intel's.
+    custom_roots: Vec<RootKey>,
+}
+
+/// The collateral of one platform type. Older editions are kept until newer ones become valid.
+struct Editions {
+    /// Set on first use for collateral from `Collaterals::from`.
+    root: OnceLock<Option<RootKey>>,
+    all: Vec<Arc<Collateral>>,
+}
+
+impl Collaterals {
+    /// Creates an empty store.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Verifies collateral, and adds or renews it for its platform type.
+    ///
+    /// Returns `false` and changes nothing if the store has newer collateral, so files can be
+    /// loaded in any order and collateral cannot be rolled back. The previous collateral stays in
+    /// use until the new one is valid. Collateral with a later date but a lower evaluation number is
+    /// used only after that with the higher number has expired.
+    ///
+    /// The root CA must be Intel's or that of a [`Verifier::trusting_root`] on this store. Because
+    /// such a verifier can be created later, another root is accepted as long as the store has no
+    /// collateral of a different root.
+    ///
+    /// # Errors
+    /// Returns [`CollateralError::Forged`] or [`CollateralError::Untrusted`] if verification fails,
+    /// and [`CollateralError::Full`] if the store has too many platform types. The store is then
+    /// unchanged.
+    ///
+    /// [`Verifier::trusting_root`]: super::Verifier::trusting_root
+    pub fn insert(&self, collateral: Collateral) -> Result<bool, CollateralError> {
+        let root = RootKey::that_signed(&collateral)?;
+        let mut contents = self.write();
+        let Contents { platforms, custom_roots } = &mut *contents;
+        let trusted = |root: &RootKey| *root == RootKey::intel() || custom_roots.contains(root);
+        let mut roots = platforms.values().filter_map(Editions::root);
+        if !trusted(&root) && (!custom_roots.is_empty() || roots.any(|other| *other != root)) {
+            return Err(CollateralError::Untrusted);
+        }
+        let keep = |known: &Editions| known.root().is_some_and(|it| *it == root || trusted(it));
+        let platform = collateral.platform();
+        match platforms.get(&platform).filter(|known| keep(known)) {
+            Some(known) if known.root() != Some(&root) && !custom_roots.contains(&root) => {
+                return Err(CollateralError::Untrusted);
+            }
+            Some(known) if known.root() != Some(&root) => _ = platforms.remove(&platform),
+            Some(known) if known.all.iter().any(|it| supersedes(it, &collateral)) => {
+                return Ok(false);
+            }
+            None if platforms.values().filter(|known| keep(known)).count() >= PLATFORMS => {
+                return Err(CollateralError::Full);
+            }
+            _ => {}
+        }
+        platforms.retain(|_, known| keep(known));
+        let empty = Editions { root: Some(root).into(), all: Vec::new() };
+        platforms.entry(platform).or_insert(empty).add(collateral);
+        self.0.version.fetch_add(1, Ordering::Release);
+        Ok(true)
+    }
+
+    /// Removes all collateral.
+    pub fn clear(&self) {
+        self.write().platforms.clear();
+        self.0.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// Returns the earliest time at which a platform type is left without valid collateral, or
+    /// `None` if the store is empty.
+    #[must_use]
+    pub fn valid_until(&self) -> Option<UnixMillis> {
+        self.read().platforms.values().filter_map(Editions::valid_until).min()
+    }
+
+    /// Updates the gauge `mosaik.tdx.collateral.expiry.seconds`, and logs a warning every hour while
+    /// collateral expires within a week of `now`.
+    ///
+    /// A [`Tdx`](super::Tdx) validator calls this whenever it checks a ticket.
+    pub fn report_expiry(&self, now: UnixMillis) {
+        let mut monitor = self.0.monitor.lock().unwrap_or_else(PoisonError::into_inner);
+        monitor.report(self.version(), now, || {
+            let mut expiries = BTreeMap::new();
+            for (platform, editions) in &self.read().platforms {
+                let Some(until) = editions.valid_until() else { continue };
+                let earliest = expiries.entry(platform.fmspc).or_insert(until);
+                *earliest = until.min(*earliest);
+            }
+            expiries.into_iter().collect()
+        });
+    }
+
+    /// Also accepts collateral of this root.
+    pub(super) fn trust(&self, certificate: &[u8]) {
+        let roots = &mut self.write().custom_roots;
+        let new = RootKey::of(certificate).filter(|root| !roots.contains(root));
+        roots.extend(new);
+    }
+
+    /// Returns the collateral to use at `now`. It is invalid only if the platform has no valid one.
+    pub(super) fn of(&self, platform: &Platform, now: UnixMillis) -> Option<Arc<Collateral>> {
+        let contents = self.read();
+        let all = &contents.platforms.get(platform)?.all;
+        let started = || all.iter().filter(|it| it.valid_from() <= now);
+        let current = started().filter(|it| !started().any(|newer| supersedes(newer, it)));
+        let best = current.max_by_key(|it| (now < it.valid_until(), it.rank()));
+        best.or_else(|| all.first()).cloned()
+    }
+
+    /// Returns the first time after `now` at which stored collateral becomes valid.
+    pub(super) fn next_start(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let contents = self.read();
+        let all = contents.platforms.values().flat_map(|editions| &editions.all);
+        all.map(|it| it.valid_from()).filter(|from| *from > now).min()
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.0.version.load(Ordering::Acquire)
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Contents> {
+        self.0.contents.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Contents> {
+        self.0.contents.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Editions {
+    /// Returns the root that signed the editions, or `None` if their signatures are invalid.
+    fn root(&self) -> Option<&RootKey> {
+        self.root.get_or_init(|| RootKey::that_signed(self.all.first()?).ok()).as_ref()
+    }
+
+    fn add(&mut self, collateral: Collateral) {
+        self.all.retain(|known| known.rank() != collateral.rank());
+        self.all.sort_by_key(|known| Reverse(known.valid_until()));
+        self.all.truncate(EDITIONS - 1);
+        self.all.push(Arc::new(collateral));
+    }
+
+    fn valid_until(&self) -> Option<UnixMillis> {
+        let latest =
+            self.all.iter().filter(|it| !self.all.iter().any(|newer| supersedes(newer, it)));
+        latest.map(|it| it.valid_until()).max()
+    }
+}
+
+/// Returns true if `old` must not be used once `new` is valid.
+fn supersedes(new: &Collateral, old: &Collateral) -> bool {
+    old.is_older_than(new) && old.issued() <= new.issued()
+}
+
+impl From<Collateral> for Collaterals {
+    fn from(collateral: Collateral) -> Self {
+        let (store, platform) = (Self::new(), collateral.platform());
+        let root = OnceLock::new();
+        store
+            .write()
+            .platforms
+            .insert(platform, Editions { root, all: vec![Arc::new(collateral)] });
+        store
+    }
+}
+
+impl fmt::Debug for Collaterals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.read().platforms.values().flat_map(|it| &it.all)).finish()
+    }
+}

@@ -1,0 +1,30 @@
+//! All integration tests of the `mosaik` crate, in one binary so that they are linked only once.
+//!
+//! `cargo test --test all collections::map` runs the tests whose path contains the filter.
+//! `TEST_TRACE=on` or `trace` prints the nodes' logs, and `TIME_FACTOR=3` triples every timeout.
+
+mod common;
+mod support;
+
+#[path = "api/main.rs"]
+mod api;
+#[path = "calls/main.rs"]
+mod calls;
+#[path = "collections/main.rs"]
+mod collections;
+#[path = "cuts/main.rs"]
+mod cuts;
+#[path = "discovery/main.rs"]
+mod discovery;
+#[path = "flood/main.rs"]
+mod flood;
+#[path = "groups/main.rs"]
+mod groups;
+#[path = "hostile/main.rs"]
+mod hostile;
+#[path = "processes/main.rs"]
+mod processes;
+#[path = "streams/main.rs"]
+mod streams;
+#[path = "telemetry/main.rs"]
+mod telemetry;

@@ -1,0 +1,41 @@
+//! Eventual collections over real connections.
+
+mod access;
+mod durability;
+mod merging;
+mod simulated;
+mod type_changes;
+mod watching;
+mod writes;
+
+use std::path::Path;
+
+use mosaik::{driver, *};
+
+use crate::common::{shy, soon};
+
+/// Starts a node with a data directory, which finds no peers on its own.
+async fn durable(id: NetworkId, dir: impl AsRef<Path>) -> Network {
+    let builder = Network::builder(id).with_discovery(shy()).with_data_dir(dir.as_ref());
+    soon(builder.build()).await.expect("a node")
+}
+
+/// Connects two nodes. A connection that is still closing may fail the first attempts.
+async fn connect(a: &driver::Network, b: &driver::Network) {
+    soon(async {
+        while a.discovery().sync_with(b.local().addr()).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+/// Waits until `node.why(name)` satisfies `fits`.
+async fn diagnosed(node: &driver::Network, name: &str, fits: impl Fn(&proto::why::Why) -> bool) {
+    soon(async {
+        while !fits(&node.why(name).await) {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}

@@ -1,0 +1,113 @@
+//! Tests that a million pending futures leak no memory when they are dropped.
+
+use std::{
+    cell::Cell,
+    future::Future,
+    pin::pin,
+    task::{Context, Waker},
+    time::Duration,
+};
+
+use futures::Sink;
+use mosaik::{streams::Producer, *};
+
+use crate::{
+    common::{
+        Data2, is_ready, nodes, soon,
+        streams::{assert_delivers, expect_range},
+    },
+    flood::memory::Memory,
+    support::alone::in_own_process,
+};
+
+/// Number of futures that wait at the same time.
+const CONCURRENT_FUTURES: usize = 50_000;
+const ROUNDS: usize = 4;
+
+/// Polls many futures once, drops them, and returns the bytes that are still allocated.
+///
+/// The nodes run on the same thread, so nothing changes between `prepare` and the end of a round.
+/// They run between the rounds, which keeps their link alive.
+async fn poll_and_drop<F: Future>(prepare: impl Fn(), make: impl Fn() -> F) -> usize {
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut before = 0;
+    for round in 0..=ROUNDS {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        prepare();
+        let waiting: Vec<_> = (0..CONCURRENT_FUTURES)
+            .map(|_| {
+                let mut future = Box::pin(make());
+                assert!(future.as_mut().poll(&mut cx).is_pending());
+                future
+            })
+            .collect();
+        drop(waiting);
+        // The first round may allocate room that the next ones use again.
+        if round == 0 {
+            before = Memory::now().heap;
+        }
+    }
+    Memory::now().heap.saturating_sub(before)
+}
+
+/// Runs [`poll_and_drop`] with pending sinks, each on its own clone of the producer.
+async fn poll_and_drop_sinks(prepare: impl Fn(), producer: &Producer<Data2>) -> usize {
+    poll_and_drop(prepare, || {
+        let mut sink = producer.clone();
+        async move { std::future::poll_fn(|cx| pin!(&mut sink).poll_ready(cx)).await }
+    })
+    .await
+}
+
+/// Drops more than a million pending sends, which wait for a consumer or for buffer space.
+#[tokio::test]
+async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
+    if !in_own_process(module_path!(), "a_million_waiting_futures_leave_nothing") {
+        return Ok(());
+    }
+    let [n0, n1] = nodes().await;
+    let producer = n0.streams().producer::<Data2>().with_buffer_size(1);
+    let producer = producer.disconnect_lagging(false).build()?;
+    // Other tasks of the nodes allocate too, but not per future.
+    let slack = 256 * 1024;
+    for (what, left) in [
+        ("send, offline", poll_and_drop(|| (), || producer.send(Data2(0))).await),
+        ("sink, offline", poll_and_drop_sinks(|| (), &producer).await),
+        ("online()", poll_and_drop(|| (), || producer.when().online()).await),
+        ("subscribed()", poll_and_drop(|| (), || producer.when().subscribed()).await),
+    ] {
+        println!("{what}: {left} B");
+        assert!(left < slack, "{what}: {left} B are left");
+    }
+
+    let mut consumer = n1.streams().consumer::<Data2>().with_window(512, 100_000).build();
+    soon(producer.when().online()).await;
+    let mut sent = 0;
+    // Send until the window, the replay buffer and the send queue are all full.
+    while tokio::time::timeout(Duration::from_secs(1), producer.send(Data2(sent))).await.is_ok() {
+        sent += 1;
+    }
+    // On a slow machine that second can pass while there is still room.
+    let sent = Cell::new(sent);
+    let fill = || {
+        while producer.try_send(Data2(sent.get())).is_ok() {
+            sent.set(sent.get() + 1);
+        }
+    };
+    for (what, left) in [
+        ("send, full", poll_and_drop(fill, || producer.send(Data2(u64::MAX))).await),
+        ("sink, full", poll_and_drop_sinks(fill, &producer).await),
+        ("unsubscribed()", poll_and_drop(|| (), || producer.when().unsubscribed()).await),
+    ] {
+        println!("{what}: {left} B");
+        assert!(left < slack, "{what}: {left} B are left");
+    }
+    fill();
+    assert!(!is_ready(producer.send(Data2(u64::MAX))));
+    let sent = sent.get();
+
+    // No dropped send was delivered, and none still reserves buffer space.
+    expect_range(&mut consumer, 0..sent).await;
+    assert_delivers(&producer, &mut consumer, Data2(sent)).await;
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! Detects the format of a key file, and decodes the keys in it.
+
+use super::{
+    KeyError, encoding, jwk,
+    key::{Key, Material},
+    pkcs,
+};
+
+impl Key {
+    /// Decodes a file that holds one usable key. Of several PEM blocks, the first key is used.
+    pub(super) fn read(file: &[u8]) -> Result<Self, KeyError> {
+        let mut keys = usable(Self::read_all(file)?)?;
+        if keys.len() > 1 && encoding::text(file).is_some_and(|text| jwk::is_jwk(&text)) {
+            return Err(KeyError::Several(keys.len()));
+        }
+        Ok(keys.swap_remove(0))
+    }
+
+    /// Decodes each key in a file. The outer error is about the file as a whole.
+    pub(super) fn read_all(file: &[u8]) -> Result<Vec<Result<Self, KeyError>>, KeyError> {
+        let binary = || pkcs::decode(file).unwrap_or_else(|| Ok(Material::Raw(file.to_vec())));
+        let material = match encoding::text(file) {
+            None => binary(),
+            Some(text) if text.is_empty() => Err(KeyError::Empty),
+            Some(text) if jwk::is_jwk(&text) => return jwk::decode(&text),
+            Some(text) if text.contains("-----BEGIN ") => return pem_blocks(&text),
+            Some(text) if text.contains(|c: char| c.is_control() && !c.is_whitespace()) => binary(),
+            // A public key in OpenSSH's format must not be taken for a text secret.
+            Some(text) if text.contains(" AAAA") && text.starts_with(['s', 'e']) => {
+                Err(KeyError::Unreadable)
+            }
+            Some(text) => {
+                let decoded = encoding::hex(&text).or_else(|| encoding::base64(&text));
+                let der = decoded.as_deref().and_then(pkcs::decode);
+                der.unwrap_or(Ok(Material::Text { text, decoded }))
+            }
+        };
+        Ok(vec![material.map(Self::from)])
+    }
+}
+
+/// Returns the usable keys, of which there is at least one, or else the first error.
+pub(super) fn usable<T>(keys: Vec<Result<T, KeyError>>) -> Result<Vec<T>, KeyError> {
+    let error = keys.iter().find_map(|key| key.as_ref().err().copied());
+    let keys: Vec<T> = keys.into_iter().flatten().collect();
+    if keys.is_empty() { Err(error.unwrap_or(KeyError::Empty)) } else { Ok(keys) }
+}
+
+/// Decodes each PEM block, except the parameters that `openssl ecparam` writes.
+fn pem_blocks(text: &str) -> Result<Vec<Result<Key, KeyError>>, KeyError> {
+    if text.contains("ENCRYPTED") {
+        return Err(KeyError::Encrypted);
+    }
+    // The parser takes everything before an empty line for headers.
+    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+    let blocks = pem::parse_many(lines.join("\n")).map_err(|_| KeyError::Pem)?;
+    if blocks.len() != text.matches("-----BEGIN").count() {
+        return Err(KeyError::Pem);
+    }
+    let keys =
+        blocks.iter().filter(|block| block.tag() != "EC PARAMETERS").map(|block| {
+            match block.tag() {
+                "CERTIFICATE" => Err(KeyError::Certificate),
+                _ => pkcs::decode(block.contents()).unwrap_or(Err(KeyError::Kind)).map(Key::from),
+            }
+        });
+    Ok(keys.collect())
+}

@@ -1,0 +1,107 @@
+//! The tasks that wrap cargo: fmt, licences, clippy, test, doc, nostd, examples and fix.
+
+use std::{path::Path, time::Duration};
+
+use crate::{
+    command::{self, cargo, cargo_with},
+    finding::Finding,
+};
+
+/// Targets without an operating system: a microcontroller, and a browser or a plugin.
+const BARE: [&str; 2] = ["thumbv7m-none-eabi", "wasm32-unknown-unknown"];
+/// The examples that exit by themselves, each with text that its output must contain.
+const EXAMPLES: [(&str, &str); 7] = [
+    ("quickstart", "21.5"),
+    ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
+    ("quickstart_smol", "21.5"),
+    ("custom_driver", "200000 of 200000 items arrived"),
+    ("simulate", "seed 20: passed"),
+    ("leaderboard", "1. player 77  255 points"),
+    ("rate-limiter", "with a budget of 500 a second"),
+];
+/// Arguments for everything that is built: with all features, and always the same set, so that
+/// dependencies are built once for tests, examples and benches.
+pub(crate) const ALL: &str = "--locked --workspace --all-features";
+const EXAMPLE_LIMIT: Duration = Duration::from_secs(60);
+
+/// Checks that everything is formatted.
+pub(crate) fn fmt(root: &Path) -> Vec<Finding> {
+    cargo(root, "fmt --all --check")
+}
+
+/// Checks the licences and sources of all dependencies against `deny.toml`.
+pub(crate) fn licences(root: &Path) -> Vec<Finding> {
+    if command::capture(root, "cargo", &["deny", "--version"]).is_err() {
+        return vec![Finding::new(
+            "cargo-deny",
+            "is not installed; run `cargo install cargo-deny`",
+        )];
+    }
+    cargo(root, "deny --locked --workspace check --hide-inclusion-graph licenses bans sources")
+}
+
+/// Checks that clippy has no warning.
+pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
+    let mut found = cargo(root, &format!("clippy {ALL} --all-targets -- -D warnings"));
+    // `--all-targets` leaves out the test binaries that `cargo test` does not run.
+    found.extend(cargo(root, &format!("clippy {ALL} --test worlds -- -D warnings")));
+    found.extend(cargo(
+        root,
+        "clippy --locked -p mosaik --no-default-features --features smol -- -D warnings",
+    ));
+    found
+}
+
+/// Runs all tests.
+pub(crate) fn test(root: &Path) -> Vec<Finding> {
+    cargo(root, &format!("test {ALL} --no-fail-fast"))
+}
+
+/// Checks that every page of the documentation builds, with every link.
+pub(crate) fn doc(root: &Path) -> Vec<Finding> {
+    cargo_with(root, &format!("doc {ALL} --no-deps --lib"), &[("RUSTDOCFLAGS", "-D warnings")])
+}
+
+/// Checks that the cores build without an operating system, and alone with their tests.
+pub(crate) fn nostd(root: &Path) -> Vec<Finding> {
+    // Other crates of the workspace switch proto's features on; alone it has none.
+    let mut found = cargo(root, "check --locked -p mosaik-proto --all-targets");
+    let installed = command::capture(root, "rustup", &["target", "list", "--installed"]);
+    for target in BARE {
+        let here =
+            installed.as_ref().is_ok_and(|list| list.lines().any(|line| line.trim() == target));
+        if here || command::run(root, "rustup", &["target", "add", target], &[]).is_empty() {
+            found.extend(cargo(root, &format!("build --locked -p mosaik-proto --target {target}")));
+        } else {
+            found.push(Finding::new(target, "is not installed, and rustup cannot add it"));
+        }
+    }
+    found
+}
+
+/// Checks that the examples build, and that those that end print what they promise.
+pub(crate) fn examples(root: &Path) -> Vec<Finding> {
+    let mut found = cargo(root, &format!("build {ALL} --examples"));
+    if !found.is_empty() {
+        return found;
+    }
+    for (name, expected) in EXAMPLES {
+        let program = command::target(root).join("debug/examples").join(name);
+        match command::capture_within(root, &program.display().to_string(), &[], EXAMPLE_LIMIT) {
+            Ok(printed) if printed.contains(expected) => print!("{printed}"),
+            Ok(printed) => {
+                found.push(Finding::new(name, format!("printed {printed:?}, not {expected}")))
+            }
+            Err(finding) => found.push(finding),
+        }
+    }
+    found
+}
+
+/// Rewrites everything that fmt and clippy can repair by themselves.
+pub(crate) fn fix(root: &Path) -> Vec<Finding> {
+    let mut found =
+        cargo(root, "clippy --workspace --all-targets --fix --allow-dirty --allow-staged");
+    found.extend(cargo(root, "fmt --all"));
+    found
+}

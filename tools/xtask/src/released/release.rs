@@ -1,0 +1,65 @@
+//! The released commits; `docs/operations/upgrades.md` says what they guarantee.
+
+use std::path::{Path, PathBuf};
+
+/// Directory with the test programs, and one subdirectory of recordings per release.
+pub(super) const KEPT: &str = "tests/released";
+
+/// A released commit.
+pub(super) struct Release {
+    pub(super) commit: &'static str,
+    /// Pages under `docs` whose code blocks are tested, besides the README.
+    pub(super) pages: &'static [&'static str],
+    /// Examples that exit by themselves, each with a part of its output.
+    pub(super) examples: &'static [(&'static str, &'static str)],
+    /// True if the release has collections and functions, and resolves a split brain.
+    pub(super) services: bool,
+}
+
+const EXAMPLES: [(&str, &str); 7] = [
+    ("quickstart", "21.5"),
+    ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
+    ("quickstart_smol", "21.5"),
+    ("custom_driver", "200000 of 200000 items arrived"),
+    ("simulate", "seed 20: well"),
+    ("leaderboard", "1. player 77  255 points"),
+    ("rate_limiter", "with a budget of 500 a second"),
+];
+
+pub(super) const RELEASES: [Release; 2] = [
+    Release {
+        commit: "47ab34c98522974b52077c69c976fa4782007efc",
+        pages: &["write-your-own-driver"],
+        examples: EXAMPLES.split_at(5).0,
+        services: false,
+    },
+    Release {
+        commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
+        pages: &[
+            "attestation",
+            "changing-types",
+            "collections",
+            "functions",
+            "reach",
+            "running-a-node",
+            "runtimes",
+            "streams",
+            "tickets",
+            "write-your-own-driver",
+        ],
+        examples: &EXAMPLES,
+        services: true,
+    },
+];
+
+impl Release {
+    /// The abbreviated commit id.
+    pub(super) fn name(&self) -> &str {
+        &self.commit[..7]
+    }
+
+    /// The path of a file that was recorded at this commit.
+    pub(super) fn recorded(&self, root: &Path, file: &str) -> PathBuf {
+        root.join(KEPT).join(self.name()).join(file)
+    }
+}

@@ -1,0 +1,100 @@
+//! Finds code that should not be committed: placeholders, unbounded queues and local paths.
+
+use super::RustFile;
+use crate::{
+    finding::Finding,
+    rust_source::{line_of, words},
+    tree::{File, Tree},
+};
+
+const OPEN_ENDS: [&str; 3] = ["todo", "unimplemented", "dbg"];
+const UNBOUNDED: [&str; 2] = ["unbounded", "unbounded_channel"];
+/// Path prefixes that exist only on a developer's machine.
+const MACHINE: [&str; 5] = [
+    concat!("/wo", "rk/"),
+    concat!("/fa", "rm/"),
+    concat!("/ho", "me/"),
+    concat!("/ro", "ot/"),
+    concat!("/Us", "ers/"),
+];
+
+pub(super) fn check(tree: &Tree, rust: &[RustFile<'_>]) -> Vec<Finding> {
+    let mut found: Vec<Finding> = rust.iter().flat_map(in_rust).collect();
+    found.extend(tree.files.iter().flat_map(machine_paths));
+    found
+}
+
+fn in_rust(file: &RustFile<'_>) -> Vec<Finding> {
+    let code = &file.source.code;
+    let mut found = Vec::new();
+    for word in OPEN_ENDS {
+        let open = words(code, word).filter(|at| code[at + word.len()..].starts_with("!("));
+        found.extend(
+            open.map(|at| {
+                Finding::at(file.path, line_of(code, at), format!("`{word}!` left behind"))
+            }),
+        );
+    }
+    for word in UNBOUNDED {
+        let called = |at: &usize| {
+            let rest = &code[at + word.len()..];
+            rest.starts_with('(') || rest.starts_with("::<")
+        };
+        let lines = words(code, word).filter(called).map(|at| line_of(code, at));
+        let queues = lines.filter(|&line| !file.is_test_line(line));
+        found.extend(
+            queues.map(|line| Finding::at(file.path, line, "unbounded queues are not allowed")),
+        );
+    }
+    found
+}
+
+fn machine_paths(file: &File) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for folder in MACHINE {
+        for (at, _) in file.text.match_indices(folder) {
+            let before = file.text[..at].chars().next_back();
+            let begins = !before.is_some_and(|c| c.is_alphanumeric() || "._-/~}>".contains(c));
+            let name = file.text[at + folder.len()..].chars().next();
+            if begins && name.is_some_and(|c| c.is_alphanumeric() || c == '.') {
+                let line = line_of(&file.text, at);
+                found.push(Finding::at(
+                    &file.path,
+                    line,
+                    "contains a machine-specific absolute path",
+                ));
+            }
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{finding::texts, tidy::rust_files};
+
+    fn found(path: &str, text: &str) -> Vec<String> {
+        let tree = Tree::fake(&[(path, text)]);
+        texts(&check(&tree, &rust_files(&tree)))
+    }
+
+    #[test]
+    fn open_ends_and_unbounded_queues_are_found() {
+        let text =
+            "todo!();\nlet todo = unbounded();\nunbounded_channel::<u8>();\nis_unbounded();\n";
+        let expected = [
+            "a.rs:1: `todo!` left behind",
+            "a.rs:2: unbounded queues are not allowed",
+            "a.rs:3: unbounded queues are not allowed",
+        ];
+        assert_eq!(found("a.rs", text), expected);
+        assert_eq!(found("tests/a.rs", "unbounded(); // todo!()"), [""; 0]);
+    }
+
+    #[test]
+    fn paths_of_a_machine_are_found() {
+        let text = concat!("see /ho", "me/ann/x and https://example.invalid/ho", "me/x\n");
+        assert_eq!(found("a.md", text), ["a.md:1: contains a machine-specific absolute path"]);
+    }
+}
