@@ -89,7 +89,7 @@ impl Retire {
             self.consent.ask(text, open.iter().map(|group| remaining(group, me)))?;
             code = target.execute(&client, &plan(open, &Operation::Retire), "retired")?;
         }
-        for group in closed.iter().filter(|group| me.is_some_and(|me| votes(group, me))) {
+        for group in closed.iter().filter(|group| me.is_some_and(|me| is_needed(group, me))) {
             errln!(
                 "{}: failed: the group is not open, and its storage lists this node as a voter; run \
                  `mosaik remove-member` on another member",
@@ -130,6 +130,12 @@ fn plan(groups: Vec<GroupState>, operation: &Operation) -> Plan {
 
 fn votes(group: &GroupState, peer: PeerId) -> bool {
     group.voters().any(|voter| voter.id == peer)
+}
+
+/// Returns true if the group depends on this voter. The only voter of a group without writes
+/// retires without a membership change, so its storage still lists it.
+fn is_needed(group: &GroupState, peer: PeerId) -> bool {
+    votes(group, peer) && (group.last > 0 || group.voters().count() > 1)
 }
 
 fn remaining(group: &GroupState, leaving: Option<PeerId>) -> String {

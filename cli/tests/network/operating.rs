@@ -50,10 +50,12 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
     host.expect_output(&format!("transfer {} {} -g {id}", leader[0], &next[..8]), 0, &[]).await;
     host.expect_output("members a", 0, &[&format!("{next}  leader")]).await;
 
-    // Repeating a retirement is harmless.
-    cluster.serve("c", None);
-    host.expect_output("retire c --yes", 0, &["retired"]).await;
-    let again = host.run("retire c --yes").await;
+    // Repeating a retirement is harmless, also for the only voter of a group without writes.
+    let unused = host.run("members a -g unused --json").await.json()["groups"][0]["leader"].take();
+    let voter = ["a", "b", "c"].into_iter().find(|name| unused == cluster.id(name)).unwrap();
+    cluster.serve(voter, None);
+    host.expect_output(&format!("retire {voter} --yes"), 0, &["retired"]).await;
+    let again = host.run(&format!("retire {voter} --yes")).await;
     assert_eq!(again.code, 0, "{again:?}");
     cluster.check(|_| false);
 }
