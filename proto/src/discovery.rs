@@ -11,13 +11,17 @@
 //!   leave message ([`Tombstone`]) beats the record of the same version. Two catalogs merge in an
 //!   anti-entropy *sync* of two round trips ([`frames`]): list the versions, request what is
 //!   missing, send it, confirm.
-//! - **Gossip** forwards each newly accepted item once on every connection except the one it came
-//!   from. Queues hold peer ids instead of items, so updates coalesce on slow connections and
-//!   memory stays bounded.
+//! - **Gossip** forwards each newly accepted item once to every neighbour. Queues hold peer ids
+//!   instead of items, so updates coalesce on slow connections and memory stays bounded.
 //! - **Failure detection** is local. A connected peer is alive. A peer that is unreachable for
 //!   [`SILENCE_MAX`] is marked down at its current version, which hides its record but does not
 //!   delete it. Other nodes are told of the suspicion and check for themselves; no node trusts
 //!   another's verdict.
+//!
+//! A network that is too large for a full mesh adds four mechanisms (ADR 0023): seeds redirect new
+//! nodes to random contacts (`join.rs`), items are announced by hash and pulled once (`pull.rs`),
+//! syncs compare digests (`repair.rs`), and a confirmed suspicion reaches all nodes at once
+//! (`alarms.rs`).
 //!
 //! # States of a peer
 //!
@@ -26,7 +30,7 @@
 //! | unknown | nothing is stored | record → visible; tombstone → left |
 //! | visible | believed alive | unreachable → suspect; tombstone → left; purge → floor |
 //! | suspect | visible, not connected, timer running | connection → visible; timeout → down |
-//! | down | record hidden at this version | connection or higher version → visible |
+//! | down | record hidden at this version | connection or higher version → visible; a day → unknown |
 //! | left | tombstone kept for [`TOMBSTONE_LIFE`] | higher version → visible |
 //! | floor | purged; only the version is kept | higher version → visible |
 //!
@@ -68,15 +72,18 @@
 
 mod access;
 mod address;
+mod alarms;
 mod bootstrap;
 mod catalog;
 mod clocks;
 mod config;
 mod connect_reasons;
+mod connections;
 mod entry;
 mod events;
 mod extensions;
 pub mod frames;
+mod join;
 mod liveness;
 mod local_record;
 mod merge;
@@ -84,8 +91,12 @@ pub(crate) mod monitoring_clients;
 mod overlay;
 mod peer_info;
 mod peer_search;
+mod pull;
+mod redials;
 pub(crate) mod rejection;
+mod repair;
 mod requests;
+mod roles;
 mod seeds;
 mod send_queue;
 mod sync;
@@ -117,29 +128,32 @@ pub use self::{
     rejection::Refused,
     seeds::{NamedSeed, SeedAnswer},
     tombstone::Tombstone,
-    validate::EntryRules,
+    validate::{EntryRules, Verifier},
     zones::Presence,
 };
 use self::{
+    alarms::Reports,
     clocks::Clocks,
     connect_reasons::Wants,
     frames::Message,
+    join::{Join, Seed},
     liveness::Liveness,
-    merge::{Source, VersionConflict},
+    merge::VersionConflict,
     overlay::Overlay,
     peer_search::Search,
+    pull::Pulls,
+    redials::Redials,
     requests::Requests,
-    send_queue::SendQueue,
+    send_queue::{Gossip, SendQueue},
     sync::Round,
     timer::Timer,
-    validate::Candidate,
     zones::Zones,
 };
 use crate::{
     core::{Core, Outbox},
-    ids::{LinkId, NetworkId, PeerId, Side},
+    ids::{LinkId, NetworkId, PeerId},
     limits,
-    paths::DownReason,
+    paths::{LinkRole, Paths},
     rng::Rng,
     time::{Instant, Now, TimerQueue},
     why::{Findings, Reason},
@@ -163,7 +177,15 @@ pub struct Discovery {
     search: Search,
     wants: Wants,
     overlay: Overlay,
+    pulls: Pulls,
+    join: Option<Join>,
+    seeds: BTreeMap<PeerId, Seed>,
+    /// The changes of connection roles that the links core has not been told.
+    roles: BTreeMap<LinkId, LinkRole>,
     liveness: Liveness,
+    reports: Reports,
+    redials: Redials,
+    verify: Verifier,
     clash: VersionConflict,
     /// Peers whose latest record was rejected, with the reason.
     refused: BTreeMap<PeerId, Refused>,
@@ -182,10 +204,17 @@ pub struct Discovery {
     departed: bool,
 }
 
-/// The current time and the action buffer of one step.
+/// The environment and the action buffer of one step.
 struct Step<'a> {
     now: Now,
+    paths: &'a Paths,
     out: &'a mut Outbox<Action>,
+}
+
+impl<'a> Step<'a> {
+    const fn new(env: Env<'a>, out: &'a mut Outbox<Action>) -> Self {
+        Self { now: env.now, paths: env.paths, out }
+    }
 }
 
 impl Discovery {
@@ -211,7 +240,14 @@ impl Discovery {
             requests: Requests::default(),
             wants: Wants::default(),
             overlay: Overlay::new(me),
+            pulls: Pulls::default(),
+            join: None,
+            seeds: BTreeMap::new(),
+            roles: BTreeMap::new(),
             liveness: Liveness::new(now.mono),
+            reports: Reports::default(),
+            redials: Redials::default(),
+            verify: UnverifiedEntry::verify,
             clash: VersionConflict::new(),
             refused: BTreeMap::new(),
             clocks: Clocks::default(),
@@ -266,6 +302,10 @@ impl Discovery {
         self.clocks.ahead_of_most()
     }
 
+    pub(crate) const fn set_verifier(&mut self, verify: Verifier) {
+        self.verify = verify;
+    }
+
     fn is_linked(&self, peer: &PeerId) -> bool {
         self.links.contains_key(peer)
     }
@@ -290,11 +330,11 @@ impl Discovery {
                 self.dial_failed(peer, step);
             }
             Event::Frame { peer: _, link, kind, payload } => {
-                if self.queues.get(&link).is_some_and(|queue| !queue.closed) {
-                    match Message::decode(kind, &payload) {
-                        Ok(message) => self.received(link, message, step),
-                        Err(_) => self.violated(link, step),
-                    }
+                let Some(queue) = self.queues.get(&link).filter(|it| !it.closed) else { return };
+                let agreed = kind < frames::ANNOUNCE || queue.gossip != Gossip::Flood;
+                match Message::decode(kind, &payload) {
+                    Ok(message) if agreed => self.received(link, message, step),
+                    _ => self.violated(link, step),
                 }
             }
             Event::Drained { link, bytes } => self.drained(link, bytes),
@@ -346,68 +386,6 @@ impl Discovery {
         }
     }
 
-    fn connected(
-        &mut self,
-        peer: PeerId,
-        link: LinkId,
-        side: Side,
-        entry: SignedPeerEntry,
-        step: &mut Step<'_>,
-    ) {
-        debug_assert_eq!(entry.id(), peer);
-        let before = self.links.insert(peer, link).filter(|before| *before != link);
-        let old = before.and_then(|before| {
-            self.abandon_round(before, step);
-            self.clocks.forget(before);
-            self.zones.forget(before);
-            self.queues.remove(&before)
-        });
-        let now = step.now.mono;
-        let queue = old.map_or_else(|| SendQueue::new(peer, now), SendQueue::renewed);
-        self.queues.insert(link, queue);
-        self.ready.insert(link);
-        self.compare_clocks(link, &entry, step);
-        let rank = (entry.update_version(), false);
-        let merged = self.merge_entry(Candidate::Signed(entry), Source::Hello(link), step);
-        self.alive(peer, step);
-        if merged.is_err() && self.catalog.rank(&peer) > Some(rank) {
-            // The peer is unaware of a newer version of its own record. Send it, so that the peer
-            // raises its version.
-            self.queues.entry(link).and_modify(|queue| queue.gossip(peer));
-        }
-        self.peers_changed(step);
-        self.choose_neighbours(step);
-        self.want_neighbour(peer, step);
-        self.end_hint(peer, step);
-        self.search.wait_for(peer);
-        self.check_zone_member(peer, step);
-        if side == Side::Dialer || self.requests.waits(peer) {
-            self.begin_round(link, step);
-        }
-    }
-
-    fn disconnected(
-        &mut self,
-        peer: PeerId,
-        link: LinkId,
-        reason: DownReason,
-        step: &mut Step<'_>,
-    ) {
-        if self.queues.remove(&link).is_none() {
-            return;
-        }
-        self.ready.remove(&link);
-        self.abandon_round(link, step);
-        self.clocks.forget(link);
-        self.zones.forget(link);
-        if self.links.get(&peer) == Some(&link) {
-            self.links.remove(&peer);
-            self.search.forget(&peer);
-            self.link_lost(peer, reason, step);
-        }
-        self.peers_changed(step);
-    }
-
     fn drained(&mut self, link: LinkId, bytes: u32) {
         if let Some(queue) = self.queues.get_mut(&link) {
             queue.drained(bytes);
@@ -417,6 +395,10 @@ impl Discovery {
 
     /// Sends the queued frames of the connections touched in this step, as far as they have room.
     fn flush(&mut self, step: &mut Step<'_>) {
+        if !self.departing {
+            self.pull(step);
+            self.announce_batch(step);
+        }
         while let Some(link) = self.ready.pop_first() {
             let Some(queue) = self.queues.get_mut(&link) else { continue };
             let clocks = (step.now, self.clocks.dated(step.now));
@@ -496,7 +478,7 @@ impl Core for Discovery {
     type Action = Action;
 
     fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        let mut step = Step { now: env.now, out };
+        let mut step = Step::new(env, out);
         self.liveness.observe(env.now, self.timers.next());
         let clock_was_set = self.clocks.observe(env.now);
         if !core::mem::replace(&mut self.started, true) {

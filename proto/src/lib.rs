@@ -66,6 +66,7 @@ pub mod rng;
 pub mod streams;
 pub mod tickets;
 pub mod time;
+mod token_bucket;
 pub mod trace;
 pub mod why;
 pub mod wire;

@@ -3,6 +3,7 @@
 mod collections;
 mod eventual;
 mod functions;
+mod gossip;
 mod groups;
 mod operations;
 mod secrets;
@@ -13,8 +14,8 @@ mod windows;
 use core::time::Duration;
 
 pub use self::{
-    collections::*, eventual::*, functions::*, groups::*, operations::*, secrets::*, storage::*,
-    streams::*, windows::*,
+    collections::*, eventual::*, functions::*, gossip::*, groups::*, operations::*, secrets::*,
+    storage::*, streams::*, windows::*,
 };
 
 // --- node -------------------------------------------------------------------------------------
@@ -190,7 +191,7 @@ pub const SYNC_FRAME_BYTES: u32 = 128 * 1024;
 pub const FULL_MESH_PEERS: usize = 32;
 /// The number of connections to random peers, in addition to the ring neighbours, in a network
 /// larger than [`FULL_MESH_PEERS`].
-pub const RANDOM_LINKS: usize = 6;
+pub const RANDOM_LINKS: usize = 3;
 /// How long a peer that cannot be reached any more stays in the catalog.
 pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// The minimum first delay before redialling a peer that was removed as unreachable. The delay is
@@ -198,7 +199,7 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 pub const REVIVE_MIN: Duration = Duration::from_secs(5);
 /// The maximum first delay before such a redial, which keeps dead peers cheap in a large network.
 pub const REVIVE_MANY: Duration = Duration::from_secs(60);
-/// The longest delay between redials of a peer that was removed as unreachable.
+/// The longest backoff between redials of a peer that was removed as unreachable.
 pub const REVIVE_MAX: Duration = Duration::from_secs(600);
 /// The maximum failure reports from other peers that a node verifies per second, by dialling the
 /// suspect.

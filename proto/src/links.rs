@@ -45,6 +45,9 @@
 //! [`limits::REDIAL_MAX`]). The dialler closes a connection that is unwanted and has no channels.
 //! The listener never does, because it cannot know what the dialler needs (LINK-07).
 //!
+//! **Keep-alives.** The transport pings idle connections, in a mode that this core chooses from
+//! what each is used for ([`KeepAlive`], LINK-25).
+//!
 //! # Invariants
 //!
 //! - INV-LINK-1: at most one connection per peer is chosen, and only a chosen one is admitted.
@@ -62,12 +65,14 @@ mod diagnostics;
 mod dialing;
 mod events;
 mod hello;
+mod keep_alive;
 mod lifecycle;
 mod link_limits;
 mod nat_traversal;
 mod policy;
 mod priority_peers;
 mod proof;
+mod roles;
 mod routing;
 mod secrets;
 
@@ -76,6 +81,7 @@ use alloc::{boxed::Box, collections::BTreeMap};
 use bytes::Bytes;
 
 pub use self::events::{Action, Counter, Env, Event, Interest};
+pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub(crate) use self::nat_traversal::Steer;
 pub use self::policy::Policy;
@@ -90,6 +96,7 @@ use crate::{
     discovery::{self, SignedPeerEntry},
     ids::{ChannelId, LinkId, NetworkId, PeerId, Side},
     limits,
+    paths::LinkRole,
     refusals::{By, Refusals},
     rng::Rng,
     tickets::TicketDeadlines,
@@ -150,6 +157,10 @@ struct Link {
     /// True if this side is responsible for closing the connection when it is idle (LINK-07).
     ours: bool,
     admitted_at: Option<Instant>,
+    role: LinkRole,
+    keep_alive: KeepAlive,
+    /// True once the connection has had a channel besides its control channel.
+    used: bool,
 }
 
 /// The sans-I/O core that dials, admits and multiplexes peer connections. See the [module
@@ -169,6 +180,7 @@ pub struct Links {
     /// The chosen connection to each peer (INV-LINK-1).
     chosen: BTreeMap<PeerId, LinkId>,
     paths: Paths,
+    keep_alive_changes: BTreeMap<LinkId, KeepAlive>,
     channels: Channels,
     dialing: Dialing,
     urgent: Urgent,
@@ -200,6 +212,7 @@ impl Links {
             pending_handshakes: 0,
             chosen: BTreeMap::new(),
             paths: Paths::default(),
+            keep_alive_changes: BTreeMap::new(),
             channels: Channels::default(),
             dialing: Dialing::new(rng),
             urgent: Urgent::default(),
@@ -235,6 +248,7 @@ impl Links {
         let instruction = self.steering.next.take();
         let superfluous = side == Side::Dialer && self.is_superfluous(link, peer, instruction);
         if side == Side::Dialer {
+            self.paths.set_dialling(peer, None);
             self.start_waiting(env, out);
         }
         let code = if self.closed {
@@ -278,6 +292,9 @@ impl Links {
             retiring: false,
             ours: side == Side::Dialer,
             admitted_at: None,
+            role: LinkRole::Default,
+            keep_alive: KeepAlive::Default,
+            used: false,
         };
         if side == Side::Dialer {
             self.steering.invited.extend(instruction.map(|_| (peer, link)));
@@ -315,6 +332,7 @@ impl Links {
         self.timers.cancel(&Timer::Idle(link));
         self.timers.cancel(&Timer::Retire(link));
         self.timers.cancel(&Timer::Secret(link));
+        self.keep_alive_changes.remove(&link);
         for (channel, protocol) in self.channels.close_link(link) {
             if state.control != Some(channel) {
                 out.push(Action::ChannelDown { channel, protocol, reason });
@@ -407,6 +425,7 @@ impl Links {
         reason: DialError,
         out: &mut Outbox<Action>,
     ) {
+        self.paths.set_dialling(peer, None);
         let answered = matches!(reason, DialError::Closed(_));
         let urgent = !answered && self.urgent.contains(&peer);
         let wanted = self.dialing.on_failed(&peer, env.now.mono, urgent);

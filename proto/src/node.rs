@@ -75,6 +75,8 @@ pub struct Node {
     groups: Groups,
     eventual: Replicas,
     budget: Budget,
+    /// True if the host's transport follows [`Output::KeepAlive`].
+    controls_keep_alive: bool,
     /// The leave message, which is sent once the node has left every group.
     leave_message: Option<Tombstone>,
     work: VecDeque<Internal>,
@@ -109,6 +111,7 @@ impl Node {
             groups: Groups::new(me, rng.fork("groups")),
             eventual: Replicas::new(me, rng.fork("eventual")),
             budget: Budget::NONE,
+            controls_keep_alive: false,
             leave_message: None,
             work: VecDeque::new(),
             scratch: Scratch::default(),
@@ -127,6 +130,23 @@ impl Node {
         self.streams.set_budget(self.budget.clone());
         self.functions.set_budget(self.budget.clone());
         self.groups.set_budget(self.budget.clone());
+        self
+    }
+
+    /// Makes [`step`](Self::step) emit [`Output::KeepAlive`]. A transport that follows it with a
+    /// [`KeepAliveTimer`](links::KeepAliveTimer) per link sends far fewer pings in a network of ten
+    /// or more nodes, and the node detects failures sooner.
+    #[must_use]
+    pub const fn with_keep_alive_control(mut self) -> Self {
+        self.controls_keep_alive = true;
+        self
+    }
+
+    /// Replaces the signature check of gossiped records, so that simulated nodes can share results.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_verifier(mut self, verify: discovery::Verifier) -> Self {
+        self.discovery.set_verifier(verify);
         self
     }
 
@@ -229,6 +249,9 @@ impl Node {
         for action in self.scratch.discovery.drain() {
             route::from_discovery(action, &mut self.work, out);
         }
+        while let Some((link, role)) = self.discovery.next_role() {
+            self.work.push_back(Internal::Role(link, role));
+        }
     }
 
     fn with_links<O: StepOutput>(
@@ -319,6 +342,9 @@ impl Node {
             self.drain_work(now, out);
         }
         self.streams.watch_budget(now.mono);
+        while let Some((link, mode)) = self.links.next_keep_alive() {
+            out.extend(O::keep_alive(link, mode).filter(|_| self.controls_keep_alive));
+        }
     }
 
     fn with_streams<O: StepOutput>(
@@ -388,29 +414,29 @@ impl Node {
                     self.with_discovery(now, out, |it, env, out| it.handle(env, event, out));
                 }
                 Internal::Search(event) => {
-                    self.with_discovery(now, out, |it, _, out| it.on_search(now, event, out));
+                    self.with_discovery(now, out, |it, env, out| it.on_search(env, event, out));
+                }
+                Internal::Silent(link, on) => {
+                    self.with_discovery(now, out, |it, env, out| it.on_silence(env, link, on, out));
+                }
+                Internal::Role(link, role) => {
+                    self.with_links(now, out, |it, env, _| it.set_role(env, link, role));
                 }
                 Internal::SearchStatus => {
                     let (before, status) = self.discovery.review_search(now.mono);
                     route::from_search(&before, status, &mut self.work);
                 }
                 Internal::Streams(event) => {
-                    self.with_streams(now, out, |streams, env, out| {
-                        streams.handle(env, event, out)
-                    });
+                    self.with_streams(now, out, |it, env, out| it.handle(env, event, out));
                 }
                 Internal::Zones(ours) => {
                     self.with_discovery(now, out, |it, env, out| it.enter_zones(env, ours, out));
                 }
                 Internal::Request(request) => {
-                    self.with_streams(now, out, |streams, env, out| {
-                        streams.request(env, request, out);
-                    });
+                    self.with_streams(now, out, |it, env, out| it.request(env, request, out));
                 }
-                Internal::FunctionsWant(peer, wanted) => {
-                    self.with_links(now, out, |it, env, _| {
-                        it.want_for_functions(env, peer, wanted)
-                    });
+                Internal::FunctionsWant(peer, on) => {
+                    self.with_links(now, out, |it, env, _| it.want_for_functions(env, peer, on));
                 }
                 Internal::Functions(event) => self.handle_functions(now, event, out),
                 Internal::Eventual(event) => {

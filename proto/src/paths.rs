@@ -1,12 +1,13 @@
 //! The other cores' view of the established connections, and the reasons for disconnects and failed
 //! dials.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 use crate::{
     ids::{LinkId, PeerId, Side},
     limits,
+    time::Instant,
     wire::CloseCode,
 };
 
@@ -58,6 +59,24 @@ pub enum DialError {
 pub struct Paths {
     by_peer: BTreeMap<PeerId, Path>,
     min_rtts: BTreeMap<PeerId, MinRtt>,
+    /// The connected peers that have redirected this node's join, and want the connection back.
+    redirected: BTreeSet<PeerId>,
+    /// When each dial that has not been answered yet began.
+    dials: BTreeMap<PeerId, Instant>,
+}
+
+/// What discovery needs a connection for, which decides how closely it is monitored (DISC-43).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LinkRole {
+    /// The network is small, so all connections are monitored alike.
+    #[default]
+    Default,
+    /// Failure detection depends on the connection.
+    Watched,
+    /// Other nodes monitor the peer.
+    Quiet,
+    /// Like `Quiet`, and the connection belongs to a redirected join.
+    Redirected,
 }
 
 /// The minimum of a connection's recent round-trip times, which excludes queueing delay.
@@ -124,6 +143,30 @@ impl Paths {
         true
     }
 
+    /// Returns when the running dial to a peer began, unless it has been answered.
+    pub(crate) fn dialling_since(&self, peer: &PeerId) -> Option<Instant> {
+        self.dials.get(peer).copied()
+    }
+
+    pub(crate) fn set_dialling(&mut self, peer: PeerId, since: Option<Instant>) {
+        match since {
+            Some(since) => self.dials.insert(peer, since),
+            None => self.dials.remove(&peer),
+        };
+    }
+
+    pub(crate) fn is_redirected(&self, peer: &PeerId) -> bool {
+        self.redirected.contains(peer)
+    }
+
+    pub(crate) fn set_redirected(&mut self, peer: PeerId, redirected: bool) {
+        if redirected {
+            self.redirected.insert(peer);
+        } else {
+            self.redirected.remove(&peer);
+        }
+    }
+
     /// Returns all connections, ordered by peer id.
     pub fn iter(&self) -> impl Iterator<Item = (&PeerId, &Path)> {
         self.by_peer.iter()
@@ -151,6 +194,7 @@ impl Paths {
             None => {
                 self.by_peer.remove(&peer);
                 self.min_rtts.remove(&peer);
+                self.redirected.remove(&peer);
             }
         }
     }

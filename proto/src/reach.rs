@@ -59,7 +59,6 @@ mod signalling;
 mod status;
 #[cfg(test)]
 mod tests;
-mod token_bucket;
 
 use alloc::collections::BTreeMap;
 

@@ -9,8 +9,7 @@ impl Discovery {
     /// Runs on the first step: dials the seeds, and starts local discovery if configured.
     pub(super) fn start(&mut self, step: &mut Step<'_>) {
         let bootstrap = core::mem::take(&mut self.config.bootstrap);
-        // There is no caller to report an error to. Seeds beyond the limit are ignored.
-        let _ = self.dial(bootstrap, step);
+        self.add_seeds(bootstrap, step);
         if self.config.local_discovery {
             self.seek(step);
         }

@@ -1,14 +1,18 @@
 //! The catalog: the replicated peer records, plus this node's local view of which peers are down.
 
+mod digest;
+
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 use core::ops::Bound;
 
+pub(super) use self::digest::bucket;
+use self::digest::{weigh_local, weight};
 use super::{
     PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
-    frames::{Item, Listed},
+    frames::{Item, ItemHash, Listed},
     rejection::Refused,
     zone_only::Hidden,
 };
@@ -38,6 +42,8 @@ pub struct Catalog {
     visible: usize,
     /// The wrapping sum of all [`weight`]s, which is equal for equal catalogs.
     fingerprint: u128,
+    /// The peer of each stored item, including this node's record.
+    by_hash: BTreeMap<ItemHash, PeerId>,
 }
 
 /// The catalog's state for one peer.
@@ -48,6 +54,7 @@ struct Record {
     since: Instant,
     /// When the peer was marked down at this version, if it was.
     down: Option<Instant>,
+    hash: ItemHash,
 }
 
 #[derive(Clone, Debug)]
@@ -79,6 +86,16 @@ impl Record {
             Stored::Entry(_) | Stored::Floor(_) => Listed::Entry,
         };
         weight(peer, version, kind)
+    }
+
+    fn listed(&self, now: Now) -> Option<Listed> {
+        match &self.held {
+            Stored::Entry(_) if self.down.is_some() => Some(Listed::Down),
+            Stored::Entry(_) => Some(Listed::Entry),
+            Stored::Tombstone(tombstone) if is_aged(now, self.since, tombstone) => None,
+            Stored::Tombstone(_) => Some(Listed::Tombstone),
+            Stored::Floor(_) => Some(Listed::Floor),
+        }
     }
 
     fn visible(&self) -> Option<&SignedPeerEntry> {
@@ -114,6 +131,7 @@ impl Catalog {
             down_peers: BTreeSet::new(),
             visible: 0,
             fingerprint: 0,
+            by_hash: BTreeMap::new(),
         }
     }
 
@@ -241,6 +259,8 @@ impl Catalog {
             let old = self.local.as_ref().map_or(0, |old| weigh_local(old));
             let new = weigh_local(&entry);
             self.fingerprint = self.fingerprint.wrapping_sub(old).wrapping_add(new);
+            self.by_hash.remove(&(old as ItemHash));
+            self.by_hash.insert(new as ItemHash, self.me);
             self.local = Some(entry);
         }
         newer
@@ -324,6 +344,17 @@ impl Catalog {
         true
     }
 
+    pub(super) fn down_count(&self) -> usize {
+        self.down_peers.len()
+    }
+
+    /// Drops a peer that is marked down.
+    pub(super) fn forget_down(&mut self, peer: &PeerId) {
+        if self.given_up(peer).is_some() {
+            self.remove(peer);
+        }
+    }
+
     /// Makes a peer visible again. Returns true if it was marked down.
     pub(super) fn revive(&mut self, peer: &PeerId) -> bool {
         let Some(record) = self.records.get_mut(peer) else { return false };
@@ -399,14 +430,7 @@ impl Catalog {
             return self.local.as_ref().map(|entry| (entry.update_version(), Listed::Entry));
         }
         let record = self.records.get(peer)?;
-        let listed = match &record.held {
-            Stored::Entry(_) if record.down.is_some() => Listed::Down,
-            Stored::Entry(_) => Listed::Entry,
-            Stored::Tombstone(tombstone) if is_aged(now, record.since, tombstone) => return None,
-            Stored::Tombstone(_) => Listed::Tombstone,
-            Stored::Floor(_) => Listed::Floor,
-        };
-        Some((record.rank().0, listed))
+        Some((record.rank().0, record.listed(now)?))
     }
 
     /// Returns a hash that is equal for two catalogs that are in sync.
@@ -503,14 +527,18 @@ impl Catalog {
                 self.ended.insert((now, peer));
             }
         }
-        let record = Record { held, since: now, down: None };
-        self.fingerprint = self.fingerprint.wrapping_add(record.weight(&peer));
+        let mut record = Record { held, since: now, down: None, hash: 0 };
+        let weight = record.weight(&peer);
+        record.hash = weight as ItemHash;
+        self.fingerprint = self.fingerprint.wrapping_add(weight);
+        self.by_hash.insert(record.hash, peer);
         self.records.insert(peer, record);
     }
 
     fn remove(&mut self, peer: &PeerId) {
         let Some(record) = self.records.remove(peer) else { return };
         self.fingerprint = self.fingerprint.wrapping_sub(record.weight(peer));
+        self.by_hash.remove(&record.hash);
         match (&record.held, record.down) {
             (Stored::Entry(_), None) => self.visible -= 1,
             (Stored::Entry(_), Some(at)) => {
@@ -536,22 +564,6 @@ pub(super) fn is_aged(now: Now, since: Instant, tombstone: &Tombstone) -> bool {
     let life = limits::TOMBSTONE_LIFE - limits::TOMBSTONE_LIFE / 24;
     let age = now.wall.ahead_of(tombstone.wall());
     now.mono.since(since) >= life || age >= i64::try_from(life.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Returns one peer's contribution to the catalog's fingerprint.
-fn weight(peer: &PeerId, version: PeerEntryVersion, listed: Listed) -> u128 {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(peer.as_bytes());
-    hasher.update(&version.incarnation.to_le_bytes());
-    hasher.update(&version.counter.to_le_bytes());
-    hasher.update(&[listed as u8]);
-    let mut bytes = [0; 16];
-    hasher.finalize_xof().fill(&mut bytes);
-    u128::from_le_bytes(bytes)
-}
-
-fn weigh_local(entry: &PeerEntry) -> u128 {
-    weight(&entry.id(), entry.update_version(), Listed::Entry)
 }
 
 #[cfg(test)]

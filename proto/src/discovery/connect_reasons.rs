@@ -8,9 +8,9 @@ use crate::{core::Outbox, ids::PeerId};
 
 /// A reason why discovery needs a connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
+#[repr(u16)]
 pub(super) enum ConnectReason {
-    /// The peer is a seed or was passed to `dial`. This reason is never removed.
+    /// The peer was passed to `dial`. This reason is never removed.
     Named = 1,
     /// A `sync_with` call is waiting for the peer.
     Sync = 2,
@@ -24,13 +24,17 @@ pub(super) enum ConnectReason {
     Hint = 32,
     /// The peer shares a zone with this node.
     Zone = 64,
+    /// The peer is a configured seed that has not been released.
+    Seed = 128,
+    /// The peer has redirected this node's join, which has not completed.
+    Join = 256,
 }
 
 /// The reasons for connecting to each peer. The links core is told when a peer gains its first
 /// reason or loses its last.
 #[derive(Debug, Default)]
 pub(super) struct Wants {
-    reasons: BTreeMap<PeerId, u8>,
+    reasons: BTreeMap<PeerId, u16>,
 }
 
 impl Wants {
@@ -44,7 +48,7 @@ impl Wants {
     ) {
         let reasons = self.reasons.entry(peer).or_insert(0);
         let first = *reasons == 0;
-        *reasons |= why as u8;
+        *reasons |= why as u16;
         if first || !addrs.is_empty() {
             out.push(Action::Want { peer, addrs });
         }
@@ -53,7 +57,7 @@ impl Wants {
     /// Removes a reason, and releases the connection if it was the last.
     pub(super) fn release(&mut self, peer: PeerId, why: ConnectReason, out: &mut Outbox<Action>) {
         let Some(reasons) = self.reasons.get_mut(&peer) else { return };
-        *reasons &= !(why as u8);
+        *reasons &= !(why as u16);
         if *reasons == 0 {
             self.reasons.remove(&peer);
             out.push(Action::Unwant(peer));
@@ -62,7 +66,7 @@ impl Wants {
 
     /// Returns true if this reason is set for `peer`.
     pub(super) fn has(&self, peer: &PeerId, why: ConnectReason) -> bool {
-        self.reasons.get(peer).is_some_and(|reasons| reasons & why as u8 != 0)
+        self.reasons.get(peer).is_some_and(|reasons| reasons & why as u16 != 0)
     }
 }
 

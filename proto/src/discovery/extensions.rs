@@ -87,6 +87,8 @@ abilities! {
     WINDOWS = 12,
     /// Accepts the channels of eventual collections (EVT-30).
     EVENTUAL = 13,
+    /// Announces and pulls items, compares digests, follows redirects and forwards alarms (DISC-23).
+    GOSSIP = 14,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{PeerEntryVersion, Tombstone, UnverifiedEntry, zone_only::Hidden};
+use super::{EndpointAddr, PeerEntryVersion, Tombstone, UnverifiedEntry, zone_only::Hidden};
 use crate::{
     ids::PeerId,
     limits,
@@ -37,20 +37,43 @@ pub const CLOCK: u8 = 24;
 /// Frame kind: replaces what the sender advertises within zones shared with the receiver. Sent only
 /// to peers that support it.
 pub const HIDDEN: u8 = 25;
+/// Frame kind: the hashes of items that the sender has. This kind and all later ones are sent only
+/// between peers with [`Abilities::GOSSIP`](super::Abilities::GOSSIP).
+pub const ANNOUNCE: u8 = 26;
+/// Frame kind: the hashes of announced items that the sender requests.
+pub const PULL: u8 = 27;
+/// Frame kind: the sender has sent all items of a pull request.
+pub const PULLED: u8 = 28;
+/// Frame kind: the initiator of a sync has these sums of item hashes in equal ranges of peer ids.
+pub const DIGEST: u8 = 29;
+/// Frame kind: the ranges in which the responder's sums differ from the digest.
+pub const DIFF: u8 = 30;
+/// Frame kind: the responder of a sync asks a new node to sync with these peers instead.
+pub const REDIRECT: u8 = 31;
+/// Frame kind: two nodes could not reach a peer.
+pub const ALARM: u8 = 32;
 
 /// Returns the maximum payload length of a discovery frame, or `None` if `kind` is not a discovery
 /// frame.
 #[must_use]
 pub const fn limit(kind: u8) -> Option<u32> {
     match kind {
-        HAVE | NEED | ITEMS => Some(limits::SYNC_FRAME_BYTES),
+        HAVE | NEED | ITEMS | ANNOUNCE => Some(limits::SYNC_FRAME_BYTES),
         DONE | SYNCED | LIST | CLOCK => Some(10),
         PROBE => Some(10 + 19),
-        SUSPECT => Some(32 + 10 + 10),
+        SUSPECT | ALARM => Some(32 + 10 + 10),
+        PULL => Some(8 * limits::PULL_ITEMS as u32),
+        PULLED => Some(0),
+        DIGEST => Some(10 + 8 * limits::DIGEST_BUCKETS as u32),
+        DIFF => Some(10 + limits::DIGEST_BUCKETS as u32),
+        REDIRECT => Some(4_096),
         HIDDEN => Some(33 * limits::HIDDEN_ITEMS as u32),
         _ => None,
     }
 }
+
+/// A 64-bit hash of a peer id, a version, and whether the item is a tombstone.
+pub(super) type ItemHash = u64;
 
 /// An item of the replicated state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -121,6 +144,13 @@ pub(super) enum Message {
     Suspect { peer: PeerId, version: PeerEntryVersion },
     Clock(UnixMillis),
     Hidden(Hidden),
+    Announce(Vec<ItemHash>),
+    Pull(Vec<ItemHash>),
+    Pulled,
+    Digest { nonce: u64, sums: Vec<u64> },
+    Diff { nonce: u64, differs: Vec<bool> },
+    Redirect { nonce: u64, contacts: Vec<EndpointAddr> },
+    Alarm { peer: PeerId, version: PeerEntryVersion },
 }
 
 impl Message {
@@ -157,22 +187,53 @@ impl Message {
             SUSPECT => wire::decode(payload).map(|(peer, version)| Self::Suspect { peer, version }),
             CLOCK => wire::decode(payload).map(Self::Clock),
             HIDDEN => Hidden::of(repeated(payload)?).map(Self::Hidden),
+            ANNOUNCE => decode_hashes(payload).map(Self::Announce),
+            PULL => decode_hashes(payload).map(Self::Pull),
+            PULLED if payload.is_empty() => Ok(Self::Pulled),
+            DIGEST => {
+                let (nonce, rest) = wire::decode_first(payload)?;
+                Ok(Self::Digest { nonce, sums: buckets(decode_hashes(rest)?)? })
+            }
+            DIFF => {
+                let (nonce, rest) = wire::decode_first(payload)?;
+                Ok(Self::Diff { nonce, differs: buckets(repeated(rest)?)? })
+            }
+            REDIRECT => {
+                let (nonce, rest) = wire::decode_first(payload)?;
+                Ok(Self::Redirect { nonce, contacts: repeated(rest)? })
+            }
+            ALARM => wire::decode(payload).map(|(peer, version)| Self::Alarm { peer, version }),
             _ => Err(DecodeError),
         }
     }
 }
 
-/// Encodes the payload of a `Suspect` frame.
-pub(super) fn suspect(peer: PeerId, version: PeerEntryVersion) -> Bytes {
-    wire::encode(&(peer, version))
+/// Encodes `head`, followed by `values` without a length prefix.
+pub(super) fn list<T: Serialize>(
+    head: impl Serialize,
+    values: impl IntoIterator<Item = T>,
+) -> Bytes {
+    let mut payload = Vec::new();
+    wire::encode_into(&head, &mut payload);
+    values.into_iter().for_each(|value| wire::encode_into(&value, &mut payload));
+    payload.into()
 }
 
-/// Encodes the payload of a `Need` frame.
-pub(super) fn need(nonce: u64, last: bool, peers: &[PeerId]) -> Bytes {
-    let mut payload = Vec::with_capacity(16 + peers.len() * 32);
-    wire::encode_into(&(nonce, last), &mut payload);
-    peers.iter().for_each(|peer| wire::encode_into(peer, &mut payload));
-    payload.into()
+/// Encodes `head`, followed by hashes of eight bytes each.
+pub(super) fn hashes(head: impl Serialize, hashes: impl IntoIterator<Item = u64>) -> Bytes {
+    list(head, hashes.into_iter().map(u64::to_le_bytes))
+}
+
+fn decode_hashes(payload: &[u8]) -> Result<Vec<u64>, DecodeError> {
+    match payload.as_chunks() {
+        (hashes, []) => Ok(hashes.iter().copied().map(u64::from_le_bytes).collect()),
+        _ => Err(DecodeError),
+    }
+}
+
+/// Checks that a list has one value for each of a valid number of buckets.
+fn buckets<T>(values: Vec<T>) -> Result<Vec<T>, DecodeError> {
+    (1..=limits::DIGEST_BUCKETS).contains(&values.len()).then_some(values).ok_or(DecodeError)
 }
 
 /// Reads values until the payload ends.

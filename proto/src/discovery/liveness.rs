@@ -1,5 +1,4 @@
-//! Failure detection. A connected peer is alive, an unreachable one is marked down, and another
-//! node's suspicion only triggers a local check.
+//! Failure detection. A connected peer is alive, and one that this node cannot reach is marked down.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -26,21 +25,14 @@ const STORM_LIFE: Duration = Duration::from_secs(30);
 const SUSPECT_DELAY: Duration = Duration::from_secs(1);
 /// How many times the check of a gossiped suspicion is extended while its dial is still pending.
 const CHECK_ROUNDS: u8 = 4;
+/// How many times the check of an alarm waits [`SUSPECT_DELAY`] for its dial to start.
+const ALARM_ROUNDS: u8 = 16;
 
 /// This node's failure detector. Its state is local and never replicated.
 #[derive(Debug)]
 pub(super) struct Liveness {
     /// Suspected peers, which are marked down unless they connect in time.
     silent: BTreeMap<PeerId, Suspect>,
-    /// Peers that are marked down.
-    down: BTreeMap<PeerId, Down>,
-    /// The number of peers in `down` that are being redialled, at most [`limits::REVIVALS`].
-    trying: usize,
-    /// The record versions recently checked because another node suspected the peer.
-    checked: BTreeMap<PeerId, PeerEntryVersion>,
-    /// A token bucket for such checks: the tokens available at `checks_at`, in millionths.
-    checks: u64,
-    checks_at: Instant,
     /// The times at which connections were lost within the last [`STORM_WINDOW`].
     losses: VecDeque<Instant>,
     storm_until: Instant,
@@ -58,8 +50,10 @@ struct Suspect {
     /// The value of [`Liveness::late`] when the deadline was set.
     late: Duration,
     evidence: Evidence,
-    /// How many times [`limits::SILENCE_MAX`] has passed without a dial result.
+    /// How many times the deadline has passed without a dial result.
     rounds: u8,
+    /// The last time after an alarm at which no dial was waiting for an answer.
+    inconclusive: Instant,
 }
 
 /// The local evidence that a suspected peer has failed, from weakest to strongest.
@@ -69,16 +63,8 @@ enum Evidence {
     Gossip,
     /// The connection was lost. The redial may be delayed by backoff, so this gets extra time.
     Lost,
-    /// A dial failed, or the peer closed the connection to shut down.
+    /// A dial failed, the connection timed out after an alarm, or the peer closed it to shut down.
     Failed,
-}
-
-#[derive(Debug)]
-struct Down {
-    /// The backoff before the next redial.
-    wait: Duration,
-    trying: bool,
-    tried: Instant,
 }
 
 /// What the reason for a disconnect implies about the peer's health.
@@ -96,11 +82,6 @@ impl Liveness {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             silent: BTreeMap::new(),
-            down: BTreeMap::new(),
-            trying: 0,
-            checked: BTreeMap::new(),
-            checks: limits::CHECKS_PER_SECOND as u64 * 1_000_000,
-            checks_at: now,
             losses: VecDeque::new(),
             storm_until: Instant::ZERO,
             late: Duration::ZERO,
@@ -117,29 +98,17 @@ impl Liveness {
         self.seen = self.seen.max(now.mono);
     }
 
-    pub(super) fn is_down(&self, peer: &PeerId) -> bool {
-        self.down.contains_key(peer)
-    }
-
     pub(super) fn is_silent(&self, peer: &PeerId) -> bool {
         self.silent.contains_key(peer)
     }
 
-    pub(super) fn forget_check(&mut self, peer: &PeerId) {
-        self.checked.remove(peer);
+    /// Returns true if a peer has been unreachable for long enough to tell other nodes.
+    pub(super) fn is_reported(&self, peer: &PeerId) -> bool {
+        self.silent.get(peer).is_some_and(|suspect| suspect.told)
     }
 
-    /// Takes a token for one check. Returns false if [`limits::CHECKS_PER_SECOND`] is exceeded.
-    fn take_check(&mut self, now: Instant) -> bool {
-        let rate = u64::from(limits::CHECKS_PER_SECOND);
-        let micros = u64::try_from(now.since(self.checks_at).as_micros()).unwrap_or(u64::MAX);
-        self.checks = self.checks.saturating_add(micros.saturating_mul(rate)).min(rate * 1_000_000);
-        self.checks_at = now;
-        let allowed = self.checks >= 1_000_000;
-        if allowed {
-            self.checks -= 1_000_000;
-        }
-        allowed
+    pub(super) fn suspects(&self) -> usize {
+        self.silent.len()
     }
 
     /// Records a lost connection. If many are lost at once, the cause is probably local.
@@ -158,29 +127,35 @@ impl Liveness {
 }
 
 impl Discovery {
-    /// Clears any suspicion or down state of a peer that has connected.
-    pub(super) fn alive(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.end_suspicion(peer, step);
-        self.end_down(peer, step);
-        if self.catalog.revive(&peer) {
+    /// Clears any suspicion or down state of a peer. Returns true if it was marked down.
+    pub(super) fn revive(&mut self, peer: PeerId, step: &mut Step<'_>) -> bool {
+        self.stop_watching(peer, step);
+        let revived = self.catalog.revive(&peer);
+        if revived {
             self.overlay_changed(peer, true, step);
             self.show(peer, Some(News::Discovered), step);
             self.relay(peer, None);
         }
+        revived
     }
 
     /// Starts suspecting a peer whose connection closed, unless the reason shows that it is alive.
     pub(super) fn link_lost(&mut self, peer: PeerId, reason: DownReason, step: &mut Step<'_>) {
-        if self.catalog.signed(&peer).is_none() {
-            return;
-        }
+        let Some(version) = self.visible_version(&peer) else { return };
         match Ending::of(reason) {
             Ending::Harmless => {}
             Ending::Leave => self.begin_suspicion(peer, Evidence::Failed, step),
             Ending::Loss => {
                 self.liveness.lost(step.now.mono, self.links.len());
                 self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
-                self.begin_suspicion(peer, Evidence::Lost, step);
+                // After an alarm, the unanswered pings were this node's own check.
+                let checked =
+                    reason == DownReason::Timeout && self.reports.alarm(&peer, version).is_some();
+                self.begin_suspicion(
+                    peer,
+                    if checked { Evidence::Failed } else { Evidence::Lost },
+                    step,
+                );
             }
         }
     }
@@ -191,130 +166,60 @@ impl Discovery {
             self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
             self.begin_suspicion(peer, Evidence::Failed, step);
         }
+        self.redial_failed(peer, step);
     }
 
-    /// Dials a peer that another node suspects, instead of trusting the report (DISC-32).
-    pub(super) fn suspected(
-        &mut self,
-        peer: PeerId,
-        version: PeerEntryVersion,
-        step: &mut Step<'_>,
-    ) {
-        let visible = self.catalog.signed(&peer).is_some_and(|e| e.update_version() == version);
-        let known = self.liveness.silent.contains_key(&peer)
-            || self.liveness.checked.get(&peer) == Some(&version);
-        if !visible || known || self.is_linked(&peer) {
-            return;
-        }
-        if !self.liveness.take_check(step.now.mono) {
-            return;
-        }
-        self.liveness.checked.insert(peer, version);
-        self.timers.set(Timer::Checked(peer), Some(step.now.mono + limits::CHECK_MEMORY));
-        self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
-        self.begin_suspicion(peer, Evidence::Gossip, step);
-    }
-
-    /// Redials a peer early that is marked down here but that another node considers alive
-    /// (DISC-33).
-    pub(super) fn reported_alive(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let Some(down) = self.liveness.down.get(&peer) else { return };
-        // The report brings the next attempt forward, but attempts stay rate-limited.
-        let soon = step.now.mono.max(down.tried + limits::CHECK_MEMORY);
-        let planned = self.timers.at(&Timer::Redial(peer));
-        let sooner = planned.is_some_and(|at| soon < at);
-        if !down.trying && sooner && self.liveness.take_check(step.now.mono) {
-            self.timers.set(Timer::Redial(peer), Some(soon));
+    /// Checks a peer that other nodes suspect: pings it if it is connected, and otherwise dials it.
+    pub(super) fn check(&mut self, peer: PeerId, step: &mut Step<'_>) {
+        if self.is_linked(&peer) {
+            self.probe(&peer, step);
+        } else if self.catalog.signed(&peer).is_some() {
+            self.wants.add(peer, ConnectReason::Check, Vec::new(), step.out);
+            self.begin_suspicion(peer, Evidence::Gossip, step);
         }
     }
 
-    /// REACH-14: schedules early redials of all peers marked down, because this node's network
-    /// changed.
-    pub(crate) fn retry(&mut self, now: Instant) {
-        for (peer, down) in self.liveness.down.iter().filter(|(_, down)| !down.trying) {
-            self.timers.set(Timer::Redial(*peer), Some(now.max(down.tried + limits::REVIVE_MIN)));
-        }
-    }
-
-    /// Clears the down state of a peer whose record has a new version.
-    pub(super) fn version_advanced(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.end_down(peer, step);
-    }
-
-    /// Stops failure detection for a peer that left or was purged.
+    /// Stops failure detection for a peer that has connected, left or was purged.
     pub(super) fn stop_watching(&mut self, peer: PeerId, step: &mut Step<'_>) {
         self.end_suspicion(peer, step);
-        self.end_down(peer, step);
+        self.end_redials(peer, step);
+        self.reports.refute(&peer);
     }
 
     /// Handles a suspected peer's deadline: extends it, gossips the suspicion, or marks the peer
     /// down.
     pub(super) fn on_suspect_timeout(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let late = self.liveness.late;
-        let version = self.catalog.signed(&peer).map(|entry| entry.update_version());
+        let (late, now, version) = (self.liveness.late, step.now.mono, self.visible_version(&peer));
         let Some(silent) = self.liveness.silent.get_mut(&peer) else { return };
-        let evidence = silent.evidence;
         let wait = if late > silent.late {
             let wait = late - silent.late;
             silent.late = late;
             Some(wait.min(limits::SILENCE_MAX))
         } else if let Some(version) = version.filter(|version| *version != silent.version) {
-            (silent.version, silent.since, silent.told) = (version, step.now.mono, false);
+            (silent.version, silent.since, silent.told) = (version, now, false);
             Some(SUSPECT_DELAY)
+        } else if let Some(alarm) = self.reports.alarm(&peer, silent.version) {
+            silent.after_alarm(alarm, step.paths.dialling_since(&peer), now)
         } else if !silent.told {
             silent.told = true;
-            let left = (silent.since + limits::SILENCE_MAX).since(step.now.mono);
-            self.gossip_suspicion(peer);
-            Some(left)
-        } else if silent.rounds < evidence.rounds() {
+            let deadline = silent.since + limits::SILENCE_MAX;
+            self.timers.set(Timer::Silence(peer), Some(deadline.max(now)));
+            return self.report_silence(peer, step);
+        } else if silent.rounds < silent.evidence.rounds() {
             silent.rounds += 1;
             Some(limits::SILENCE_MAX)
         } else {
             None
         };
         if let Some(wait) = wait {
-            self.timers.set(Timer::Silence(peer), Some(step.now.mono + wait));
+            self.timers.set(Timer::Silence(peer), Some(now + wait));
             return;
         }
+        let evidence = silent.evidence;
         self.end_suspicion(peer, step);
         if evidence > Evidence::Gossip {
             self.mark_down(peer, step);
         }
-    }
-
-    /// Redials a peer that is marked down, unless too many redials are in progress.
-    pub(super) fn redial(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        let Some(down) = self.liveness.down.get_mut(&peer) else { return };
-        if self.liveness.trying >= limits::REVIVALS {
-            // Dials to live peers finish quickly, so the slots are mostly held by dead ones.
-            let wait = self.rng.jittered(limits::REVIVE_MIN, 2);
-            self.timers.set(Timer::Redial(peer), Some(step.now.mono + wait));
-            return;
-        }
-        self.liveness.trying += 1;
-        down.trying = true;
-        down.tried = step.now.mono;
-        self.timers.cancel(&Timer::Redial(peer));
-        self.timers.set(Timer::Redialled(peer), Some(step.now.mono + limits::ATTEMPT));
-        // The record is hidden, so the links core cannot look up its addresses.
-        self.wants.add(peer, ConnectReason::Revive, self.catalog.last_addrs(&peer), step.out);
-    }
-
-    /// Ends a failed redial and schedules the next one with backoff.
-    pub(super) fn redialled(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        self.wants.release(peer, ConnectReason::Revive, step.out);
-        let Some(down) = self.liveness.down.get_mut(&peer) else { return };
-        if core::mem::replace(&mut down.trying, false) {
-            self.liveness.trying -= 1;
-        }
-        // The peer has been evicted from the catalog in the meantime.
-        if self.catalog.given_up(&peer).is_none() {
-            self.liveness.down.remove(&peer);
-            return;
-        }
-        down.wait = (down.wait * 2).min(limits::REVIVE_MAX);
-        let wait = self.rng.jittered(down.wait, 8);
-        self.timers.set(Timer::Redial(peer), Some(step.now.mono + wait));
     }
 
     fn mark_down(&mut self, peer: PeerId, step: &mut Step<'_>) {
@@ -322,34 +227,29 @@ impl Discovery {
         if !self.catalog.mark_down(step.now.mono, peer) {
             return;
         }
-        let now = step.now.mono;
-        let storm = now < self.liveness.storm_until;
+        let storm = step.now.mono < self.liveness.storm_until;
         let known = Duration::from_secs(self.catalog.signed_count() as u64);
         let calm = known.clamp(limits::REVIVE_MIN, limits::REVIVE_MANY);
-        let wait = if storm { calm.min(limits::REVIVE_STORM) } else { calm };
-        self.liveness.down.insert(peer, Down { wait, trying: false, tried: now });
-        let wait = self.rng.jittered(wait, 8);
-        self.timers.set(Timer::Redial(peer), Some(now + wait));
+        self.begin_redials(peer, if storm { calm.min(limits::REVIVE_STORM) } else { calm }, step);
         self.overlay_changed(peer, false, step);
         self.hide(peer, step);
-    }
-
-    /// Gossips that a peer is suspected, so that other nodes check it themselves.
-    fn gossip_suspicion(&mut self, peer: PeerId) {
-        let Some(entry) = self.catalog.signed(&peer) else { return };
-        let version = entry.update_version();
-        for (link, queue) in &mut self.queues {
-            queue.suspect(peer, version);
-            self.ready.insert(*link);
+        if self.links.is_empty() && self.is_large() {
+            self.check_all(step);
         }
     }
 
     fn begin_suspicion(&mut self, peer: PeerId, evidence: Evidence, step: &mut Step<'_>) {
-        let Some(entry) = self.catalog.signed(&peer) else { return };
-        let version = entry.update_version();
-        let late = self.liveness.late;
-        let now = step.now.mono;
-        let new = Suspect { version, since: now, told: false, late, evidence, rounds: 0 };
+        let Some(version) = self.visible_version(&peer) else { return };
+        let (late, now) = (self.liveness.late, step.now.mono);
+        let new = Suspect {
+            version,
+            since: now,
+            told: false,
+            late,
+            evidence,
+            rounds: 0,
+            inconclusive: Instant::ZERO,
+        };
         let silent = self.liveness.silent.entry(peer).or_insert(new);
         // The deadline has already passed once and the dial has now failed, so decide immediately.
         let failed = evidence == Evidence::Failed && silent.evidence < evidence;
@@ -357,8 +257,14 @@ impl Discovery {
         silent.evidence = silent.evidence.max(evidence);
         if verdict {
             self.timers.set(Timer::Silence(peer), Some(now));
+        } else if let Some(alarm) = self.reports.alarm(&peer, version) {
+            let at = (alarm + limits::CHECK_TIMEOUT).min(now + SUSPECT_DELAY).max(now);
+            self.timers.set(Timer::Silence(peer), Some(at));
         } else if self.timers.at(&Timer::Silence(peer)).is_none() {
             self.timers.set(Timer::Silence(peer), Some(now + SUSPECT_DELAY));
+        }
+        if self.seeds.contains_key(&peer) {
+            self.review_seeds(step);
         }
     }
 
@@ -367,14 +273,30 @@ impl Discovery {
         self.timers.cancel(&Timer::Silence(peer));
         self.wants.release(peer, ConnectReason::Check, step.out);
     }
+}
 
-    fn end_down(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        if let Some(down) = self.liveness.down.remove(&peer) {
-            self.liveness.trying -= usize::from(down.trying);
-            self.timers.cancel(&Timer::Redial(peer));
-            self.timers.cancel(&Timer::Redialled(peer));
-            self.wants.release(peer, ConnectReason::Revive, step.out);
+impl Suspect {
+    /// Returns how much longer to wait after an alarm, or `None` to decide now. `dial` is the start
+    /// of this node's unanswered dial, which counts as failed after [`limits::CHECK_TIMEOUT`].
+    fn after_alarm(
+        &mut self,
+        alarm: Instant,
+        dial: Option<Instant>,
+        now: Instant,
+    ) -> Option<Duration> {
+        self.told = true;
+        let failed = (self.evidence == Evidence::Failed).then(|| alarm.max(self.inconclusive));
+        let Some(since) = failed.or(dial) else {
+            // The dial is queued or was answered. If it fails later, it gets time for a retry.
+            self.inconclusive = now;
+            self.rounds += 1;
+            return (self.rounds < ALARM_ROUNDS).then_some(SUSPECT_DELAY);
+        };
+        let left = (since + limits::CHECK_TIMEOUT).since(now);
+        if left.is_zero() {
+            self.evidence = Evidence::Failed;
         }
+        Some(left).filter(|left| !left.is_zero())
     }
 }
 

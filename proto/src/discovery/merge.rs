@@ -5,9 +5,9 @@ use core::time::Duration;
 use super::{
     Action, Change, Counter, Discovery, News, PeerEntryVersion, Step, Timer, Tombstone,
     catalog::Merged,
-    connect_reasons::ConnectReason,
     frames::Item,
     rejection::Refused,
+    send_queue::Gossip,
     validate::{Candidate, Validator},
 };
 use crate::{
@@ -94,7 +94,7 @@ impl Discovery {
                 (peer, rank, result)
             }
         };
-        if result == Err(Refused::Known) && self.liveness.is_down(&peer) && !rank.1 {
+        if result == Err(Refused::Known) && self.redials.is_down(&peer) && !rank.1 {
             self.reported_alive(peer, step);
         }
         let Some(queue) = self.queues.get_mut(&link) else { return };
@@ -102,7 +102,7 @@ impl Discovery {
             self.violated(link, step);
         } else if self.catalog.rank(&peer) > Some(rank) {
             // The sender's version is outdated, so send it ours.
-            queue.gossip(peer);
+            queue.push(peer);
             self.ready.insert(link);
         } else {
             queue.cancel_gossip(&peer);
@@ -117,7 +117,7 @@ impl Discovery {
         step: &mut Step<'_>,
     ) -> Result<(), Refused> {
         let peer = candidate.id();
-        let kept = self.is_linked(&peer) || self.wants.has(&peer, ConnectReason::Named);
+        let kept = self.is_linked(&peer) || self.is_configured(&peer);
         let link = source.link();
         let admitted = self.validator(kept, step).entry(candidate);
         let entry = admitted.inspect_err(|refused| {
@@ -134,7 +134,7 @@ impl Discovery {
         if let Some(life) = self.config.purge_after {
             self.timers.set(Timer::Purge(peer), Some(step.now.mono + life));
         }
-        self.version_advanced(peer, step);
+        self.end_redials(peer, step);
         let news = match merged {
             Merged::Discovered => Some(News::Discovered),
             Merged::Updated => Some(News::Updated),
@@ -148,9 +148,15 @@ impl Discovery {
         } else {
             self.show(peer, news.filter(|_| source != Source::Feed), step);
         }
-        self.relay(peer, link);
+        let idle = |link| self.queues.get(&link).is_some_and(|it| it.gossip == Gossip::Idle);
+        if matches!(source, Source::Hello(link) if idle(link)) && self.is_large() {
+            // The peer may be redirected. Its contacts then spread its record (DISC-61).
+            self.timers.set(Timer::Relay(peer), Some(step.now.mono + limits::JOIN_TIMEOUT));
+        } else {
+            self.relay(peer, link);
+        }
         if before.is_some_and(|(before, _)| before.incarnation < version.incarnation) {
-            self.remind(peer, link);
+            self.remind(peer, link, step);
         }
         Ok(())
     }
@@ -159,17 +165,19 @@ impl Discovery {
     fn validator(&self, kept: bool, step: &Step<'_>) -> Validator<'_> {
         let drift = self.config.max_time_drift.unwrap_or(limits::DRIFT_MAX);
         let (now, drift) = (self.clocks.dated(step.now), self.clocks.allowance(drift));
-        Validator { catalog: &self.catalog, now, drift, kept }
+        Validator { catalog: &self.catalog, now, drift, kept, verify: self.verify }
     }
 
     /// Sends a connected peer a later incarnation of its own record that came from elsewhere. A
     /// peer whose clock went back is unaware of that version and has to supersede it (DISC-05).
-    fn remind(&mut self, peer: PeerId, from: Option<LinkId>) {
+    /// More often the peer has restarted, and the connection is dead.
+    fn remind(&mut self, peer: PeerId, from: Option<LinkId>, step: &Step<'_>) {
         let Some(link) = self.links.get(&peer).filter(|link| Some(**link) != from) else { return };
         if let Some(queue) = self.queues.get_mut(link) {
-            queue.gossip(peer);
+            queue.push(peer);
             self.ready.insert(*link);
         }
+        self.probe(&peer, step);
     }
 
     fn merge_tombstone(
@@ -258,11 +266,21 @@ impl Discovery {
         step.out.push(Action::Publish(Change::Entry { entry, since, news }));
     }
 
-    /// Queues a new item for gossip on all connections except the one it came from (DISC-20).
+    /// Queues a new item for gossip on all connections except the one it came from (DISC-20). In a
+    /// large network, the items of other nodes are only announced (DISC-23).
     pub(super) fn relay(&mut self, peer: PeerId, from: Option<LinkId>) {
+        let (large, own, hash) = (self.is_large(), peer == self.me, self.catalog.offer(&peer));
         for (link, queue) in &mut self.queues {
-            if Some(*link) != from && queue.peer != peer {
-                queue.gossip(peer);
+            let has_it = hash.is_some_and(|hash| self.pulls.arrived(*link, hash));
+            if has_it || Some(*link) == from || queue.peer == peer || !own && !queue.gossips(large)
+            {
+                continue;
+            }
+            if large && !own && queue.gossip == Gossip::Active {
+                queue.announce(peer);
+                self.pulls.batched = true;
+            } else {
+                queue.push(peer);
                 self.ready.insert(*link);
             }
         }

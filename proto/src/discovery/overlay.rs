@@ -12,8 +12,11 @@ use crate::{ids::PeerId, limits, rng::Rng};
 
 /// How long catalog changes are batched before the overlay neighbours are recomputed.
 const DEBOUNCE: Duration = Duration::from_millis(300);
-/// How long the peer with the larger id waits for the other one to dial.
-const DIAL_DELAY: Duration = Duration::from_secs(1);
+/// The size above which a full mesh is given up. The hysteresis keeps a node near the threshold
+/// from switching back and forth.
+const MESH_MAX: usize = limits::FULL_MESH_PEERS + limits::FULL_MESH_PEERS / 4;
+/// How long one end waits for the other to dial, or to start the first sync round.
+pub(super) const DIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// A position on the ring. It is the hash of the peer id, which makes choosing one's neighbours
 /// harder.
@@ -31,6 +34,10 @@ pub(super) struct Overlay {
     drawn: BTreeSet<PeerId>,
     /// True while the overlay is a full mesh.
     mesh: bool,
+    /// True while the contacts of a redirected join are the only neighbours.
+    following: bool,
+    /// The successor and the predecessor on the ring, whose failure this node has to detect.
+    adjacent: [Option<PeerId>; 2],
 }
 
 /// The neighbours that a recomputation added and removed.
@@ -48,6 +55,8 @@ impl Overlay {
             chosen: BTreeSet::new(),
             drawn: BTreeSet::new(),
             mesh: true,
+            following: false,
+            adjacent: [None; 2],
         }
     }
 
@@ -64,12 +73,40 @@ impl Overlay {
         self.chosen.contains(peer)
     }
 
-    /// Recomputes the neighbours, in O(log n) on the ring and O(`FULL_MESH_PEERS`) in a full mesh.
+    pub(super) fn is_adjacent(&self, peer: &PeerId) -> bool {
+        self.adjacent.contains(&Some(*peer))
+    }
+
+    /// Returns true if there are too many peers for any node to keep a full mesh.
+    pub(super) fn exceeds_mesh(&self) -> bool {
+        self.ring.len() > MESH_MAX
+    }
+
+    /// Makes the contacts of a redirected join the random neighbours, and the only ones until
+    /// [`end_following`](Self::end_following).
+    pub(super) fn follow(&mut self, contacts: impl Iterator<Item = PeerId>) {
+        self.drawn = contacts.collect();
+        (self.mesh, self.following) = (false, true);
+    }
+
+    pub(super) const fn end_following(&mut self) {
+        self.following = false;
+    }
+
+    /// Draws a visible peer uniformly.
+    pub(super) fn random(&self, rng: &mut Rng) -> Option<PeerId> {
+        self.ring.values().nth(rng.below(self.ring.len().max(1) as u64) as usize).copied()
+    }
+
+    /// Recomputes the neighbours.
     fn choose(&mut self, rng: &mut Rng) -> Choice {
-        // Hysteresis keeps a node near the threshold from switching back and forth.
-        let border = limits::FULL_MESH_PEERS + usize::from(self.mesh) * limits::FULL_MESH_PEERS / 4;
-        self.mesh = self.ring.len() <= border;
-        let wanted: BTreeSet<PeerId> = if self.mesh {
+        let border = if self.mesh { MESH_MAX } else { limits::FULL_MESH_PEERS };
+        self.mesh = !self.following && self.ring.len() <= border;
+        let here = position(&self.me);
+        self.adjacent = [self.successor(here), self.predecessor(here)];
+        let wanted: BTreeSet<PeerId> = if self.following {
+            self.drawn.clone()
+        } else if self.mesh {
             self.drawn.clear();
             self.ring.values().copied().collect()
         } else {
@@ -82,18 +119,14 @@ impl Overlay {
     }
 
     fn on_ring(&mut self, rng: &mut Rng) -> BTreeSet<PeerId> {
-        let here = position(&self.me);
-        let mut wanted = BTreeSet::new();
-        wanted.extend(self.successor(here));
-        wanted.extend(self.predecessor(here));
+        let mut wanted: BTreeSet<_> = self.adjacent.into_iter().flatten().collect();
         let ring = &self.ring;
         self.drawn.retain(|peer| ring.contains_key(&position(peer)) && !wanted.contains(peer));
-        // Positions are hashes, so the successor of a random position is a random peer.
         for _ in 0..4 * limits::RANDOM_LINKS {
             if self.drawn.len() >= limits::RANDOM_LINKS {
                 break;
             }
-            if let Some(peer) = self.successor(rng.bytes()).filter(|peer| !wanted.contains(peer)) {
+            if let Some(peer) = self.random(rng).filter(|peer| !wanted.contains(peer)) {
                 self.drawn.insert(peer);
             }
         }
@@ -120,12 +153,30 @@ fn position(peer: &PeerId) -> RingPosition {
 }
 
 impl Discovery {
+    /// Returns true if the network is too large for a full mesh, as far as this node knows.
+    pub(super) fn is_large(&self) -> bool {
+        !self.overlay.mesh || self.overlay.exceeds_mesh()
+    }
+
+    /// Returns true if this node monitors all its connections alike, and raises no alarms.
+    pub(super) fn is_small(&self) -> bool {
+        !self.is_large() && self.overlay.ring.len() <= limits::SMALL_NETWORK_PEERS
+            || !self.catalog.local().is_some_and(|entry| entry.pulls())
+    }
+
+    pub(super) fn arm_overlay(&mut self, step: &Step<'_>) {
+        if self.timers.at(&Timer::Overlay).is_none() {
+            self.timers.set(Timer::Overlay, Some(step.now.mono + DEBOUNCE));
+        }
+    }
+
     /// Records that a peer became visible or invisible, and schedules a recomputation of the
     /// overlay.
     pub(super) fn overlay_changed(&mut self, peer: PeerId, visible: bool, step: &mut Step<'_>) {
         self.overlay.update(peer, visible && !self.catalog.is_guest(&peer));
-        if self.timers.at(&Timer::Overlay).is_none() {
-            self.timers.set(Timer::Overlay, Some(step.now.mono + DEBOUNCE));
+        self.arm_overlay(step);
+        if self.seeds.contains_key(&peer) {
+            self.review_seeds(step);
         }
         if !visible && self.overlay.chosen.remove(&peer) {
             self.overlay.drawn.remove(&peer);
@@ -147,7 +198,19 @@ impl Discovery {
             } else {
                 self.wants.add(peer, ConnectReason::Overlay, Vec::new(), step.out);
             }
+            let large = self.is_large();
+            let link = self.links.get(&peer).copied();
+            if let Some(link) =
+                link.filter(|it| self.queues.get(it).is_some_and(|it| !it.gossips(large)))
+            {
+                self.activate(link, step);
+            }
         }
+        for link in self.queues.keys().copied().collect::<Vec<_>>() {
+            self.review_role(link);
+        }
+        self.review_seeds(step);
+        self.arm_repair(step);
     }
 
     /// Requests a connection to a neighbour that is already connected or did not dial in time.

@@ -5,15 +5,10 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    Action, Discovery, EndpointAddr, Step, Timer,
+    Action, Discovery, EndpointAddr, Env, Step, Timer,
     seeds::{Contact, NamedSeed, Seeds, Shortfall},
 };
-use crate::{
-    core::Outbox,
-    ids::{LinkId, PeerId},
-    limits,
-    time::{Instant, Now},
-};
+use crate::{core::Outbox, ids::PeerId, limits, time::Instant};
 
 /// An optional event for the peer search that precedes the bootstrap of a group.
 #[derive(Clone, Debug)]
@@ -94,6 +89,11 @@ impl Search {
         }
     }
 
+    /// Stops waiting for a connected peer with which no sync is planned.
+    pub(super) fn stop_waiting(&mut self, peer: &PeerId) {
+        self.stale |= self.pending.remove(peer);
+    }
+
     /// Forgets a peer that is not connected.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.stale |= self.pending.remove(peer) | self.synced.remove(peer);
@@ -101,14 +101,14 @@ impl Search {
 }
 
 impl Discovery {
-    pub(crate) fn on_search(&mut self, now: Now, event: SearchEvent, out: &mut Outbox<Action>) {
+    pub(crate) fn on_search(&mut self, env: Env<'_>, event: SearchEvent, out: &mut Outbox<Action>) {
         let search = &mut self.search;
         search.stale = true;
         match event {
             SearchEvent::Start if self.departing => {}
-            SearchEvent::Start => self.seek(&mut Step { now, out }),
+            SearchEvent::Start => self.seek(&mut Step::new(env, out)),
             SearchEvent::Reading(true) => search.sources = Sources::Reading,
-            SearchEvent::Reading(false) => search.sources = Sources::Read(now.mono),
+            SearchEvent::Reading(false) => search.sources = Sources::Read(env.now.mono),
             SearchEvent::Solo => search.solo = true,
             SearchEvent::FixedPort => search.fixed_port = true,
             SearchEvent::Seed(seed) => search.seeds.update(seed),
@@ -154,11 +154,11 @@ impl Discovery {
         (before, &self.search.status)
     }
 
-    /// Records that the catalog of the peer on `link` has been merged into ours.
-    pub(super) fn synced(&mut self, link: LinkId) {
-        let Some(queue) = self.queues.get(&link) else { return };
-        self.search.pending.remove(&queue.peer);
-        self.search.stale |= self.search.synced.insert(queue.peer);
+    /// Records that the catalog of a connected peer has been merged into ours.
+    pub(super) fn mark_synced(&mut self, peer: PeerId) {
+        self.search.stop_waiting(&peer);
+        self.search.stale |= self.search.synced.insert(peer);
+        self.seeds.entry(peer).and_modify(|seed| seed.reached = true);
     }
 
     /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.

@@ -127,6 +127,11 @@ impl Discovery {
         step.out.push(Action::Reply { request, result });
     }
 
+    /// Returns true if the peer is a seed or was passed to `dial`.
+    pub(super) fn is_configured(&self, peer: &PeerId) -> bool {
+        self.seeds.contains_key(peer) || self.wants.has(peer, ConnectReason::Named)
+    }
+
     /// Keeps connections to the given peers from now on.
     pub(super) fn dial(
         &mut self,
@@ -138,7 +143,7 @@ impl Discovery {
                 continue;
             }
             if !self.wants.has(&peer.id, ConnectReason::Named) {
-                if self.named >= limits::DIALED_PEERS {
+                if self.named + self.seeds.len() >= limits::DIALED_PEERS {
                     return Err(CommandError::Busy);
                 }
                 self.named += 1;

@@ -8,12 +8,13 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    Catalog, PeerEntryVersion,
-    frames::{self, Range},
+    Catalog, EndpointAddr, PeerEntryVersion,
+    frames::{self, ItemHash, Range},
 };
 use crate::{
     ids::PeerId,
     limits,
+    paths::LinkRole,
     time::{Instant, Now},
     wire::{self, HEADER_LEN},
 };
@@ -22,12 +23,22 @@ use crate::{
 ///
 /// Items are queued as peer ids and read from the catalog when sent, so repeated updates coalesce
 /// (DISC-20). Frames are sent while less than half of [`limits::CHANNEL_DEBT`] is unsent. The order
-/// is: items owed to a sync, the sync's control frames, gossip, suspicions.
+/// is: requested items, announcements, control frames, pushed items, alarms, suspicions.
 #[derive(Debug)]
 pub(super) struct SendQueue {
     pub(super) peer: PeerId,
     /// True once this node has asked to close the connection. Nothing more is read or sent.
     pub(super) closed: bool,
+    pub(super) gossip: Gossip,
+    pub(super) role: LinkRole,
+    /// True while the transport reports that the peer does not answer.
+    pub(super) silent: bool,
+    /// True if the peer was marked down until it connected, and has not synced since.
+    pub(super) revived: bool,
+    /// True from a digest in either direction until the end of its round.
+    pub(super) comparing: bool,
+    /// True once the peer has ended a sync round that this node started.
+    pub(super) served: bool,
     /// True if the peer accepts frames with our wall clock time.
     pub(super) accepts_clock: bool,
     /// True if our wall clock time is due to be sent.
@@ -39,6 +50,10 @@ pub(super) struct SendQueue {
     marks: VecDeque<SyncFrame>,
     /// The peers with an update to gossip.
     dirty: BTreeSet<PeerId>,
+    /// The peers whose items are to be announced, and whether their batch is due.
+    announcements: BTreeSet<PeerId>,
+    announce_now: bool,
+    alarms: BTreeMap<PeerId, PeerEntryVersion>,
     suspects: BTreeMap<PeerId, PeerEntryVersion>,
     unsent: u64,
     /// The remaining budget of catalog records that the peer's syncs may scan; see
@@ -48,6 +63,19 @@ pub(super) struct SendQueue {
     /// The remaining budget of updates that the peer may send; see [`limits::NEWS_PER_SECOND`].
     news: u64,
     news_at: Instant,
+}
+
+/// Whether and how a connection carries the items of other nodes (DISC-25).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gossip {
+    /// One end cannot pull or is a monitoring client, so every item is pushed.
+    Flood,
+    /// No end has started a sync round. Items are pushed only in a small network.
+    Idle,
+    /// A join was redirected, so the connection carries no gossip.
+    Redirected,
+    /// A sync round has been started. Items are announced in a large network, and otherwise pushed.
+    Active,
 }
 
 /// A sync control frame, which is sent only after the items queued for the sync.
@@ -65,6 +93,16 @@ pub(super) enum SyncFrame {
     Done(u64),
     /// Confirms that all received items were merged.
     Synced(u64),
+    /// Sends the sums of our items' hashes.
+    Digest { nonce: u64, sums: Vec<u64> },
+    /// Names the buckets of a digest that differ, after their items were announced.
+    Diff { nonce: u64, differs: Vec<bool> },
+    /// Requests announced items.
+    Pull(Vec<ItemHash>),
+    /// Signals that the items of a pull request were sent.
+    Pulled,
+    /// Names the peers that a new node should sync with.
+    Redirect { nonce: u64, contacts: Vec<EndpointAddr> },
 }
 
 /// An encoded frame: its kind and its payload.
@@ -75,12 +113,21 @@ impl SendQueue {
         Self {
             peer,
             closed: false,
+            gossip: Gossip::Flood,
+            role: LinkRole::Default,
+            silent: false,
+            revived: false,
+            comparing: false,
+            served: false,
             accepts_clock: false,
             clock: false,
             hidden: None,
             promised: BTreeSet::new(),
             marks: VecDeque::new(),
             dirty: BTreeSet::new(),
+            announcements: BTreeSet::new(),
+            announce_now: false,
+            alarms: BTreeMap::new(),
             suspects: BTreeMap::new(),
             unsent: 0,
             walk: limits::SYNC_WALK,
@@ -97,18 +144,53 @@ impl SendQueue {
         self.marks.clear();
         self.hidden = None;
         self.unsent = 0;
-        self.closed = false;
+        self.announcements.clear();
+        self.alarms.clear();
+        self.role = LinkRole::Default;
+        (self.closed, self.silent, self.served) = (false, false, false);
         self
     }
 
-    /// Queues a peer's record or tombstone for gossip.
-    pub(super) fn gossip(&mut self, peer: PeerId) {
+    /// Returns true if the connection carries gossip, in a network that is `large` or not.
+    pub(super) const fn gossips(&self, large: bool) -> bool {
+        match self.gossip {
+            Gossip::Flood | Gossip::Active => true,
+            Gossip::Idle => !large,
+            Gossip::Redirected => false,
+        }
+    }
+
+    /// Queues the hash of a peer's item for the next batch, or ahead of the next control frame.
+    pub(super) fn announce(&mut self, peer: PeerId) {
+        self.announcements.insert(peer);
+    }
+
+    pub(super) fn cancel_announcement(&mut self, peer: &PeerId) {
+        self.announcements.remove(peer);
+    }
+
+    /// Lets the queued announcements be sent. Returns true if there are any.
+    pub(super) fn release_announcements(&mut self) -> bool {
+        self.announce_now = !self.announcements.is_empty();
+        self.announce_now
+    }
+
+    /// Queues an alarm, or a suspicion if the peer does not understand alarms.
+    pub(super) fn alarm(&mut self, peer: PeerId, version: PeerEntryVersion) {
+        let queue =
+            if self.gossip == Gossip::Flood { &mut self.suspects } else { &mut self.alarms };
+        queue.insert(peer, version);
+    }
+
+    /// Queues a peer's record or tombstone to be sent unasked.
+    pub(super) fn push(&mut self, peer: PeerId) {
         self.dirty.insert(peer);
     }
 
     /// Drops the queued gossip about a peer, because the other side already has that version.
     pub(super) fn cancel_gossip(&mut self, peer: &PeerId) {
         self.dirty.remove(peer);
+        self.announcements.remove(peer);
     }
 
     /// Queues an item that must be sent as part of a sync.
@@ -130,10 +212,10 @@ impl SendQueue {
         room
     }
 
-    /// Starts a sync round by queueing our version list, or only its fingerprint if `probe` is set.
-    pub(super) fn begin(&mut self, nonce: u64, probe: bool) {
-        let list = SyncFrame::Have { nonce, after: None };
-        self.marks.push_back(if probe { SyncFrame::Probe(nonce) } else { list });
+    /// Queues the frame that opens a sync round. There is only one round at a time.
+    pub(super) fn begin(&mut self, frame: SyncFrame) {
+        self.comparing |= matches!(frame, SyncFrame::Digest { .. });
+        self.marks.push_back(frame);
     }
 
     /// Drops everything that has not been sent yet.
@@ -141,6 +223,8 @@ impl SendQueue {
         self.promised.clear();
         self.marks.clear();
         self.dirty.clear();
+        self.announcements.clear();
+        self.alarms.clear();
         self.suspects.clear();
     }
 
@@ -213,14 +297,30 @@ impl SendQueue {
         if let Some(items) = batch(catalog, &mut self.promised, &mut self.dirty) {
             return Some((frames::ITEMS, items));
         }
+        if let Some(hashes) = self.encode_announcements(catalog) {
+            return Some((frames::ANNOUNCE, hashes));
+        }
         if let Some(mark) = self.marks.pop_front() {
             return Some(self.encode_sync_frame(mark, catalog, now));
         }
         if let Some(items) = batch(catalog, &mut self.dirty, &mut BTreeSet::new()) {
             return Some((frames::ITEMS, items));
         }
-        let (peer, version) = self.suspects.pop_first()?;
-        Some((frames::SUSPECT, frames::suspect(peer, version)))
+        if let Some(alarm) = self.alarms.pop_first() {
+            return Some((frames::ALARM, wire::encode(&alarm)));
+        }
+        Some((frames::SUSPECT, wire::encode(&self.suspects.pop_first()?)))
+    }
+
+    fn encode_announcements(&mut self, catalog: &Catalog) -> Option<Bytes> {
+        if !self.announce_now && self.marks.is_empty() {
+            return None;
+        }
+        let peers = core::iter::from_fn(|| self.announcements.pop_first());
+        let hashes = peers.filter_map(|peer| catalog.offer(&peer)).take(limits::SYNC_BATCH / 8);
+        let payload = frames::hashes((), hashes);
+        self.announce_now &= !self.announcements.is_empty();
+        (!payload.is_empty()).then_some(payload)
     }
 
     fn encode_sync_frame(&mut self, mark: SyncFrame, catalog: &Catalog, now: Now) -> EncodedFrame {
@@ -237,10 +337,17 @@ impl SendQueue {
                 (frames::HAVE, payload)
             }
             SyncFrame::Need { nonce, last, peers } => {
-                (frames::NEED, frames::need(nonce, last, &peers))
+                (frames::NEED, frames::list((nonce, last), peers))
             }
             SyncFrame::Done(nonce) => (frames::DONE, wire::encode(&nonce)),
             SyncFrame::Synced(nonce) => (frames::SYNCED, wire::encode(&nonce)),
+            SyncFrame::Digest { nonce, sums } => (frames::DIGEST, frames::hashes(nonce, sums)),
+            SyncFrame::Diff { nonce, differs } => (frames::DIFF, frames::list(nonce, differs)),
+            SyncFrame::Pull(hashes) => (frames::PULL, frames::hashes((), hashes)),
+            SyncFrame::Pulled => (frames::PULLED, Bytes::new()),
+            SyncFrame::Redirect { nonce, contacts } => {
+                (frames::REDIRECT, frames::list(nonce, contacts))
+            }
         }
     }
 }

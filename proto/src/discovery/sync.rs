@@ -5,7 +5,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use super::{
     CommandError, Discovery, PeerEntryVersion, Step, Timer,
     frames::{Listed, ListedVersion, Message, Range},
-    send_queue::SyncFrame,
+    send_queue::{Gossip, SendQueue, SyncFrame},
 };
 use crate::{
     ids::{LinkId, PeerId, RequestId},
@@ -46,42 +46,109 @@ impl Discovery {
                     self.merge_item(item, link, step);
                 }
             }
-            Message::Probe { nonce, fingerprint } => {
-                let equal = fingerprint == self.catalog.fingerprint();
-                if equal {
-                    self.synced(link);
-                }
-                let mark = if equal { SyncFrame::Synced(nonce) } else { SyncFrame::List(nonce) };
-                self.mark(link, mark, step);
+            Message::Probe { nonce, fingerprint } if fingerprint == self.catalog.fingerprint() => {
+                self.on_done(link, nonce, step);
             }
+            Message::Probe { nonce, .. } => self.mark(link, SyncFrame::List(nonce), step),
             Message::List(nonce) => self.answer_list(link, nonce),
-            Message::Done(nonce) => {
-                self.synced(link);
-                self.mark(link, SyncFrame::Synced(nonce), step);
-            }
+            Message::Done(nonce) => self.on_done(link, nonce, step),
             Message::Synced(nonce) => self.round_over(link, nonce, step),
-            Message::Suspect { peer, version } => self.suspected(peer, version, step),
+            Message::Suspect { peer, version } => self.on_suspect(peer, version, step),
             Message::Clock(wall) => self.on_clock(link, wall, step),
             Message::Hidden(hidden) => self.on_hidden(link, hidden, step),
+            Message::Announce(hashes) => self.on_announce(link, hashes, step),
+            Message::Pull(hashes) => self.on_pull(link, &hashes, step),
+            Message::Pulled => self.on_pulled(link),
+            Message::Digest { nonce, sums } => self.on_digest(link, nonce, &sums, step),
+            Message::Diff { nonce, differs } => self.on_diff(link, nonce, &differs, step),
+            Message::Redirect { nonce, contacts } => self.on_redirect(link, nonce, contacts, step),
+            Message::Alarm { peer, version } => self.on_alarm(peer, version, Some(link), step),
         }
     }
 
     /// Starts a sync round, unless one is in progress. Waiting requests then start another when it
     /// ends.
     pub(super) fn begin_round(&mut self, link: LinkId, step: &mut Step<'_>) {
-        let Some(queue) = self.queues.get_mut(&link) else { return };
+        let Some(&SendQueue { peer, gossip, .. }) = self.queues.get(&link) else { return };
         if self.rounds.contains_key(&link) {
             return;
         }
         let nonce = self.rng.next_u64();
-        let requests = self.requests.attach(queue.peer);
-        // For a large catalog without waiting requests, send a fingerprint first, since the
-        // catalogs usually match.
-        let probe = requests.is_empty() && self.catalog.held_count() > limits::SYNC_PROBE;
-        queue.begin(nonce, probe);
-        self.ready.insert(link);
-        self.rounds.insert(link, Round { nonce, requests, probed: probe });
+        let requests = self.requests.attach(peer);
+        // A request needs the guarantee of a full list (DISC-10). Other rounds avoid a long one.
+        let long = self.catalog.held_count() > limits::SYNC_PROBE;
+        let repair = gossip == Gossip::Active && !self.is_small();
+        let frame = match gossip {
+            _ if !requests.is_empty() => SyncFrame::Have { nonce, after: None },
+            Gossip::Flood if long => SyncFrame::Probe(nonce),
+            Gossip::Flood => SyncFrame::Have { nonce, after: None },
+            _ if long || repair || self.is_large() => self.digest(nonce, step),
+            _ => SyncFrame::Have { nonce, after: None },
+        };
+        let probed = matches!(frame, SyncFrame::Probe(_));
+        self.queues.entry(link).and_modify(|queue| queue.begin(frame));
+        self.start_gossip(link);
+        self.rounds.insert(link, Round { nonce, requests, probed });
         self.timers.set(Timer::Round(link), Some(step.now.mono + limits::SYNC_TIMEOUT));
+    }
+
+    /// Starts the first round on a connection, if it does not carry gossip yet.
+    pub(super) fn activate(&mut self, link: LinkId, step: &mut Step<'_>) {
+        let inactive =
+            |queue: &SendQueue| matches!(queue.gossip, Gossip::Idle | Gossip::Redirected);
+        if self.queues.get(&link).is_some_and(inactive) {
+            self.begin_round(link, step);
+        }
+    }
+
+    /// Makes a connection carry gossip, because one end has started a round (DISC-25).
+    pub(super) fn start_gossip(&mut self, link: LinkId) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
+        self.ready.insert(link);
+        if matches!(queue.gossip, Gossip::Flood | Gossip::Active) {
+            return;
+        }
+        queue.gossip = Gossip::Active;
+        let peer = queue.peer;
+        self.timers.cancel(&Timer::Activate(link));
+        if self.timers.at(&Timer::Relay(peer)).is_some() {
+            self.timers.cancel(&Timer::Relay(peer));
+            self.relay(peer, Some(link));
+        }
+        self.repeat_alarms(link);
+        self.review_role(link);
+    }
+
+    pub(super) fn is_round(&self, link: LinkId, nonce: u64) -> bool {
+        self.rounds.get(&link).is_some_and(|round| round.nonce == nonce)
+    }
+
+    /// Ends a round that the peer started.
+    pub(super) fn on_done(&mut self, link: LinkId, nonce: u64, step: &mut Step<'_>) {
+        self.synced(link, step);
+        match &mut self.join {
+            Some(join) => _ = join.waiting.insert(link, nonce),
+            None => self.mark(link, SyncFrame::Synced(nonce), step),
+        }
+    }
+
+    /// Handles the end of a round, once the items that the peer has announced have arrived.
+    pub(super) fn synced(&mut self, link: LinkId, step: &mut Step<'_>) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
+        queue.comparing = false;
+        if self.pulls.delays_round(link) {
+            return;
+        }
+        let (peer, served, revived) =
+            (queue.peer, queue.served, core::mem::take(&mut queue.revived));
+        self.mark_synced(peer);
+        if revived {
+            self.heal_partition(step);
+        }
+        if served {
+            self.served_by(&peer, step);
+        }
+        self.review_seeds(step);
     }
 
     /// Restarts a sync round that timed out. Requests have their own deadlines.
@@ -111,12 +178,13 @@ impl Discovery {
     }
 
     fn round_over(&mut self, link: LinkId, nonce: u64, step: &mut Step<'_>) {
-        if self.rounds.get(&link).is_none_or(|round| round.nonce != nonce) {
+        if !self.is_round(link, nonce) {
             return;
         }
         self.timers.cancel(&Timer::Round(link));
         let Some(round) = self.rounds.remove(&link) else { return };
-        self.synced(link);
+        self.queues.entry(link).and_modify(|queue| queue.served = true);
+        self.synced(link, step);
         for request in round.requests {
             self.finish(request, Ok(()), step);
         }
@@ -135,6 +203,11 @@ impl Discovery {
         versions: &[ListedVersion],
         step: &mut Step<'_>,
     ) {
+        let is_new = range.after.is_none() && range.last && versions.len() <= limits::SYNC_PROBE;
+        if is_new && self.redirect(link, range.nonce, step) {
+            return;
+        }
+        self.start_gossip(link);
         let mut send = Vec::new();
         let mut need = Vec::new();
         let mut alive = Vec::new();
@@ -206,7 +279,7 @@ impl Discovery {
         let round = self.rounds.get_mut(&link).filter(|round| round.nonce == nonce);
         let asked = round.is_some_and(|round| core::mem::replace(&mut round.probed, false));
         if let (true, Some(queue)) = (asked, self.queues.get_mut(&link)) {
-            queue.begin(nonce, false);
+            queue.begin(SyncFrame::Have { nonce, after: None });
             self.ready.insert(link);
         }
     }
@@ -220,7 +293,7 @@ impl Discovery {
         peers: Vec<PeerId>,
         step: &mut Step<'_>,
     ) {
-        if self.rounds.get(&link).is_none_or(|round| round.nonce != nonce) {
+        if !self.is_round(link, nonce) {
             return;
         }
         if peers.contains(&self.me) {
@@ -241,7 +314,7 @@ impl Discovery {
         }
     }
 
-    fn mark(&mut self, link: LinkId, mark: SyncFrame, step: &mut Step<'_>) {
+    pub(super) fn mark(&mut self, link: LinkId, mark: SyncFrame, step: &mut Step<'_>) {
         let Some(queue) = self.queues.get_mut(&link) else { return };
         if queue.mark(mark) {
             self.ready.insert(link);

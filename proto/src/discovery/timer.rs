@@ -31,6 +31,26 @@ pub(super) enum Timer {
     Round(LinkId),
     /// Sync with a connection whose gossip was dropped by the rate limit.
     Repair(LinkId),
+    /// Sync with a random neighbour.
+    PeriodicRepair,
+    /// Start the first round on a connection whose dialler has not.
+    Activate(LinkId),
+    /// The next batch of announcements may be sent.
+    Batch,
+    /// A pull request timed out.
+    Pull(LinkId),
+    /// Gossip a record that was held back, because its peer may have been redirected.
+    Relay(PeerId),
+    /// No contact has served a redirected join.
+    Join,
+    /// Stop watching a connection that was probed.
+    Probe(LinkId),
+    /// Start the checks of alarms that had to wait.
+    Backlog,
+    /// Add a redial to the budget.
+    Budget,
+    /// A peer has been down for so long that it is dropped.
+    Forget(PeerId),
     /// Dial a neighbour with a smaller id that has not dialled this node.
     DelayedDial(PeerId),
     /// The deadline of a suspected peer has passed.
@@ -57,7 +77,7 @@ impl Discovery {
         for _ in 0..limits::TIMERS_PER_STEP {
             let Some(timer) = self.timers.pop_due(step.now.mono) else { return };
             match timer {
-                Timer::Start => {}
+                Timer::Start | Timer::Batch => {}
                 Timer::Announce => self.announce(step),
                 Timer::Raise => self.raise_pending(step),
                 Timer::Clocks => self.settle_clocks(step),
@@ -70,7 +90,16 @@ impl Discovery {
                 Timer::Repair(link) => self.begin_round(link, step),
                 Timer::DelayedDial(peer) => self.want_neighbour(peer, step),
                 Timer::Silence(peer) => self.on_suspect_timeout(peer, step),
-                Timer::Checked(peer) => self.liveness.forget_check(&peer),
+                Timer::Checked(peer) => self.expire_report(peer, step),
+                Timer::PeriodicRepair => self.repair(step),
+                Timer::Activate(link) => self.activate(link, step),
+                Timer::Pull(link) => self.pulls.release(link),
+                Timer::Relay(peer) => self.relay(peer, None),
+                Timer::Join => self.join_timed_out(step),
+                Timer::Probe(link) => self.review_role(link),
+                Timer::Backlog => self.start_checks(step),
+                Timer::Budget => self.refill_budget(step),
+                Timer::Forget(peer) => self.forget(peer, step),
                 Timer::Redial(peer) => self.redial(peer, step),
                 Timer::Redialled(peer) => self.redialled(peer, step),
                 Timer::Hint(peer) => self.end_hint(peer, step),

@@ -13,6 +13,10 @@ use crate::{
     wire,
 };
 
+/// Checks a record's signature, like [`UnverifiedEntry::verify`].
+#[doc(hidden)]
+pub type Verifier = fn(UnverifiedEntry) -> Option<SignedPeerEntry>;
+
 /// A peer record that has yet to be validated for the catalog.
 #[derive(Clone, Debug)]
 pub(super) enum Candidate {
@@ -42,6 +46,7 @@ pub(super) struct Validator<'a> {
     /// True if the peer is connected or configured, and so is accepted even when the catalog is
     /// full.
     pub(super) kept: bool,
+    pub(super) verify: Verifier,
 }
 
 impl Validator<'_> {
@@ -72,7 +77,7 @@ impl Validator<'_> {
             return Err(Refused::Full);
         }
         let entry = match candidate {
-            Candidate::Claimed(entry) => entry.verify().ok_or(Refused::Signature)?,
+            Candidate::Claimed(entry) => (self.verify)(entry).ok_or(Refused::Signature)?,
             Candidate::Signed(entry) => entry,
         };
         if own { Err(Refused::Own { above: Some(version) }) } else { Ok(entry) }

@@ -52,7 +52,7 @@ impl Zones {
 impl Discovery {
     /// Replaces the set of zones that this node has joined.
     pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Action>) {
-        let mut step = Step { now: env.now, out };
+        let mut step = Step::new(env, out);
         let all = ours.iter().fold(Hidden::default(), join);
         self.zones.ours = ours;
         if self.departing {

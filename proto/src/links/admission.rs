@@ -166,6 +166,7 @@ impl Links {
         self.timers.cancel(&Timer::Handshake(link));
         self.timers.cancel(&Timer::Dial(peer));
         self.dialing.on_admitted(&peer);
+        self.paths.set_dialling(peer, None);
         self.reached(&peer);
         self.paths.set(peer, Some(Path { link, rtt, side }));
         tracing::debug!(?peer, ?link, ?side, "connection admitted");

@@ -5,11 +5,15 @@ use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
     limits,
+    paths::LinkRole,
     wire::CloseCode,
 };
 
 /// How long the dialler keeps an unused connection open.
 const IDLE_GRACE: core::time::Duration = core::time::Duration::from_secs(10);
+/// The same for a connection that only discovery has used, and no longer monitors. It frees the
+/// connection slots of a seed that thousands of nodes join through.
+const QUIET_IDLE_GRACE: core::time::Duration = core::time::Duration::from_millis(500);
 
 /// The interest bit of functions, beside those of [`Interest`] and that of NAT traversal.
 const FUNCTIONS: u8 = 16;
@@ -57,6 +61,7 @@ impl Links {
             Some(link) => self.timers.cancel(&Timer::Idle(*link)),
             None => self.arm_dial(peer),
         }
+        self.review_keep_alive_of(&peer);
     }
 
     pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: u8, peer: PeerId) {
@@ -69,6 +74,7 @@ impl Links {
                 self.consider_idle(env, link);
             }
         }
+        self.review_keep_alive_of(&peer);
     }
 
     /// LINK-08: closes the connection to a leaving peer after its data in flight has arrived.
@@ -83,6 +89,7 @@ impl Links {
     pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
         let retiring = self.links.get(&link).is_some_and(|state| state.retiring);
         if !retiring {
+            self.review_keep_alive(link);
             self.consider_idle(env, link);
         } else if self.channels.only_control(link) {
             self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out);
@@ -93,7 +100,9 @@ impl Links {
     pub(super) fn consider_idle(&mut self, env: Env<'_>, link: LinkId) {
         let Some(state) = self.links.get(&link) else { return };
         if self.is_idle(link, state) {
-            self.timers.set(Timer::Idle(link), Some(env.now.mono + IDLE_GRACE));
+            let quiet = matches!(state.role, LinkRole::Quiet | LinkRole::Redirected);
+            let grace = if quiet && !state.used { QUIET_IDLE_GRACE } else { IDLE_GRACE };
+            self.timers.set(Timer::Idle(link), Some(env.now.mono + grace));
         }
     }
 
@@ -146,6 +155,7 @@ impl Links {
             let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);
             let known = known.or_else(|| self.urgent.members.get(&peer));
             if let Some(addrs) = self.dialing.start(&peer, known, env.now.mono) {
+                self.paths.set_dialling(peer, Some(env.now.mono));
                 out.push(Action::Dial { peer, addrs });
             }
         }

@@ -36,6 +36,7 @@ impl Links {
             }
             Phase::Admitted => self.channels.accept(link, channel, &self.limits, out),
         }
+        self.review_keep_alive(link);
     }
 
     pub(super) fn on_data(
@@ -116,6 +117,7 @@ impl Links {
             let head = Head::new().with(&[first_byte(protocol)]);
             out.push(Action::Write { channel, head, body: Bytes::new() });
             self.timers.cancel(&Timer::Idle(link));
+            self.review_keep_alive(link);
         } else {
             // The connection closed during this step.
             out.push(Action::ChannelDown { channel, protocol, reason: DownReason::Lost });

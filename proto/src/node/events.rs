@@ -55,6 +55,14 @@ pub enum Event {
         /// The estimated round-trip time.
         rtt: Duration,
     },
+    /// A link has not answered a ping in time, or has received a packet again. Only transports that
+    /// follow [`Output::KeepAlive`] report this.
+    LinkSilent {
+        /// The connection that was pinged.
+        link: LinkId,
+        /// True when the silence begins, and false when it ends.
+        silent: bool,
+    },
     /// A dial failed.
     DialFailed {
         /// The peer that was dialled.
@@ -323,6 +331,14 @@ pub enum Output {
     Functions(functions::Report),
     /// A request from the NAT traversal core, if the host has enabled it.
     Reach(reach::Report),
+    /// Changes how the transport monitors a link, if the host has
+    /// [asked for that](super::Node::with_keep_alive_control).
+    KeepAlive {
+        /// The connection to monitor.
+        link: LinkId,
+        /// The mode to pass to its [`KeepAliveTimer`](links::KeepAliveTimer).
+        mode: links::KeepAlive,
+    },
     /// An output for the handles or the storage of an eventual collection that the host opened.
     Eventual {
         /// The id of the collection.
@@ -350,9 +366,15 @@ pub(super) trait StepOutput: From<Action> {
     fn reach(report: reach::Report) -> Option<Self>;
     /// Converts a report of an eventual collection; `None` if this type cannot represent it.
     fn eventual(collection: GroupId, report: eventual::Report) -> Option<Self>;
+    /// Converts a link's new keep-alive mode; `None` if this type cannot represent it.
+    fn keep_alive(link: LinkId, mode: links::KeepAlive) -> Option<Self>;
 }
 
 impl StepOutput for Output {
+    fn keep_alive(link: LinkId, mode: links::KeepAlive) -> Option<Self> {
+        Some(Self::KeepAlive { link, mode })
+    }
+
     fn group(report: groups::Report) -> Option<Self> {
         Some(Self::Groups(report))
     }
@@ -375,6 +397,10 @@ impl StepOutput for Output {
 }
 
 impl StepOutput for Action {
+    fn keep_alive(_: LinkId, _: links::KeepAlive) -> Option<Self> {
+        None
+    }
+
     fn eventual(_: GroupId, _: eventual::Report) -> Option<Self> {
         None
     }

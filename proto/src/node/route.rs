@@ -9,6 +9,7 @@
 //! | links | owner by protocol | channel up, data, drained, down |
 //! | discovery | links, streams, groups | a peer's visible entry changed |
 //! | discovery, streams, groups | links | want a peer, open a channel, write, close |
+//! | discovery | links | which connections failure detection depends on |
 //! | discovery | groups | the search and the seeds allow a bootstrap, or do not |
 //! | links, discovery | eventual | links and records that come and go; its channels, partly through streams |
 //! | eventual | links | want a peer, open a channel, write, close |
@@ -23,8 +24,9 @@ use crate::{
     core::Outbox,
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
     eventual, functions, groups,
-    ids::{ChannelId, GroupId, PeerId},
+    ids::{ChannelId, GroupId, LinkId, PeerId},
     links::{self, Interest},
+    paths::LinkRole,
     reach, streams,
     wire::{Frame, Protocol},
 };
@@ -38,6 +40,10 @@ pub(super) enum Internal {
     /// Tells discovery to redial the peers that it has given up on.
     Retry,
     Discovery(discovery::Event),
+    /// Tells discovery whether a connection is silent.
+    Silent(LinkId, bool),
+    /// Tells links what discovery needs a connection for.
+    Role(LinkId, LinkRole),
     Search(SearchEvent),
     /// Passes the status of the peer search to groups.
     SearchStatus,
@@ -81,6 +87,7 @@ pub(super) fn enter(
         }
         Event::Reach(request) => Reach(reach::Event::Request(request)),
         Event::LinkRtt { link, rtt } => Links(links::Event::LinkRtt { link, rtt }),
+        Event::LinkSilent { link, silent } => Internal::Silent(link, silent),
         Event::DialFailed { peer, reason } if steered => {
             Reach(reach::Event::DialFailed { peer, reason })
         }
@@ -91,13 +98,7 @@ pub(super) fn enter(
         Event::ChannelDown { channel, reason } => {
             Links(links::Event::ChannelDown { channel, reason })
         }
-        Event::LocalEntry(entry) => {
-            let me = entry.id();
-            work.push_back(Links(links::Event::Local(entry.clone())));
-            work.push_back(Discovery(discovery::Event::Local(entry)));
-            work.push_back(Functions(functions::Event::PeerChanged(me)));
-            Streams(streams::Event::PeerChanged(me))
-        }
+        Event::LocalEntry(entry) => return local_entry(entry, work),
         Event::Admission(policy) => Links(links::Event::Policy(policy)),
         Event::Limits(limits) => Links(links::Event::Limits(limits)),
         Event::Found(peers) => Discovery(discovery::Event::Found(peers)),
@@ -132,6 +133,14 @@ pub(super) fn enter(
         Event::Shutdown(tombstone) => return shut_down(tombstone, leave_message, work),
     };
     work.push_back(internal);
+}
+
+fn local_entry(entry: discovery::SignedPeerEntry, work: &mut Work) {
+    let me = entry.id();
+    work.push_back(Internal::Links(links::Event::Local(entry.clone())));
+    work.push_back(Internal::Discovery(discovery::Event::Local(entry)));
+    work.push_back(Internal::Functions(functions::Event::PeerChanged(me)));
+    work.push_back(Internal::Streams(streams::Event::PeerChanged(me)));
 }
 
 /// Routes an input to a group. A join first starts the peer search, so that the group knows what to

@@ -9,7 +9,6 @@ use super::{
     context::{Cx, Timer},
     events::{Action, Advert, Config, Report},
     status::{Reachability, RelayMode},
-    token_bucket::Bucket,
 };
 use crate::{
     discovery::{Abilities, Access},
@@ -17,6 +16,7 @@ use crate::{
     limits,
     links::Steer,
     time::Instant,
+    token_bucket::Bucket,
 };
 
 /// The minimum time between two recomputations of the node's addresses and relays, per connected
@@ -136,7 +136,10 @@ impl Reach {
         let before = core::mem::take(&mut self.publisher.via);
         let kept = before.iter().filter(|peer| ranked.contains(peer));
         let fresh = ranked.iter().filter(|peer| !before.contains(peer));
-        let via: Vec<_> = kept.chain(fresh).copied().filter(fits).take(limits::VIA_PEERS).collect();
+        let mut via: Vec<_> = kept.chain(fresh).copied().filter(fits).collect();
+        // A seed that has redirected this node cannot relay for the whole network (DISC-62).
+        via.sort_by_key(|peer| cx.env.paths.is_redirected(peer));
+        via.truncate(limits::VIA_PEERS);
         let added = via.iter().filter(|peer| !before.contains(peer));
         cx.out.extend(added.map(|peer| Action::Steer(Steer::Want(*peer))));
         let short = via.len() < if hidden { 1 } else { limits::VIA_PEERS };

@@ -10,11 +10,11 @@ use super::{
     context::{Cx, Timer},
     events::{Action, Report, Route},
     status::Way,
-    token_bucket::Bucket,
 };
 use crate::{
     ids::{PeerId, Side},
     limits,
+    token_bucket::Bucket,
 };
 
 impl Reach {

@@ -9,7 +9,6 @@ use super::{
     events::{Action, Counter, Report, Route},
     frames,
     status::Way,
-    token_bucket::Bucket,
 };
 use crate::{
     discovery::{Abilities, Access, PeerEntry},
@@ -18,6 +17,7 @@ use crate::{
     links::Steer,
     paths::DownReason,
     time::Instant,
+    token_bucket::Bucket,
 };
 
 /// A peer with an admitted link.

@@ -47,7 +47,9 @@ impl Reach {
     pub(super) fn ask_for_check(&mut self, cx: &mut Cx<'_>) {
         self.checks.0.retain(|addr, _| self.addresses.has(addr));
         let mut checkers = BTreeMap::<SocketAddr, Vec<_>>::new();
-        for (peer, neighbour) in self.neighbours.iter().filter(|_| self.mode != RelayMode::Only) {
+        // A seed that has redirected this node is spared the work (DISC-62).
+        let asked = |peer| self.mode != RelayMode::Only && !cx.env.paths.is_redirected(peer);
+        for (peer, neighbour) in self.neighbours.iter().filter(|(peer, _)| asked(*peer)) {
             let vote = self.addresses.vote(neighbour);
             if let Some(addr) = vote.and_then(|vote| self.addresses.checkable(vote)) {
                 checkers.entry(addr).or_default().push((*peer, neighbour.link));

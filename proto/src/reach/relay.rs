@@ -10,12 +10,12 @@ use super::{
     frames::{self, Party},
     signalling::Legs,
     status::{RelayMode, Way},
-    token_bucket::Bucket,
 };
 use crate::{
     ids::{ChannelId, PeerId, Side},
     limits,
     time::Instant,
+    token_bucket::Bucket,
     wire::{CloseCode, Frame},
 };
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Command, CommandError, Config, EndpointAddr, Event, News, frames},
+    discovery::{Abilities, Command, CommandError, Config, EndpointAddr, Event, News, frames},
     limits,
 };
 
@@ -301,41 +301,13 @@ fn disc_60_a_run_is_a_function_of_its_seed() {
     assert!(a == b, "two runs of one seed differ");
 }
 
-/// A thousand nodes with one seed node discover each other quickly, over a ring with chords.
-#[test]
-#[ignore = "long: `cargo xtask stress` runs it"]
-fn disc_40_a_thousand_nodes_meet_through_one_seed() {
-    let count = 1000;
-    let mut world = World::new(count);
-    world.quiet();
-    (1..count).for_each(|n| world.dial(n, 0));
-    for _ in 0..20 {
-        world.run_for(Duration::from_millis(250));
-        let known: usize = world.nodes.iter().map(|n| n.core.catalog().signed_count()).sum();
-        let bytes: usize = world.nodes.iter().map(|n| n.bytes).sum();
-        let seed = world.nodes[0].bytes;
-        println!(
-            "{:?}: known {:.4} links {} sent {} kB per node, seed {} kB",
-            world.now,
-            known as f64 / (count * (count - 1)) as f64,
-            world.net.links().len(),
-            bytes / count / 1000,
-            seed / 1000
-        );
-    }
-    assert!(world.converged());
-    let dead = world.id(500);
-    world.kill(500);
-    for _ in 0..16 {
-        world.run_for(Duration::from_secs(1));
-        let hidden = |n: &&crate::harness::Node| n.core.catalog().given_up(&dead).is_some();
-        println!("{:?}: given up by {}", world.now, world.nodes.iter().filter(hidden).count());
-    }
-}
-
 #[test]
 fn disc_16_equal_catalogs_are_known_by_their_fingerprint() {
     let mut world = World::new(2);
+    // Two current nodes would compare digests instead.
+    let (wall, old) = (world.clock().wall, Abilities::OURS.without(Abilities::GOSSIP));
+    world.nodes[1].local.edit(wall, |draft| draft.set_abilities(old)).unwrap();
+    world.step(1, Event::Local(world.nodes[1].local.signed().clone()));
     let feed = |world: &mut World, n: usize| {
         let wall = world.clock().wall;
         let local = mosaik_proto::discovery::LocalEntry::new(network(), key(n), wall);

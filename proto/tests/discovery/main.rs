@@ -5,6 +5,7 @@ mod clock_skew;
 mod entry_validation;
 mod gossip;
 mod harness;
+mod large_networks;
 mod liveness;
 mod sybil;
 mod zones;

@@ -36,7 +36,7 @@ pub fn handshake(input: &mut Input<'_>, speaker: usize) -> Vec<u8> {
 
 /// Makes a frame of discovery.
 pub fn discovery(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
-    let kind = 16 + input.below(9);
+    let kind = 16 + input.below(17);
     let payload = match kind {
         16 => have(input),
         17 => {
@@ -48,14 +48,32 @@ pub fn discovery(input: &mut Input<'_>, heard: Heard) -> Vec<u8> {
         }
         18 => (0..input.below(5)).flat_map(|_| catalog_item(input)).collect(),
         19 | 20 | 23 => encode(&nonce(input, heard)).to_vec(),
-        21 => encode(&(id(input), version(input))).to_vec(),
+        21 | 32 => encode(&(id(input), version(input))).to_vec(),
         22 => {
             let fingerprint = u128::from(input.number());
             encode(&(nonce(input, heard), fingerprint)).to_vec()
         }
+        26 | 27 => hashes(input),
+        28 => Vec::new(),
+        29 => [encode(&input.number()).to_vec(), hashes(input)].concat(),
+        30 => {
+            let nonce = encode(&nonce(input, heard));
+            nonce.into_iter().chain((0..input.below(9)).map(|_| input.below(2))).collect()
+        }
+        31 => {
+            let mut payload = encode(&nonce(input, heard)).to_vec();
+            for _ in 0..input.below(5) {
+                payload.extend(encode(&peer(input.index(8)).address()));
+            }
+            payload
+        }
         _ => return input.bytes().to_vec(),
     };
     changed(frame(kind, payload), input)
+}
+
+fn hashes(input: &mut Input<'_>) -> Vec<u8> {
+    (0..input.below(9)).flat_map(|_| input.number().to_le_bytes()).collect()
 }
 
 /// Makes a frame of a stream.

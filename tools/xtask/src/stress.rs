@@ -4,14 +4,11 @@ use std::{path::Path, thread};
 
 use crate::{finding::Finding, mutants, optimized::Build};
 
-/// The simulations, the long runs over real sockets, and the discovery core's largest network.
-const TARGETS: &str = "--test worlds --test stress --test discovery";
+/// The simulations, and the long runs over real sockets.
+const TARGETS: &str = "--test worlds --test stress";
 /// Runs that keep a processor busy, each as a test binary and its arguments.
-const BUSY: [(&str, &[&str]); 3] = [
-    ("worlds", &[]),
-    ("discovery", &["--ignored"]),
-    ("stress", &["--ignored", "--skip", "cuts::", "--test-threads", "1"]),
-];
+const BUSY: [(&str, &[&str]); 2] =
+    [("worlds", &[]), ("stress", &["--ignored", "--skip", "cuts::", "--test-threads", "1"])];
 /// The run that mostly waits for timeouts, beside the others.
 const IDLE: (&str, &[&str]) = ("stress", &["--ignored", "cuts::"]);
 

@@ -11,8 +11,14 @@ use super::{
 use crate::finding::Finding;
 
 /// Sources of the program that is built against both versions.
-const WIRE: [&str; 5] =
-    ["wire/main.rs", "wire/member.rs", "wire/node.rs", "wire/services.rs", "wire/split.rs"];
+const WIRE: [&str; 6] = [
+    "wire/main.rs",
+    "wire/crowd.rs",
+    "wire/member.rs",
+    "wire/node.rs",
+    "wire/services.rs",
+    "wire/split.rs",
+];
 
 /// Builds a program that destructures and constructs every exhaustive type.
 pub(super) fn exhaustive(
@@ -58,6 +64,7 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
     if release.services {
         run("collections", &["check", &archive("collections.tar.gz")], "all are intact");
         run("wire", &["split", &old.program("wire")], "exactly one continued");
+        run("wire", &["crowd", &old.program("wire")], "all nodes know each other");
     }
     Ok(found)
 }

@@ -7,11 +7,11 @@ use crate::time::Instant;
 /// A token bucket, stored as the time at which it will be full again. Costs and capacity are
 /// durations.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Bucket(Instant);
+pub(crate) struct Bucket(Instant);
 
 impl Bucket {
     /// Takes `cost` from a bucket of capacity `depth`. Returns false if there is not enough left.
-    pub(super) fn take(&mut self, cost: Duration, depth: Duration, now: Instant) -> bool {
+    pub(crate) fn take(&mut self, cost: Duration, depth: Duration, now: Instant) -> bool {
         let full = self.0.max(now) + cost;
         let allowed = full.since(now) <= depth;
         if allowed {
