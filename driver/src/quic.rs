@@ -46,7 +46,9 @@
 //!
 //! **Timeouts.** An idle link sends a packet every [`KEEP_ALIVE`], and a link times out after
 //! [`IDLE_MAX`] without receiving one. Detection can take 1.5 s longer, because the first
-//! keep-alive restarts quinn's idle timer. Links through a relay use longer times. Socket errors
+//! keep-alive restarts the idle timer. Links through a relay use longer times. In a network of
+//! ten or more nodes, the default transport pings links that only carry gossip less often; see
+//! [`KeepAlive`](mosaik_proto::links::KeepAlive). Socket errors
 //! count as packet loss, so interfaces may disappear and return. A socket that fails persistently
 //! is rebound.
 //!

@@ -55,6 +55,12 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
                     polled.reach(report);
                 }
             }
+            Output::KeepAlive { link, mode } => {
+                self.links
+                    .polled()
+                    .into_iter()
+                    .for_each(|polled| polled.set_keep_alive(link, mode));
+            }
             // Ignore reports from cores that this driver sends no requests to.
             _ => {}
         }

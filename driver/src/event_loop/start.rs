@@ -258,7 +258,8 @@ impl<R: Runtime, T: Transport> PendingLoop<R, T> {
         let budget = self.memory_budget - self.memory_budget / 4;
         let task = EventLoop {
             node: Node::new(core, shared.network, shared.me, seed, clock.now)
-                .with_memory_budget(budget),
+                .with_memory_budget(budget)
+                .with_keep_alive_control(),
             clock,
             out: Outbox::new(),
             requests: NodeRequests::new(&shared),

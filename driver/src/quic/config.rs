@@ -20,11 +20,15 @@ use super::{
 
 /// The idle time after which a keep-alive packet is sent. Three intervals fit into [`IDLE_MAX`], so
 /// a link survives two consecutive lost packets.
-pub const KEEP_ALIVE: Duration = Duration::from_millis(1_500);
+pub const KEEP_ALIVE: Duration = limits::PING_INTERVAL;
 
 /// The idle timeout: a link that receives nothing for this long is closed. It is short so that a
 /// killed process is detected within seconds. Discovery's failure detector relies on open links.
-pub const IDLE_MAX: Duration = Duration::from_secs(5);
+pub const IDLE_MAX: Duration = limits::LINK_TIMEOUT;
+
+/// The idle timeout that the default transport offers in the handshake, where the lower offer wins.
+/// QUIC's timers are fixed from then on, so the transport pings and times out links itself.
+pub(super) const IDLE_OFFERED: Duration = Duration::from_secs(60);
 
 /// The round-trip time assumed before the first measurement. The first retransmission follows after
 /// three times this value: 0.2 s, instead of 1 s with quinn's default of 333 ms. At 5 % packet
@@ -116,6 +120,8 @@ pub(crate) struct Profile<'a> {
     provider: Option<&'a CryptoProvider>,
     mtu_max: u16,
     channel_window: u32,
+    /// True if the transport runs a `KeepAliveTimer` for each link.
+    monitors_links: bool,
     congestion: CongestionControl,
 }
 
@@ -125,6 +131,7 @@ impl<'a> Profile<'a> {
         provider: None,
         mtu_max: LOOPBACK_MTU,
         channel_window: CHANNEL_WINDOW,
+        monitors_links: false,
         congestion: CongestionControl::Adaptive,
     };
 
@@ -133,7 +140,13 @@ impl<'a> Profile<'a> {
         congestion: CongestionControl,
         provider: Option<&'a CryptoProvider>,
     ) -> Self {
-        Self { provider, mtu_max: POLLED_MTU_MAX, channel_window: 1 << 29, congestion }
+        Self {
+            provider,
+            mtu_max: POLLED_MTU_MAX,
+            channel_window: 1 << 29,
+            monitors_links: true,
+            congestion,
+        }
     }
 }
 
@@ -160,11 +173,6 @@ impl<C> PerPath<C> {
             tunnel: make(tunnel(profile)),
             path_kinds: Arc::default(),
         }
-    }
-
-    /// Returns the configuration for an unknown path, which probes for jumbo frames.
-    pub(super) const fn unknown(&self) -> &C {
-        &self.jumbo
     }
 
     /// Returns the configuration for the path to a remote address.
@@ -229,7 +237,8 @@ pub(super) fn raise_receive_window(connection: &quinn::Connection) {
 }
 
 fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> {
-    let Profile { mtu_max, channel_window, congestion, .. } = profile;
+    let Profile { mtu_max, channel_window, congestion, monitors_links, .. } = profile;
+    let idle = if monitors_links { IDLE_OFFERED } else { IDLE_MAX };
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_CHANNELS))
@@ -239,8 +248,8 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
         .congestion_controller_factory(congestion.factory())
         .receive_window(VarInt::from_u32(STRANGER_WINDOW))
         .send_window(SEND_WINDOW)
-        .keep_alive_interval(Some(KEEP_ALIVE))
-        .max_idle_timeout(Some(VarInt::from_u32(IDLE_MAX.as_millis() as u32).into()))
+        .keep_alive_interval((!monitors_links).then_some(KEEP_ALIVE))
+        .max_idle_timeout(Some(VarInt::from_u32(idle.as_millis() as u32).into()))
         .initial_rtt(INITIAL_RTT);
     let mut search = MtuDiscoveryConfig::default();
     search.black_hole_cooldown(MTU_SEARCH_COOLDOWN);

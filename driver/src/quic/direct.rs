@@ -168,6 +168,8 @@ impl PolledDriver {
                 }
             } else if let Some((link, event)) = self.engine.next() {
                 self.on_event(link, event);
+            } else if let Some((link, silent)) = self.engine.next_silence() {
+                return Some(Event::LinkSilent { link, silent });
             } else if let Some(link) = self.channels.writable.pop_first() {
                 self.serve_queue(link);
             } else if let Some(addr) = self.engine.stale_sources.take() {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
-    links::DownReason,
+    links::{DownReason, KeepAlive},
     node::Event,
     reach::{Request, Route, flow::Flow},
     wire::{CloseCode, Head, Protocol},
@@ -72,6 +72,7 @@ impl PolledDriver {
         if let Some(channel) = self.channels.by_id.get_mut(&id).filter(|channel| channel.is_open())
         {
             channel.push(head, body);
+            self.engine.expect_response(channel.link, self.now);
             self.send(id);
         }
     }
@@ -132,6 +133,10 @@ impl PolledDriver {
         if self.forget_link(id) {
             self.engine.close(id, self.now, code);
         }
+    }
+
+    pub(crate) fn set_keep_alive(&mut self, id: LinkId, mode: KeepAlive) {
+        self.engine.set_keep_alive(id, mode);
     }
 
     /// Lifts the pre-admission limits of a link and releases its handshake permit.

@@ -25,6 +25,7 @@
 
 mod connection;
 mod endpoint;
+mod keep_alive;
 mod parallel;
 mod recv_buffers;
 mod stale_packets;
@@ -49,8 +50,8 @@ use mosaik_proto::{
 };
 use quinn::{ClientConfig, ServerConfig, VarInt, udp::RecvMeta};
 use quinn_proto::{
-    ConnectError, Connection, ConnectionError, ConnectionHandle, DatagramEvent, EcnCodepoint,
-    EndpointConfig, Event, Incoming,
+    ConnectError, Connection, ConnectionError, DatagramEvent, EcnCodepoint, EndpointConfig, Event,
+    Incoming,
 };
 
 pub(super) use self::worker_pool::WorkerPool;
@@ -85,6 +86,8 @@ pub(super) struct Engine {
     attempts: VecDeque<Attempt>,
     /// Connections whose peer has migrated, with the new address.
     migrated: BTreeMap<LinkId, SocketAddr>,
+    /// Connections whose silence has begun (true) or ended (false).
+    silences: VecDeque<(LinkId, bool)>,
     pub(super) stale_sources: StalePacketSources,
     timers: TimerQueue<LinkId>,
     recv_buffers: RecvBuffers,
@@ -130,6 +133,7 @@ impl Engine {
             unsent: VecDeque::new(),
             attempts: VecDeque::new(),
             migrated: BTreeMap::new(),
+            silences: VecDeque::new(),
             stale_sources: StalePacketSources::default(),
             timers: TimerQueue::new(),
             recv_buffers,
@@ -145,7 +149,6 @@ impl Engine {
         let mut more = false;
         for at in 0..self.ports.len() {
             if self.ports[at].readiness.take_ready() {
-                let now = self.std(now);
                 // After a single packet the socket is usually empty. Checking now saves the owner a
                 // loop iteration.
                 more |= match self.receive_at(at, now) {
@@ -171,6 +174,7 @@ impl Engine {
             let std = self.std(now);
             if let Some(conn) = self.conns.get_mut(&id) {
                 conn.on_time(now, std);
+                self.silences.extend(conn.poll_keep_alive(now, std).then_some((id, true)));
                 self.touch(id);
             }
         }
@@ -248,9 +252,9 @@ impl Engine {
         remote: SocketAddr,
         name: &str,
     ) -> Result<LinkId, ConnectError> {
-        let now = self.std(now);
-        let (handle, conn) = self.ports[port].endpoint.connect(now, config, remote, name)?;
-        Ok(self.add(port, handle, conn, None))
+        let std = self.std(now);
+        let (handle, conn) = self.ports[port].endpoint.connect(std, config, remote, name)?;
+        Ok(self.add(Conn::new(conn, port, handle, None, now)))
     }
 
     /// Accepts a connection whose handshake must complete before `by`. Returns `None` if it fails
@@ -262,11 +266,11 @@ impl Engine {
         config: Arc<ServerConfig>,
         by: Instant,
     ) -> Option<LinkId> {
-        let (now, at) = (self.std(now), attempt.port);
+        let (std, at) = (self.std(now), attempt.port);
         let port = &mut self.ports[at];
         self.reply.clear();
-        match port.endpoint.accept(attempt.incoming, now, &mut self.reply, Some(config)) {
-            Ok((handle, conn)) => Some(self.add(at, handle, conn, Some(by))),
+        match port.endpoint.accept(attempt.incoming, std, &mut self.reply, Some(config)) {
+            Ok((handle, conn)) => Some(self.add(Conn::new(conn, at, handle, Some(by), now))),
             Err(error) => {
                 error.response.iter().for_each(|transmit| port.reply(transmit, &self.reply));
                 None
@@ -314,6 +318,7 @@ impl Engine {
     /// Pings the peer after a possible path change. If the link uses an MTU above QUIC's minimum,
     /// its path state is reset so that the MTU is discovered again.
     pub(super) fn probe_path(&mut self, id: LinkId, now: Instant) {
+        self.expect_response(id, now);
         let now = self.std(now);
         let Some(conn) = self.conn(id) else { return };
         if conn.current_mtu() > 1_200 && !conn.remote_address().ip().is_loopback() {
@@ -380,17 +385,11 @@ impl Engine {
         self.origin + now.since(Instant::ZERO)
     }
 
-    fn add(
-        &mut self,
-        port: usize,
-        handle: ConnectionHandle,
-        inner: Connection,
-        by: Option<Instant>,
-    ) -> LinkId {
+    fn add(&mut self, conn: Conn) -> LinkId {
         let id = LinkId(self.next_id);
         self.next_id += 1;
-        self.ports[port].attach(handle, id);
-        self.conns.insert(id, Box::new(Conn::new(inner, port, handle, by)));
+        self.ports[conn.port].attach(conn.handle, id);
+        self.conns.insert(id, Box::new(conn));
         self.touch(id);
         id
     }
@@ -407,7 +406,7 @@ impl Engine {
         }
     }
 
-    fn receive_at(&mut self, at: usize, now: StdInstant) -> Option<usize> {
+    fn receive_at(&mut self, at: usize, now: Instant) -> Option<usize> {
         let mut recv_buffers = std::mem::take(&mut self.recv_buffers);
         let count = recv_buffers.take_from(&mut self.ports[at]);
         if let Some(parallelism) = &mut self.parallelism {
@@ -425,13 +424,14 @@ impl Engine {
         count
     }
 
-    fn on_packet(&mut self, at: usize, now: StdInstant, meta: &RecvMeta, packet: BytesMut) {
+    fn on_packet(&mut self, at: usize, now: Instant, meta: &RecvMeta, packet: BytesMut) {
+        let std = self.std(now);
         let port = &mut self.ports[at];
         let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
         self.reply.clear();
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
-        let event = port.endpoint.handle(now, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
+        let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
         if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
             self.stale_sources.note(meta.addr);
         }
@@ -439,6 +439,9 @@ impl Engine {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {
+                    if conn.keep_alive.as_mut().is_some_and(|timer| timer.on_received(now)) {
+                        self.silences.push_back((id, false));
+                    }
                     let elsewhere = conn.inner.remote_address() != meta.addr;
                     match self.parallelism.as_mut().filter(|_| !elsewhere) {
                         Some(parallelism) if parallelism.bulk || conn.inner.is_handshaking() => {

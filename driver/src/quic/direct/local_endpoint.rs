@@ -20,7 +20,7 @@ use crate::{
         config::{self, PerPath, Profile, Settings},
         direct::engine::{Engine, WorkerPool},
         handshake_limit::Handshakes,
-        mtu::POLLED_MTU_MAX,
+        mtu::{POLLED_MTU_MAX, PathKind},
         relay_socket,
         socket::{self, ResilientSocket},
     },
@@ -52,6 +52,8 @@ struct Simulated {
     seed: [u8; 32],
     /// The socket for reachability checks. Its IP address follows the node when the node moves.
     spare: Arc<dyn quinn::AsyncUdpSocket>,
+    /// The kind of all paths.
+    path_kind: PathKind,
 }
 
 impl LocalEndpoint {
@@ -76,10 +78,14 @@ impl LocalEndpoint {
         spare: Arc<dyn quinn::AsyncUdpSocket>,
         key: &SecretKey,
         seed: [u8; 32],
+        path_kind: PathKind,
     ) -> io::Result<(Arc<Self>, Vec<Arc<ResilientSocket>>)> {
         let sockets = vec![Arc::new(ResilientSocket::new(socket))];
         let this = Self::at(&sockets, key, &Settings::default())?;
-        Ok((Arc::new(Self { simulated: Some(Simulated { seed, spare }), ..this }), sockets))
+        Ok((
+            Arc::new(Self { simulated: Some(Simulated { seed, spare, path_kind }), ..this }),
+            sockets,
+        ))
     }
 
     fn at(
@@ -136,8 +142,7 @@ impl LocalEndpoint {
         if relay_socket::at(ip).is_some() {
             return Arc::clone(&self.server.tunnel);
         }
-        let known = self.system.is_some();
-        Arc::clone(if known { self.server.of(ip) } else { self.server.unknown() })
+        Arc::clone(self.for_path(&self.server, ip))
     }
 
     // --- dials -----------------------------------------------------------------------------
@@ -190,11 +195,16 @@ impl LocalEndpoint {
     }
 
     fn target(&self, addr: SocketAddr) -> Option<DialTarget> {
+        let config = self.for_path(&self.client, addr.ip()).clone();
         if self.system.is_none() {
-            return Some(DialTarget { port: 0, addr, config: self.client.unknown().clone() });
+            return Some(DialTarget { port: 0, addr, config });
         }
         let port = addrs::select_socket(lock(&self.bound).iter().copied(), addr)?;
-        Some(DialTarget { port, addr, config: self.client.of(addr.ip()).clone() })
+        Some(DialTarget { port, addr, config })
+    }
+
+    fn for_path<'a, C>(&self, configs: &'a PerPath<C>, remote: IpAddr) -> &'a C {
+        self.simulated.as_ref().map_or_else(|| configs.of(remote), |it| configs.on(it.path_kind))
     }
 
     // --- sockets ---------------------------------------------------------------------------

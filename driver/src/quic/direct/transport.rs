@@ -17,6 +17,8 @@ use mosaik_proto::{
 use quinn::Runtime;
 
 use super::{fault_injection::FaultInjector, local_endpoint::LocalEndpoint};
+#[cfg(feature = "conformance")]
+use crate::quic::mtu::PathKind;
 use crate::{
     quic::{QuicLink, config::Settings, socket::ResilientSocket},
     sync::watch::lock,
@@ -91,7 +93,21 @@ impl PolledTransport {
         key: &SecretKey,
         seed: [u8; 32],
     ) -> io::Result<Self> {
-        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed)?))
+        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed, PathKind::Jumbo)?))
+    }
+
+    /// Like [`over`](Self::over), on an interface with Ethernet's MTU instead of jumbo frames.
+    ///
+    /// # Errors
+    /// Fails if no TLS configuration can be built from the key.
+    #[cfg(feature = "conformance")]
+    pub fn over_ethernet(
+        socket: Arc<dyn quinn::AsyncUdpSocket>,
+        spare: Arc<dyn quinn::AsyncUdpSocket>,
+        key: &SecretKey,
+        seed: [u8; 32],
+    ) -> io::Result<Self> {
+        Ok(Self::at(LocalEndpoint::simulated(socket, spare, key, seed, PathKind::Ethernet)?))
     }
 
     fn at((local, sockets): (Arc<LocalEndpoint>, Vec<Arc<ResilientSocket>>)) -> Self {

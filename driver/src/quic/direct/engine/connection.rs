@@ -3,11 +3,15 @@
 use std::time::Instant as StdInstant;
 
 use bytes::Bytes;
-use mosaik_proto::time::Instant;
+use mosaik_proto::{
+    links::{KeepAliveAction, KeepAliveTimer},
+    time::Instant,
+};
 use quinn::VarInt;
 use quinn_proto::{Connection, ConnectionHandle, Event, StreamEvent, StreamId};
 
 use super::handshake_timeout;
+use crate::quic::{config::IDLE_OFFERED, relay_socket};
 
 /// The size from which a transfer counts as bulk. Encrypting and sending this many bytes takes
 /// about as long as waking another thread.
@@ -21,6 +25,8 @@ pub(super) struct Conn {
     pub(super) handle: ConnectionHandle,
     /// The deadline for completing the handshake.
     by: Option<Instant>,
+    /// `None` in a relay tunnel, where QUIC's own timers apply, and once the connection has closed.
+    pub(super) keep_alive: Option<KeepAliveTimer>,
     /// True if the handshake has timed out and this has not been reported yet.
     timed_out: bool,
     /// True while the connection is queued to be polled for events.
@@ -36,18 +42,21 @@ pub(super) struct Conn {
 }
 
 impl Conn {
-    pub(super) const fn new(
+    pub(super) fn new(
         inner: Connection,
         port: usize,
         handle: ConnectionHandle,
         by: Option<Instant>,
+        now: Instant,
     ) -> Self {
+        let direct = relay_socket::at(inner.remote_address().ip()).is_none();
         let (timed_out, eventful, unsent, drained) = (false, false, false, false);
         Self {
             inner,
             port,
             handle,
             by,
+            keep_alive: direct.then(|| KeepAliveTimer::new(now)),
             timed_out,
             eventful,
             unsent,
@@ -89,10 +98,24 @@ impl Conn {
         }
     }
 
+    /// Runs the keep-alive schedule. Returns true if the connection has become silent.
+    pub(super) fn poll_keep_alive(&mut self, now: Instant, std: StdInstant) -> bool {
+        self.keep_alive.take_if(|_| self.inner.is_closed());
+        let action = self.keep_alive.as_mut().and_then(|timer| timer.poll(now, self.inner.rtt()));
+        match action {
+            Some(KeepAliveAction::Ping) if !self.inner.is_handshaking() => self.inner.ping(),
+            // quinn has no call for a silent close, so let its idle timer expire.
+            Some(KeepAliveAction::TimedOut) => self.inner.handle_timeout(std + 100 * IDLE_OFFERED),
+            Some(KeepAliveAction::Ping | KeepAliveAction::Silent) | None => {}
+        }
+        action == Some(KeepAliveAction::Silent)
+    }
+
     /// Returns the time of the connection's next timer, relative to `origin`.
     pub(super) fn deadline(&mut self, origin: StdInstant) -> Option<Instant> {
         let due = self.inner.poll_timeout();
         let due = due.map(|due| Instant::ZERO + due.saturating_duration_since(origin));
-        due.into_iter().chain(self.by).min()
+        let keep_alive = self.keep_alive.map(|timer| timer.deadline(self.inner.rtt()));
+        due.into_iter().chain(self.by).chain(keep_alive).min()
     }
 }

@@ -1,0 +1,26 @@
+//! Passes the node's keep-alive modes to the connections' timers, and reports their silences.
+
+use mosaik_proto::{ids::LinkId, links::KeepAlive, time::Instant};
+
+use super::Engine;
+
+impl Engine {
+    pub(in crate::quic) fn set_keep_alive(&mut self, id: LinkId, mode: KeepAlive) {
+        if let Some(timer) = self.conns.get_mut(&id).and_then(|conn| conn.keep_alive.as_mut()) {
+            timer.set_mode(mode);
+            self.touch(id);
+        }
+    }
+
+    /// Records that the caller sends something that the peer has to acknowledge.
+    pub(in crate::quic) fn expect_response(&mut self, id: LinkId, now: Instant) {
+        if let Some(timer) = self.conns.get_mut(&id).and_then(|conn| conn.keep_alive.as_mut()) {
+            timer.on_written(now);
+        }
+    }
+
+    /// Returns the next connection whose silence has begun (true) or ended (false).
+    pub(in crate::quic) fn next_silence(&mut self) -> Option<(LinkId, bool)> {
+        self.silences.pop_front()
+    }
+}
