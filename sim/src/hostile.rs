@@ -270,13 +270,14 @@ impl Hostile {
         frames::entry(entry.signed())
     }
 
-    /// Suspects a node that may be alive.
+    /// Reports the failure of a node that may be alive.
     fn suspect(&mut self, control: Option<ChannelId>, wall: UnixMillis) {
         let at = self.rng.below(self.targets.len() as u64) as usize;
         let incarnation = wall.0 - self.rng.below(60_000);
         let version = PeerEntryVersion { incarnation, counter: 1 + self.rng.below(5) };
         let payload = frames::suspect(&self.targets[at].id, version);
-        self.control(control, frames::frame(frames::SUSPECT, &payload));
+        let kind = if incarnation.is_multiple_of(2) { frames::SUSPECT } else { frames::ALARM };
+        self.control(control, frames::frame(kind, &payload));
     }
 
     /// Generates a corrupted copy of a received frame, or random bytes.

@@ -61,7 +61,7 @@ struct Cli {
 enum Command {
     /// Check replicated collections against a sequential model, over many seeds.
     Collections(collections_command::Sweep),
-    /// Measure the convergence time and bandwidth of discovery.
+    /// Measure the time and bandwidth of a join, the idle network, an update and a crash.
     Discovery {
         /// The number of nodes. All use the first node as their seed.
         #[arg(long, default_value_t = 100)]
@@ -73,11 +73,14 @@ enum Command {
         #[arg(long, default_value_t = 0.0)]
         loss: f64,
         /// Seconds for which the steady state is measured.
-        #[arg(long = "for", default_value_t = 30)]
+        #[arg(long = "for", default_value_t = 300)]
         seconds: u64,
         /// Latencies of 10 to 50 ms instead of 0.25 to 0.75 ms.
         #[arg(long)]
         wan: bool,
+        /// The share of nodes that use the protocol of release 9124d07, in percent.
+        #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
+        released: u8,
     },
     /// Simulate an eventual map under faults over many seeds, and check that it converges.
     Eventual(eventual_command::Sweep),
@@ -146,11 +149,11 @@ fn main() -> ExitCode {
     let code = match cli.command {
         None if cli.level == 2 => level2_streams(&cli, seeds).max(level2_groups(&cli, seeds)),
         None => faults(&Faults { trace: cli.trace, ..Faults::new(cli.first) }, seeds),
-        Some(Command::Discovery { nodes, seed, loss, seconds, wan }) => {
+        Some(Command::Discovery { nodes, seed, loss, seconds, wan, released }) => {
             let loss_ppm = (loss * 10_000.0).clamp(0.0, 1_000_000.0) as u32;
             let measure = Duration::from_secs(seconds);
             let run = Discovery { nodes, seed, loss_ppm, measure, wan, trace: cli.trace };
-            report(&catch(|| run.run()))
+            report(&catch(|| run.run_with_released(released.into())))
         }
         Some(Command::Faults { seeds, nodes, until, strict, tight }) => {
             let run = Faults {

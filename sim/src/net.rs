@@ -11,6 +11,7 @@
 mod close;
 mod dial;
 mod half_close;
+mod keep_alive;
 mod link;
 mod path;
 
@@ -68,9 +69,9 @@ pub struct Options {
     pub uplink: u64,
     /// Bytes of one channel that may be under way and not yet acknowledged.
     pub window: usize,
-    /// The idle timeout of a connection.
+    /// The idle timeout of a connection in the default keep-alive mode.
     pub idle: Duration,
-    /// The keep-alive interval of a connection.
+    /// The keep-alive interval of such a connection.
     pub keep_alive: Duration,
     /// A dial that is not answered for this long has failed.
     pub dial_timeout: Duration,
@@ -190,6 +191,8 @@ struct NetHost {
     /// The time until which the uplink is busy.
     busy: Instant,
     traffic: Traffic,
+    /// The keep-alive exchanges that the host's links have been charged for.
+    pings: u64,
 }
 
 /// The whole network of a world.
@@ -246,6 +249,7 @@ impl Net {
             next_channel: 0,
             busy: Instant::ZERO,
             traffic: Traffic::default(),
+            pings: 0,
         });
         id
     }

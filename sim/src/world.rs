@@ -7,6 +7,7 @@ mod groups;
 mod hostile;
 mod process;
 mod queries;
+mod signatures;
 
 use std::{collections::BTreeMap, fmt, mem, net::SocketAddr, time::Duration};
 
@@ -42,6 +43,9 @@ const STEPS_AT_ONCE: u64 = 2_000_000;
 
 /// The number of steps per simulated second above which a message storm is reported.
 const STEPS_PER_SECOND: u64 = 3_000_000;
+
+/// The number of hosts from which that limit grows with the world.
+const HOSTS_PER_LIMIT: u64 = 500;
 
 /// The options of a world.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +92,8 @@ pub struct World {
     values: u64,
     /// The results of requests that a test made directly, by request id.
     answers: BTreeMap<u64, Answer>,
+    /// How often a node has removed a peer from its catalog.
+    removals: u64,
     steps: u64,
     steps_at_once: u64,
     /// The present second of the world, and the steps in it.
@@ -115,6 +121,7 @@ impl World {
             failure: None,
             values: 0,
             answers: BTreeMap::new(),
+            removals: 0,
             steps: 0,
             steps_at_once: 0,
             second: (0, 0),
@@ -225,9 +232,10 @@ impl World {
         let second = self.now.since(Instant::ZERO).as_secs();
         self.second =
             if second == self.second.0 { (second, self.second.1 + 1) } else { (second, 0) };
-        if self.second.1 > STEPS_PER_SECOND {
+        let limit = STEPS_PER_SECOND * (self.hosts.len() as u64).div_ceil(HOSTS_PER_LIMIT).max(1);
+        if self.second.1 > limit {
             self.fail(Failure::safety(format_args!(
-                "message storm: more than {STEPS_PER_SECOND} steps in one second"
+                "message storm: more than {limit} steps in one second"
             )));
         }
         match task {
@@ -351,6 +359,9 @@ impl World {
             if let Output::Eventual { report, .. } = output {
                 self.on_replica_report(process, report);
                 continue;
+            }
+            if let Output::KeepAlive { link, mode } = output {
+                self.net.set_keep_alive(self.now, process.host, link, mode);
             }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);

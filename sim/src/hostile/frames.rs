@@ -9,7 +9,7 @@ use mosaik_proto::{
     wire::{self, PROTOCOL_VERSION, header},
 };
 
-pub(super) use discovery::{CLOCK, ITEMS, SUSPECT};
+pub(super) use discovery::{ALARM, CLOCK, ITEMS, SUSPECT};
 
 pub(super) const HELLO: u8 = 1;
 pub(super) const READY: u8 = 2;

@@ -140,15 +140,13 @@ impl Host {
         let config = self.wired(process, config);
         let seed = self.kernel.with(|state| {
             let seed = state.rng.fork(&format!("quic {} {}", process.host, process.boot)).bytes();
-            state.packets.is_some().then_some(seed)
+            state.packets.as_ref().map(|packets| (seed, packets.ethernet))
         });
-        let network = if let Some(seed) = seed {
+        let network = if let Some((seed, ethernet)) = seed {
             let [socket, spare] = SimSocket::open(transport).map(Arc::new);
-            start(
-                runtime,
-                PolledTransport::over(socket, spare, config.key(), seed).map_err(Error::Bind)?,
-                config,
-            )?
+            let over =
+                if ethernet { PolledTransport::over_ethernet } else { PolledTransport::over };
+            start(runtime, over(socket, spare, config.key(), seed).map_err(Error::Bind)?, config)?
         } else {
             start(runtime, transport, config)?
         };

@@ -49,7 +49,7 @@ pub struct Bottleneck {
 }
 
 /// The size of the UDP and IPv4 headers.
-const HEADER_BYTES: u64 = 28;
+pub(super) const HEADER_BYTES: u64 = 28;
 
 /// A UDP packet in flight.
 #[derive(Debug)]
@@ -69,6 +69,8 @@ pub(super) struct Mailbox {
 /// The state of a world's packet network: its sockets, NATs and bottlenecks.
 pub(super) struct Packets {
     pub(super) paths: Paths,
+    /// True if the hosts' interfaces have no jumbo frames.
+    pub(super) ethernet: bool,
     pub(super) rng: Rng,
     /// The receive queue of each socket. The flag is true for a host's spare socket.
     pub(super) mailboxes: BTreeMap<(HostId, bool), Mailbox>,
@@ -76,6 +78,8 @@ pub(super) struct Packets {
     pub(super) placed: BTreeMap<HostId, Option<NatBox>>,
     /// The rate-limited paths, each with the time at which its queue will be empty.
     pub(super) bottlenecks: BTreeMap<(HostId, HostId), (Bottleneck, Instant)>,
+    /// The bytes that each host has sent, including the UDP and IP headers.
+    pub(super) sent: BTreeMap<HostId, u64>,
     /// The external port that the default NAT assigned to each outgoing flow.
     ports: BTreeMap<(HostId, SocketAddr), u16>,
     /// The flows that a remote address started, which use the host's listen port.
@@ -87,10 +91,12 @@ impl Packets {
     pub(super) const fn new(paths: Paths, rng: Rng) -> Self {
         Self {
             paths,
+            ethernet: false,
             rng,
             mailboxes: BTreeMap::new(),
             placed: BTreeMap::new(),
             bottlenecks: BTreeMap::new(),
+            sent: BTreeMap::new(),
             ports: BTreeMap::new(),
             guests: BTreeSet::new(),
             last_port: 10_000,

@@ -17,7 +17,7 @@ use quinn::{
 };
 
 use super::{
-    packets::{Datagram, Mailbox, Paths},
+    packets::{Datagram, HEADER_BYTES, Mailbox, Paths},
     shared_state::{Due, Kernel, State},
     transport::SimTransport,
 };
@@ -140,6 +140,7 @@ impl State {
             self.trace.bytes(
                 &[from.0 as u64, target.0 as u64, data.len() as u64].map(u64::to_le_bytes).concat(),
             );
+            *packets.sent.entry(from).or_default() += data.len() as u64 + HEADER_BYTES;
             let source = match packets.placed.get_mut(&from) {
                 Some(Some(nat)) => nat.out(home.port(), to, self.now),
                 None if home.port() != SPARE => packets.seen(from, home, to),

@@ -96,6 +96,12 @@ impl World {
         });
     }
 
+    /// Like [`speak_quic`](Self::speak_quic), with interfaces that do not probe for jumbo frames.
+    pub fn speak_quic_on_ethernet(&mut self, paths: Paths) {
+        self.speak_quic(paths);
+        self.kernel.with(|state| state.packets.iter_mut().for_each(|it| it.ethernet = true));
+    }
+
     /// Limits the rate of QUIC packets between two hosts, in each direction separately.
     ///
     /// # Panics
@@ -106,6 +112,12 @@ impl World {
             let packets = state.packets.as_mut().expect("`speak_quic` must be called first");
             packets.bottlenecks.extend([(a, b), (b, a)].map(|path| (path, (link, state.now))));
         });
+    }
+
+    /// Returns the bytes of the QUIC packets that a host has sent, including UDP and IP headers.
+    #[must_use]
+    pub fn wire_bytes(&self, host: HostId) -> u64 {
+        self.kernel.with(|state| state.packets.as_ref()?.sent.get(&host).copied()).unwrap_or(0)
     }
 
     // --- hosts -----------------------------------------------------------------------------

@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{ids::LinkId, links::DownReason, node::Event, time::Instant, wire::CloseCode};
+use mosaik_proto::{
+    ids::LinkId,
+    links::{DownReason, KeepAlive},
+    node::Event,
+    time::Instant,
+    wire::CloseCode,
+};
 
 use super::{
     End, HostId, LinkKey, Net, Packet,
@@ -54,12 +60,16 @@ impl Net {
     /// Starts the idle timer of an endpoint that no longer receives packets.
     pub(super) fn deafen(&mut self, now: Instant, link: LinkKey, end: End) {
         let token = self.number();
+        self.count_pings(now, link);
         let Some(state) = self.links.get_mut(&link) else { return };
         let this = &mut state.ends[end];
         if this.state == State::Down || this.deaf.is_some() {
             return;
         }
         this.deaf = Some(token);
+        if this.keep_alive != KeepAlive::Default {
+            return self.start_keep_alive(now, link, end);
+        }
         let keep_alive = self.options.keep_alive.as_nanos() as u64;
         let heard = Duration::from_nanos(self.rng.below(keep_alive + 1));
         let at = now + self.options.idle.saturating_sub(heard);
@@ -67,8 +77,11 @@ impl Net {
     }
 
     pub(super) fn on_idle(&mut self, now: Instant, key: LinkKey, end: End, token: u64) {
-        if self.links.get(&key).is_some_and(|link| link.ends[end].deaf == Some(token)) {
-            self.lose_end(now, key, end, DownReason::Timeout);
+        let this = self.links.get(&key).map(|link| &link.ends[end]);
+        match this.filter(|this| this.deaf == Some(token) && this.state != State::Down) {
+            Some(this) if this.timer.is_some() => self.poll_keep_alive(now, key, end),
+            Some(_) => self.lose_end(now, key, end, DownReason::Timeout),
+            None => {}
         }
     }
 
@@ -89,6 +102,7 @@ impl Net {
             return;
         }
         link.ends[end].deaf = None;
+        self.stop_keep_alive(now, key, end);
         for packet in held {
             let at = now + self.flight(there.host, here.host) * 2;
             self.at(at, packet);
@@ -96,7 +110,7 @@ impl Net {
     }
 
     /// An end goes down and its process is told.
-    fn lose_end(&mut self, now: Instant, key: LinkKey, end: End, reason: DownReason) {
+    pub(super) fn lose_end(&mut self, now: Instant, key: LinkKey, end: End, reason: DownReason) {
         let Some(this) = self.links.get(&key).map(|link| &link.ends[end]) else { return };
         let (process, link) = (this.process, this.id);
         let told = this.state == State::Up && self.is_running(process);
@@ -108,6 +122,7 @@ impl Net {
 
     /// Removes an endpoint and starts the idle timer of its peer.
     pub(super) fn drop_end(&mut self, now: Instant, key: LinkKey, end: End) {
+        self.count_pings(now, key);
         let Some(link) = self.links.get_mut(&key) else { return };
         let this = &mut link.ends[end];
         this.state = State::Down;

@@ -13,8 +13,11 @@ use mosaik_proto::{
 use super::{
     DialKey, HostId, Net, Packet, Process,
     link::{Link, LinkEnd, State},
-    path::{DIALER_COST, INITIAL_COST, LISTENER_COST},
+    path::{DIALER_COST, INITIAL_COST, LISTENER_COST, MTU_PROBE_COST},
 };
+
+/// The interval at which the ends of a link measure its round-trip time.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A handshake in progress.
 #[derive(Debug)]
@@ -70,8 +73,9 @@ impl Net {
                 self.send_answer(now, dial, Process { host: to, boot }, tries);
             }
             _ => {
+                // QUIC sends two packets at each probe timeout.
+                self.charge(from.host, INITIAL_COST * if tries == 0 { 1 } else { 2 });
                 let tries = tries + 1;
-                self.charge(from.host, INITIAL_COST);
                 self.at(now + Self::retry(tries - 1), Packet::Hello { dial, tries });
             }
         }
@@ -102,8 +106,8 @@ impl Net {
         if self.hosts[listener.host.0].peer != peer {
             return self.tell(from, Event::DialFailed { peer, reason: DialError::WrongPeer });
         }
-        self.charge(from.host, DIALER_COST);
-        self.charge(listener.host, LISTENER_COST);
+        self.charge(from.host, DIALER_COST + MTU_PROBE_COST);
+        self.charge(listener.host, LISTENER_COST + MTU_PROBE_COST);
         let key = self.number();
         let ends = [
             LinkEnd::new(from, self.next_link(from.host), State::Up),
@@ -116,7 +120,7 @@ impl Net {
         }
         let (link, side, binding) = (ends[0].id, Side::Dialer, Link::binding(key));
         self.tell(from, Event::LinkUp { link, peer, side, rtt, binding });
-        self.links.insert(key, Link::new(ends, rtt));
+        self.links.insert(key, Link::new(ends, rtt, now));
         if self.is_cut(listener.host, from.host) {
             self.deafen(now, key, 0);
         }
@@ -174,7 +178,8 @@ impl Net {
             let rtt = self.round_trip(ends[0].0.host, ends[1].0.host);
             self.tell(process, Event::LinkRtt { link: id, rtt });
         }
-        self.at(now + Duration::from_secs(30), Packet::Measure { link });
+        self.at(now + MEASURE_INTERVAL, Packet::Measure { link });
+        self.lose_pings(now, link, MEASURE_INTERVAL);
     }
 
     fn round_trip(&mut self, a: HostId, b: HostId) -> Duration {

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     Digest,
     ids::{ChannelId, LinkId},
-    links::DownReason,
+    links::{DownReason, KeepAlive, KeepAliveTimer},
     node::Event,
     time::Instant,
     wire::{CloseCode, Head},
@@ -37,11 +37,14 @@ pub(super) struct LinkEnd {
     pub(super) state: State,
     /// The token of the idle timer, set while this endpoint receives no packets.
     pub(super) deaf: Option<u64>,
+    pub(super) keep_alive: KeepAlive,
+    /// The schedule that runs meanwhile, unless the mode was the default when the silence began.
+    pub(super) timer: Option<KeepAliveTimer>,
 }
 
 impl LinkEnd {
     pub(super) const fn new(process: Process, id: LinkId, state: State) -> Self {
-        Self { process, id, state, deaf: None }
+        Self { process, id, state, deaf: None, keep_alive: KeepAlive::Default, timer: None }
     }
 }
 
@@ -49,6 +52,8 @@ impl LinkEnd {
 pub(super) struct Link {
     pub(super) ends: [LinkEnd; 2],
     pub(super) rtt: Duration,
+    /// The time of the last data, or of the last ping that was charged.
+    pub(super) active: Instant,
     pub(super) channels: BTreeMap<u64, Channel>,
     next_channel: u64,
     /// Packets to each end that arrived while its path was cut; they arrive again when it is
@@ -57,9 +62,9 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) const fn new(ends: [LinkEnd; 2], rtt: Duration) -> Self {
+    pub(super) const fn new(ends: [LinkEnd; 2], rtt: Duration, active: Instant) -> Self {
         let held = [Vec::new(), Vec::new()];
-        Self { ends, rtt, channels: BTreeMap::new(), next_channel: 0, held }
+        Self { ends, rtt, active, channels: BTreeMap::new(), next_channel: 0, held }
     }
 
     /// A secret that only the two ends of this link share.
@@ -225,6 +230,9 @@ impl Net {
     ) {
         let Some(ends) = self.links.get(&link).map(|link| &link.ends) else { return };
         let (sender, receiver) = (ends[from].process.host, ends[1 - from].process.host);
+        if !bursts.is_empty() {
+            self.note_activity(now, link, from);
+        }
         let mut rest = bursts.into_iter().peekable();
         while rest.peek().is_some() {
             // Small bursts of one step travel in the same packets.

@@ -9,15 +9,17 @@ use super::{HostId, Net};
 /// Payload of a full packet: 1,200 B of UDP with [`PACKET_COST`] for all headers.
 const PACKET_PAYLOAD: usize = 1_163;
 /// Headers of a packet: IP, UDP, QUIC, frame and tag.
-const PACKET_COST: u64 = 65;
+pub(super) const PACKET_COST: u64 = 65;
 /// The size of an acknowledgement for a single packet, in bytes.
-const ACK_COST: u64 = 63;
+pub(super) const ACK_COST: u64 = 63;
 /// The share of one packet in the acknowledgements of bulk data.
 const BULK_ACK_COST: u64 = 30;
 /// The bytes that the dialler sends in a handshake without MTU discovery.
 pub(super) const DIALER_COST: u64 = 2_766;
 /// The bytes that the listener sends in a handshake.
 pub(super) const LISTENER_COST: u64 = 1_522;
+/// The bytes that each end sends to confirm Ethernet's MTU: a probe and an acknowledgement.
+pub(super) const MTU_PROBE_COST: u64 = 1_480 + ACK_COST;
 /// The bytes of a padded packet of a handshake.
 pub(super) const INITIAL_COST: u64 = 1_228;
 /// A packet that closes a link or a channel.
@@ -69,6 +71,13 @@ impl Net {
             delay += timeout * (1 << round);
         }
         (delay, again)
+    }
+
+    /// Draws how much later a ping is answered because it or its acknowledgement is lost.
+    pub(super) fn round_trip_delay(&mut self, a: HostId, b: HostId) -> Duration {
+        let timeout = self.latency(a, b) * 3 + ACK_DELAY;
+        let lost = (0..16).take_while(|_| self.loses_flight() || self.loses_flight()).count();
+        timeout * ((1 << lost) - 1)
     }
 
     /// Returns the retransmission delay of a handshake flight after `tries` attempts.

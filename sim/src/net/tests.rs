@@ -151,8 +151,8 @@ fn a_dial_takes_one_round_trip_and_a_half() {
     };
     assert_eq!(at(A, Side::Dialer), Instant::ZERO + one_way * 2);
     assert_eq!(at(B, Side::Listener), Instant::ZERO + one_way * 3);
-    assert_eq!(two.net.traffic(A).wire, 2_766);
-    assert_eq!(two.net.traffic(B).wire, 1_522);
+    assert_eq!(two.net.traffic(A).wire, 2_766 + 1_543);
+    assert_eq!(two.net.traffic(B).wire, 1_522 + 1_543);
 }
 
 #[test]

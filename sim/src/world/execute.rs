@@ -95,7 +95,8 @@ impl World {
                 running.view.insert(entry.id(), entry.update_version());
             }
             Action::Catalog(Change::Gone { peer, .. }) => {
-                running.view.remove(&peer);
+                let removed = running.view.remove(&peer).is_some();
+                self.removals += u64::from(removed);
             }
             Action::Streams(streams::Change::Channel {
                 owner, subscription, peer, state, ..

@@ -117,6 +117,24 @@ impl World {
         self.net.traffic(host)
     }
 
+    /// All bytes that a host has sent, including keep-alives.
+    #[must_use]
+    pub fn wire_bytes(&self, host: HostId) -> u64 {
+        self.net.wire_bytes(self.now, host)
+    }
+
+    /// How often a node has removed a peer from its catalog.
+    #[must_use]
+    pub const fn removals(&self) -> u64 {
+        self.removals
+    }
+
+    /// The records in a host's catalog, including those of peers that are down or have left.
+    #[must_use]
+    pub fn records(&self, host: HostId) -> usize {
+        self.hosts[host.0].running.as_ref().map_or(0, |running| running.node.catalog().held_count())
+    }
+
     /// Links that are up at both ends.
     #[must_use]
     pub fn links(&self) -> Vec<(HostId, HostId)> {
@@ -302,7 +320,28 @@ impl World {
     /// # Errors
     /// The first invariant violation; [`Failure::Liveness`] at the limit.
     pub fn run_until_converged(&mut self, limit: Duration) -> Result<Instant, Failure> {
-        self.poll(Duration::from_millis(1), Instant::ZERO + limit, Self::converged)
+        let limit = Instant::ZERO + limit;
+        self.poll(Duration::from_millis(1), limit, |world| {
+            if world.now < limit && !world.may_have_converged() {
+                return Err(String::new());
+            }
+            world.converged()
+        })
+    }
+
+    /// Checks a condition that [`converged`](Self::converged) implies, in linear time.
+    fn may_have_converged(&self) -> bool {
+        let running = || self.hosts.iter().filter_map(|host| Some((host, host.running.as_ref()?)));
+        let Some((last, its)) = running().next_back() else { return true };
+        if self.hosts.iter().any(|it| it.hostile.is_some() || it.spec.network != last.spec.network)
+        {
+            return true;
+        }
+        let (others, version) = (running().count() - 1, its.entry.signed().update_version());
+        running().all(|(host, it)| {
+            it.view.len() == others
+                && (host.id == last.id || it.view.get(&last.peer) == Some(&version))
+        })
     }
 }
 

@@ -19,6 +19,8 @@ mod lifecycle;
 mod mutants;
 mod nat_traversal;
 mod quic;
+mod scale;
+mod scale_quic;
 mod slow_consumers;
 mod soak;
 mod streams;

@@ -100,7 +100,8 @@ fn mix_versions(world: &mut World, draw: &mut Rng) {
     if draw.below(3) > 0 {
         return;
     }
-    let releases = [Abilities::NONE, Abilities::OURS.without(Abilities::LIFECYCLE)];
+    let releases =
+        [Abilities::NONE, Abilities::OURS.without(Abilities::LIFECYCLE.and(Abilities::GOSSIP))];
     let releases = &releases[draw.below(2) as usize..];
     for host in world.hosts() {
         let starts = releases.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
