@@ -3,11 +3,14 @@
 //! ```text
 //! wire upgrade OLD                        replaces three members of the program OLD one by one
 //! wire split OLD                          connects clusters that bootstrapped separately
+//! wire crowd OLD                          joins 24 nodes of each version
+//! wire nodes [PORT]                       24 nodes, whose seed is the first or listens on PORT
 //! wire member NETWORK NUMBER [FOUNDERS]   one member, controlled through its standard input
 //! ```
 //!
 //! The same source is built against the released crates (OLD) and the current ones.
 
+mod crowd;
 mod member;
 mod node;
 #[cfg(feature = "services")]
@@ -30,11 +33,14 @@ fn main() -> Result<(), Failure> {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["upgrade", old] => upgrade(Path::new(old), &env::current_exe()?),
         ["split", old] => split::run(Path::new(old), &env::current_exe()?),
+        ["crowd", old] => crowd::run(Path::new(old), &env::current_exe()?),
+        ["nodes"] => crowd::nodes(None),
+        ["nodes", port] => crowd::nodes(Some(port.parse()?)),
         ["member", network, number] => node::run(network, number.parse()?, None),
         ["member", network, number, founders] => {
             node::run(network, number.parse()?, Some(founders.parse()?))
         }
-        _ => Err("usage: wire upgrade OLD | wire split OLD".into()),
+        _ => Err("usage: wire upgrade OLD | wire split OLD | wire crowd OLD".into()),
     }
 }
 

@@ -21,9 +21,14 @@ impl Member {
         number: u8,
         founders: Option<u8>,
     ) -> Result<Self, Failure> {
+        let (number, founders) = (number.to_string(), founders.map(|count| count.to_string()));
+        let arguments = ["member", network, &number].into_iter().chain(founders.as_deref());
+        Self::spawn(program, &Vec::from_iter(arguments))
+    }
+
+    pub fn spawn(program: &Path, arguments: &[&str]) -> Result<Self, Failure> {
         let mut child = Command::new(program)
-            .args(["member", network, &number.to_string()])
-            .args(founders.map(|count| count.to_string()))
+            .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
