@@ -18,7 +18,7 @@
 //!   delete it. Other nodes are told of the suspicion and check for themselves; no node trusts
 //!   another's verdict.
 //!
-//! A network that is too large for a full mesh adds four mechanisms (ADR 0023): seeds redirect new
+//! Larger networks add four mechanisms (ADR 0023): seeds redirect new
 //! nodes to random contacts (`join.rs`), items are announced by hash and pulled once (`pull.rs`),
 //! syncs compare digests (`repair.rs`), and a confirmed suspicion reaches all nodes at once
 //! (`alarms.rs`).

@@ -152,8 +152,11 @@ impl Discovery {
         if matches!(source, Source::Hello(link) if idle(link)) && self.is_large() {
             // The peer may be redirected. Its contacts then spread its record (DISC-61).
             self.timers.set(Timer::Relay(peer), Some(step.now.mono + limits::JOIN_TIMEOUT));
-        } else {
+        } else if matches!(source, Source::Frame(_)) || self.is_large() {
             self.relay(peer, link);
+        } else {
+            // In a full mesh, one push on each connection reaches everybody.
+            self.forward(peer, link, true);
         }
         if before.is_some_and(|(before, _)| before.incarnation < version.incarnation) {
             self.remind(peer, link, step);
@@ -266,9 +269,13 @@ impl Discovery {
         step.out.push(Action::Publish(Change::Entry { entry, since, news }));
     }
 
-    /// Queues a new item for gossip on all connections except the one it came from (DISC-20). In a
-    /// large network, the items of other nodes are only announced (DISC-23).
+    /// Queues a new item for gossip on all connections except the one it came from (DISC-20). Outside
+    /// a small network, the items of other nodes are only announced (DISC-23).
     pub(super) fn relay(&mut self, peer: PeerId, from: Option<LinkId>) {
+        self.forward(peer, from, peer == self.me || self.is_small());
+    }
+
+    fn forward(&mut self, peer: PeerId, from: Option<LinkId>, push: bool) {
         let (large, own, hash) = (self.is_large(), peer == self.me, self.catalog.offer(&peer));
         for (link, queue) in &mut self.queues {
             let has_it = hash.is_some_and(|hash| self.pulls.arrived(*link, hash));
@@ -276,7 +283,7 @@ impl Discovery {
             {
                 continue;
             }
-            if large && !own && queue.gossip == Gossip::Active {
+            if !push && queue.gossip == Gossip::Active {
                 queue.announce(peer);
                 self.pulls.batched = true;
             } else {

@@ -1,15 +1,16 @@
-//! Gossip in large networks: neighbours announce the hashes of new items, and each item is pulled
+//! Gossip outside small networks: neighbours announce the hashes of new items, and each item is pulled
 //! from one of them (DISC-23, DISC-24).
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::time::Duration;
 
 use super::{
     Abilities, Discovery, PeerEntry, Step, Timer, frames::ItemHash, send_queue::SyncFrame,
 };
-use crate::{ids::LinkId, limits, wire::CloseCode};
+use crate::{ids::LinkId, limits, time::Instant, wire::CloseCode};
 
 /// The announced items that this node lacks.
 #[derive(Debug, Default)]
@@ -22,6 +23,8 @@ pub(super) struct Pulls {
     stale: bool,
     /// True if announcements wait for the next batch.
     pub(super) batched: bool,
+    /// The times of the first and the last batch of the current burst.
+    burst: (Instant, Instant),
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +45,15 @@ impl PeerEntry {
 }
 
 impl Pulls {
+    /// Records a batch, and returns the pause before the next. It grows during a long burst,
+    /// because packet headers cost more than the hashes in them.
+    fn pause_after_batch(&mut self, now: Instant) -> Duration {
+        let (first, last) = self.burst;
+        let first = if now.since(last) > 2 * limits::ANNOUNCE_BATCH_MAX { now } else { first };
+        self.burst = (first, now);
+        (now.since(first) / 8).clamp(limits::ANNOUNCE_BATCH, limits::ANNOUNCE_BATCH_MAX)
+    }
+
     /// Notes that an item has arrived. Returns true if the peer on `link` is known to have it.
     pub(super) fn arrived(&mut self, link: LinkId, hash: ItemHash) -> bool {
         let known = self.sources.get_mut(&link).is_some_and(|it| it.offered.remove(&hash));
@@ -143,14 +155,14 @@ impl Discovery {
         synced.into_iter().for_each(|link| self.synced(link, step));
     }
 
-    /// Releases the queued announcements, unless the last batch left less than
-    /// [`limits::ANNOUNCE_BATCH`] ago.
+    /// Releases the queued announcements, unless the pause after the last batch still lasts.
     pub(super) fn announce_batch(&mut self, step: &Step<'_>) {
         if !self.pulls.batched || self.timers.at(&Timer::Batch).is_some() {
             return;
         }
         self.pulls.batched = false;
-        self.timers.set(Timer::Batch, Some(step.now.mono + limits::ANNOUNCE_BATCH));
+        let pause = self.pulls.pause_after_batch(step.now.mono);
+        self.timers.set(Timer::Batch, Some(step.now.mono + pause));
         for (link, queue) in &mut self.queues {
             if queue.release_announcements() {
                 self.ready.insert(*link);

@@ -70,11 +70,11 @@ pub(super) struct SendQueue {
 pub(super) enum Gossip {
     /// One end cannot pull or is a monitoring client, so every item is pushed.
     Flood,
-    /// No end has started a sync round. Items are pushed only in a small network.
+    /// No end has started a sync round. Items are pushed only in a full mesh.
     Idle,
     /// A join was redirected, so the connection carries no gossip.
     Redirected,
-    /// A sync round has been started. Items are announced in a large network, and otherwise pushed.
+    /// A sync round has been started. Items are pushed in a small network, and otherwise announced.
     Active,
 }
 

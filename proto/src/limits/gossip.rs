@@ -7,6 +7,8 @@ use core::time::Duration;
 pub const SMALL_NETWORK_PEERS: usize = 8;
 /// The minimum time between two batches of announcements.
 pub const ANNOUNCE_BATCH: Duration = Duration::from_millis(10);
+/// The longest time between two batches, which a burst of changes reaches after about a second.
+pub const ANNOUNCE_BATCH_MAX: Duration = Duration::from_millis(150);
 /// The maximum items in one pull request. A connection has one request outstanding.
 pub const PULL_ITEMS: usize = 256;
 /// How long a pull request may be unanswered before other connections are asked for its items.

@@ -65,6 +65,21 @@ fn networks_around_the_size_of_a_full_mesh_meet_at_once() {
     }
 }
 
+/// DISC-23: these nodes pass through a full mesh, and each record is announced in a burst of seconds.
+#[test]
+fn nodes_that_start_over_seconds_cost_little_more() {
+    let cost = |spread| {
+        let mut world = World::new(1, Options::default());
+        cluster(&mut world, &mut generator(1), 200, spread, 8);
+        world.run_for(spread).unwrap();
+        converge(&mut world, secs(1));
+        world.run_until(Instant::ZERO + secs(20)).unwrap();
+        world.hosts().map(|host| world.wire_bytes(host)).sum::<u64>() / 200
+    };
+    let (together, staggered) = (cost(Duration::from_millis(100)), cost(secs(4)));
+    assert!(2 * staggered <= 3 * together, "{staggered} against {together}");
+}
+
 /// The scenario fails if a running node is removed.
 #[test]
 fn an_hour_of_packet_loss_removes_nobody() {
