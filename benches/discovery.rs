@@ -232,14 +232,14 @@ fn addr(number: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], FIRST_PORT + number))
 }
 
-/// Returns the bytes of all IP packets that were sent over the loopback interface.
+/// Returns the bytes of all IPv4 packets that were sent in this network namespace.
 fn sent() -> Result<f64> {
-    const ETHERNET_HEADER: f64 = 14.0;
-    let table = fs::read_to_string("/proc/net/dev")?;
-    let row =
-        table.lines().find_map(|line| line.trim().strip_prefix("lo:")).context("no loopback")?;
-    let counters = row.split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>()?;
-    Ok(counters[0] - ETHERNET_HEADER * counters[1])
+    let table = fs::read_to_string("/proc/net/netstat")?;
+    let mut rows = table.lines().filter(|row| row.starts_with("IpExt:")).map(str::split_whitespace);
+    let (names, values) = rows.next().zip(rows.next()).context("no IP counters")?;
+    let (_, value) =
+        names.zip(values).find(|(name, _)| *name == "OutOctets").context("no counter")?;
+    Ok(value.parse()?)
 }
 
 /// Returns the resident memory of a process, without the shared pages of its program.
