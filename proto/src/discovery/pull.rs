@@ -12,6 +12,10 @@ use super::{
 };
 use crate::{ids::LinkId, limits, time::Instant, wire::CloseCode};
 
+/// How long a record that was held back waits after a neighbour announces it, for each connection
+/// beyond a full mesh. The busier a seed is, the more it leaves to others.
+const HOLD_PER_LINK: Duration = Duration::from_micros(500);
+
 /// The announced items that this node lacks.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
@@ -83,6 +87,7 @@ impl Pulls {
 
 impl Discovery {
     pub(super) fn on_announce(&mut self, link: LinkId, hashes: Vec<ItemHash>, step: &mut Step<'_>) {
+        let hold = HOLD_PER_LINK * self.queues.len().saturating_sub(limits::FULL_MESH_PEERS) as u32;
         for hash in hashes {
             let Some(peer) = self.catalog.by_hash(hash) else {
                 let offered = &mut self.pulls.sources.entry(link).or_default().offered;
@@ -96,9 +101,8 @@ impl Discovery {
             let Some(queue) = self.queues.get_mut(&link) else { return };
             queue.cancel_announcement(&peer);
             if let Some(held) = self.timers.at(&Timer::Relay(peer)) {
-                // The record is spreading, so most neighbours will have pulled it elsewhere.
-                let soon = step.now.mono + 2 * limits::ANNOUNCE_BATCH;
-                self.timers.set(Timer::Relay(peer), Some(held.min(soon)));
+                // The record is spreading, so most neighbours will soon have pulled it elsewhere.
+                self.timers.set(Timer::Relay(peer), Some(held.min(step.now.mono + hold)));
             }
             let Some(version) = self.catalog.given_up(&peer) else { continue };
             // One of the two nodes is wrong, so both check. After a partition it is this one (DISC-19).
