@@ -309,3 +309,38 @@ fn str_06_no_size_is_stuck() {
         assert_eq!(pair.delivered(), pair.offered, "seed {seed}");
     }
 }
+
+/// STR-07: a host that only offers while it has a consumer must not get ahead with each outage.
+#[test]
+fn str_07_outages_during_a_catch_up_lose_nothing() {
+    /// What a transport takes before it notices that nothing is acknowledged.
+    const IN_FLIGHT: usize = 1 << 20;
+    let mut pair = Pair::new(1, "", "window=65536/2097152");
+    pair.offer(100);
+    pair.settle();
+    for outage in 0..4 {
+        let mut taken = 0;
+        for _ in 0..5_000 {
+            if let Some((channel, Due::Data(chunk))) = pair.queues.pop(CONSUMER) {
+                taken += chunk.len();
+                let (_, (_, channel)) = pair.net.route((CONSUMER, channel)).unwrap();
+                if taken < IN_FLIGHT {
+                    pair.producer.step(Event::Drained { channel, bytes: chunk.len() as u32 });
+                    pair.carry();
+                }
+            } else if pair.deliver() {
+            } else if outage > 0 && taken == 0 {
+                pair.tick(100);
+            } else if pair.producer.room(1).1 > 0 {
+                pair.offer(16_000);
+            } else {
+                break;
+            }
+        }
+        assert!(taken >= IN_FLIGHT, "{taken} B were sent");
+        pair.lose();
+        pair.link();
+    }
+    pair.settle();
+    assert_eq!((pair.missed, pair.delivered()), ([0; 2], pair.offered));
+}

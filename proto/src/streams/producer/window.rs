@@ -23,6 +23,8 @@ pub(super) struct ReplayBuffer {
     reservation: Option<Reservation>,
     /// The largest window of the consumers that left recently and may resume.
     departed: Credit,
+    /// The bytes that had been offered when the producer last had a consumer.
+    offered_to_consumers: Option<u64>,
 }
 
 impl ReplayBuffer {
@@ -32,7 +34,7 @@ impl ReplayBuffer {
         let limit = Credit { items: config.tail_items, bytes: config.tail_bytes };
         let default = limit == Credit { items: limits::TAIL_ITEMS, bytes: limits::TAIL_BYTES };
         let reservation = cx.shared.budget.reserve().filter(|_| default);
-        Self { limit, reservation, departed: Credit::default() }
+        Self { limit, reservation, departed: Credit::default(), offered_to_consumers: None }
     }
 }
 
@@ -127,6 +129,7 @@ impl Producer {
             // An open window cannot be taken back, so it starts small: idle producers reserve little.
             room.bytes = room.bytes.min(self.offered.bytes.max(limits::WINDOW_BYTES_MIN));
         }
+        room.bytes = room.bytes.min(self.lead_without_consumers());
         let window = Credit {
             items: self.offered.items + room.items,
             bytes: self.offered.bytes + room.bytes,
@@ -146,6 +149,18 @@ impl Producer {
             let open = self.window.minus(self.offered).bytes;
             reservation.set((held + open).min(bytes).max(held).max(backlog.bytes + open));
         }
+    }
+
+    /// Limits the window after the last consumer has gone: it starts small again, and doubles with
+    /// what is offered. A full window would be used when that consumer resumes, on top of its
+    /// backlog, and evict the items that it needs if the link is lost again.
+    fn lead_without_consumers(&mut self) -> u64 {
+        let before = &mut self.replay_buffer.offered_to_consumers;
+        if self.config.kind == StreamKind::Lossless && !self.consumers.is_empty() {
+            *before = Some(self.offered.bytes);
+            return u64::MAX;
+        }
+        before.map_or(u64::MAX, |it| (self.offered.bytes - it).max(limits::WINDOW_BYTES_MIN))
     }
 
     /// Returns the position of the slowest consumer that the producer waits for.
