@@ -59,6 +59,8 @@ pub enum KeepAliveAction {
 #[derive(Clone, Copy, Debug)]
 pub struct KeepAliveTimer {
     mode: KeepAlive,
+    /// The mode with the shortest timeout since the last received packet.
+    strictest: KeepAlive,
     received: Instant,
     /// When data was first written after the last received packet.
     written: Option<Instant>,
@@ -71,18 +73,24 @@ impl KeepAliveTimer {
     /// Starts the schedule of a connection that received its last packet at `now`.
     #[must_use]
     pub const fn new(now: Instant) -> Self {
-        Self { mode: KeepAlive::Default, received: now, written: None, pinged: None, silent: false }
+        let mode = KeepAlive::Default;
+        Self { mode, strictest: mode, received: now, written: None, pinged: None, silent: false }
     }
 
     /// Changes the mode. A connection that is overdue in the new mode is pinged at once. A ping
-    /// that has been sent keeps its timeout.
+    /// that has been sent keeps its timeout, and a longer timeout applies only after the next
+    /// received packet, so that using a dead connection does not delay failure detection.
     pub const fn set_mode(&mut self, mode: KeepAlive) {
         self.mode = mode;
+        if mode.timeout().as_millis() <= self.strictest.timeout().as_millis() {
+            self.strictest = mode;
+        }
     }
 
     /// Records a received packet. Returns true if it ends a silence that was reported.
     pub const fn on_received(&mut self, now: Instant) -> bool {
         (self.received, self.written, self.pinged) = (now, None, None);
+        self.strictest = self.mode;
         core::mem::replace(&mut self.silent, false)
     }
 
@@ -103,7 +111,7 @@ impl KeepAliveTimer {
             self.written = None;
         }
         match action {
-            KeepAliveAction::Ping => self.pinged = Some((now, self.mode)),
+            KeepAliveAction::Ping => self.pinged = Some((now, self.strictest)),
             KeepAliveAction::Silent => self.silent = true,
             KeepAliveAction::TimedOut => {}
         }
@@ -194,6 +202,16 @@ mod tests {
         assert_eq!(timer.poll(Instant::from_millis(1_500), RTT), Some(Ping));
         timer.set_mode(KeepAlive::Busy);
         assert_eq!(unanswered(timer, 0, RTT), [(2_200, Silent), (5_000, TimedOut)]);
+    }
+
+    #[test]
+    fn link_26_a_longer_timeout_applies_after_the_next_packet() {
+        let mut timer = timer(KeepAlive::Quiet);
+        timer.set_mode(KeepAlive::Busy);
+        let expected = [(9_000, Ping), (9_700, Silent), (12_500, TimedOut)];
+        assert_eq!(unanswered(timer, 9_000, RTT), expected);
+        timer.on_received(Instant::from_millis(9_000));
+        assert_eq!(unanswered(timer, 0, RTT).last(), Some(&(15_500, TimedOut)));
     }
 
     #[test]
