@@ -105,9 +105,9 @@ struct Endpoints {
     producer: Process,
     consumer: Process,
     rng: Rng,
-    /// The long outages in which the consumer received nothing, so that its own end timed out. After
-    /// the others, the producer may replace the link without a new subscription event (REACH-16).
-    timeouts: u64,
+    /// The long outages in which the producer and the consumer received nothing, so that their end
+    /// timed out. The other end may see the link replaced, without a new event (REACH-16).
+    timeouts: [u64; 2],
 }
 
 impl Endpoints {
@@ -121,7 +121,7 @@ impl Endpoints {
         let here = addrs.into_iter().find(|addr| addr.ip() == hosts.addr(0));
         let words = format!("consumer {network} {id}@{}", here.expect("its address"));
         let consumer = child_role::start(module_path!(), Some((&hosts, 1)), &words);
-        Self { hosts, producer, consumer, rng: rng(seed, "cuts"), timeouts: 0 }
+        Self { hosts, producer, consumer, rng: rng(seed, "cuts"), timeouts: [0; 2] }
     }
 
     /// Returns the number of items that the consumer has received so far.
@@ -147,10 +147,10 @@ impl Endpoints {
         let ends = [(Side::Producer, 0, 1), (Side::Consumer, 1, 0)];
         let ends =
             ends.map(|(end, from, to)| (side == end || side == Side::Both).then_some((from, to)));
-        self.timeouts += u64::from(cut != Outage::Short && side != Side::Consumer);
         let time = cut.time(&mut self.rng);
         for (from, to) in ends.into_iter().flatten() {
             self.hosts.swallow(from, to).expect("a route");
+            self.timeouts[to] += u64::from(cut != Outage::Short);
         }
         thread::sleep(time);
         for (from, to) in ends.into_iter().flatten() {
@@ -200,7 +200,10 @@ fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
     assert_eq!(found.missing, told, "the producer's gap events match the missing items");
     let missed = found.missing.iter().map(|(first, last)| last - first + 1).sum::<u64>();
     assert_eq!((found.received + missed, found.missed), (sent, missed), "the numbers add up");
-    assert!(found.connections > site.timeouts, "a long outage closes the link");
+    let reconnects = [answer(&site.producer, "reconnects"), found.connections - 1];
+    for (reconnects, timeouts) in reconnects.into_iter().zip(site.timeouts) {
+        assert!(reconnects >= timeouts, "{reconnects} reconnects after {timeouts} long outages");
+    }
     assert!(witness || missed == 0, "a producer waits for its only consumer");
     assert!(!witness || missed > 0, "the producer kept sending, so items were missed");
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik::*;
+use mosaik::{streams::StreamEvent, *};
 use tokio::time::sleep;
 
 use crate::{
@@ -27,7 +27,7 @@ pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String
     let node = node(network, shy()).await;
     let builder = node.streams().producer::<Item>().with_stream_id(STREAM);
     let producer = builder.build().expect("there is exactly one producer");
-    let mut events = producer.events();
+    let (mut events, mut connections) = (producer.events(), producer.events());
     say("address", node.local().addr());
     let mut parties = 1;
     if witness {
@@ -55,6 +55,9 @@ pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String
             node.shutdown_within(SHUTDOWN_TIMEOUT).await;
             say("ended", producer.missed());
         } else {
+            let all = std::iter::from_fn(|| connections.try_recv().expect("no overflow"));
+            let connected = all.filter(|it| matches!(it, StreamEvent::Connected { .. })).count();
+            say("reconnects", connected - parties);
             say("gaps", gaps(&mut events));
         }
     }

@@ -151,24 +151,20 @@ impl Log {
         Some(slice)
     }
 
-    /// The first item that [`trim`](Self::trim) would keep.
-    pub(super) fn kept_by_trim(&self, items: u64, bytes: u64, needed: u64) -> u64 {
-        let excess = |batch: &&Batch| self.is_excess(batch, items, bytes, needed);
+    /// Returns the first item that is left if the oldest batches before `needed` are dropped, as far
+    /// as `items` items or `bytes` bytes remain.
+    pub(super) fn first_within(&self, items: u64, bytes: u64, needed: u64) -> u64 {
+        let excess = |batch: &&Batch| {
+            let behind = self.payload_next - batch.before - batch.payload;
+            batch.end() <= needed && (self.next - batch.end() >= items || behind >= bytes)
+        };
         let dropped = self.batches.iter().take_while(excess).last();
         dropped.map_or_else(|| self.first(), Batch::end)
     }
 
-    /// Returns `true` if no consumer needs a batch, and the later batches fill the replay buffer.
-    fn is_excess(&self, batch: &Batch, items: u64, bytes: u64, needed: u64) -> bool {
-        let behind = self.payload_next - batch.before - batch.payload;
-        batch.end() <= needed && (self.next - batch.end() >= items || behind >= bytes)
-    }
-
-    /// Drops the oldest batches before `needed`, while keeping at least `items` items or `bytes`
-    /// bytes.
-    pub(super) fn trim(&mut self, items: u64, bytes: u64, needed: u64) {
-        while self.batches.front().is_some_and(|batch| self.is_excess(batch, items, bytes, needed))
-        {
+    /// Drops the batches that hold only items before `first`.
+    pub(super) fn drop_before(&mut self, first: u64) {
+        while self.batches.front().is_some_and(|batch| batch.end() <= first) {
             self.batches.pop_front();
         }
     }
@@ -230,15 +226,11 @@ mod tests {
     fn trimming_keeps_what_is_needed() {
         let mut log = Log::default();
         (0..10).for_each(|_| log.append(2, 10, batch(&[5, 5])));
-        assert_eq!(log.kept_by_trim(4, 1000, 9), 8);
-        log.trim(4, 1000, 9);
-        assert_eq!(log.first(), 8, "an item of the batch at 8 is needed");
-        assert_eq!((log.kept_by_trim(4, 1000, 9), log.kept_by_trim(4, 1000, 20)), (8, 16));
-        log.trim(4, 1000, 20);
-        assert_eq!(log.first(), 16);
-        log.trim(100, 10, 20);
-        assert_eq!(log.first(), 18);
-        log.trim(1, 1, 20);
+        assert_eq!(log.first_within(4, 1000, 9), 8, "an item of the batch at 8 is needed");
+        assert_eq!(log.first_within(4, 1000, 20), 16);
+        assert_eq!(log.first_within(100, 10, 20), 18);
+        assert_eq!(log.first_within(1, 1, 20), 18);
+        log.drop_before(19);
         assert_eq!(log.first(), 18, "a part of a batch is not dropped");
         assert_eq!(log.seek(3).seq, 18, "gone items resume at the oldest kept");
         assert_eq!(log.seek(99), log.end());

@@ -313,18 +313,26 @@ fn str_06_no_size_is_stuck() {
 /// STR-07: a host that only offers while it has a consumer must not get ahead with each outage.
 #[test]
 fn str_07_outages_during_a_catch_up_lose_nothing() {
-    /// What a transport takes before it notices that nothing is acknowledged.
-    const IN_FLIGHT: usize = 1 << 20;
+    outages_during_a_catch_up(1 << 20);
+}
+
+#[test]
+fn str_07_outages_that_each_drop_a_whole_window_lose_nothing() {
+    outages_during_a_catch_up(usize::MAX);
+}
+
+/// `in_flight` is what the transport takes before it notices that nothing is acknowledged.
+fn outages_during_a_catch_up(in_flight: usize) {
     let mut pair = Pair::new(1, "", "window=65536/2097152");
     pair.offer(100);
     pair.settle();
-    for outage in 0..4 {
+    for outage in 0..12 {
         let mut taken = 0;
         for _ in 0..5_000 {
             if let Some((channel, Due::Data(chunk))) = pair.queues.pop(CONSUMER) {
                 taken += chunk.len();
                 let (_, (_, channel)) = pair.net.route((CONSUMER, channel)).unwrap();
-                if taken < IN_FLIGHT {
+                if taken < in_flight {
                     pair.producer.step(Event::Drained { channel, bytes: chunk.len() as u32 });
                     pair.carry();
                 }
@@ -337,7 +345,7 @@ fn str_07_outages_during_a_catch_up_lose_nothing() {
                 break;
             }
         }
-        assert!(taken >= IN_FLIGHT, "{taken} B were sent");
+        assert!(taken >= 1 << 20, "{taken} B were sent");
         pair.lose();
         pair.link();
     }

@@ -25,6 +25,10 @@ pub(super) struct ReplayBuffer {
     departed: Credit,
     /// The bytes that had been offered when the producer last had a consumer.
     offered_to_consumers: Option<u64>,
+    /// True if the buffer may exceed its limit to keep `unconfirmed`.
+    stretches: bool,
+    /// The first item that the current or last consumers are not known to have received.
+    unconfirmed: Option<u64>,
 }
 
 impl ReplayBuffer {
@@ -34,7 +38,14 @@ impl ReplayBuffer {
         let limit = Credit { items: config.tail_items, bytes: config.tail_bytes };
         let default = limit == Credit { items: limits::TAIL_ITEMS, bytes: limits::TAIL_BYTES };
         let reservation = cx.shared.budget.reserve().filter(|_| default);
-        Self { limit, reservation, departed: Credit::default(), offered_to_consumers: None }
+        Self {
+            limit,
+            reservation,
+            departed: Credit::default(),
+            offered_to_consumers: None,
+            stretches: default && config.kind == StreamKind::Lossless,
+            unconfirmed: None,
+        }
     }
 }
 
@@ -42,6 +53,7 @@ impl Producer {
     /// Keeps the replay buffer at its configured size.
     pub(in crate::streams) fn fix_buffer_size(&mut self, cx: &mut Cx<'_>) {
         self.replay_buffer.reservation = None;
+        self.replay_buffer.stretches = false;
         self.replay_buffer.limit = self.configured_buffer();
         self.open_window(cx);
     }
@@ -117,11 +129,10 @@ impl Producer {
         self.resize_buffer();
         let end = self.log.end();
         let slowest = self.slowest();
-        let Credit { items, bytes } = self.replay_buffer.limit;
-        if self.unsent.is_some() {
-            self.undelivered(0, self.log.kept_by_trim(items, bytes, slowest.seq), cx);
-        }
-        self.log.trim(items, bytes, slowest.seq);
+        let bytes = self.replay_buffer.limit.bytes;
+        let first = self.first_to_keep(slowest.seq);
+        self.undelivered(0, first, cx);
+        self.log.drop_before(first);
         let (half, held) = (self.backlog_limit(), self.log.bytes());
         let backlog = Credit { items: end.seq - slowest.seq, bytes: end.payload - slowest.payload };
         let mut room = half.minus(backlog);
@@ -149,6 +160,24 @@ impl Producer {
             let open = self.window.minus(self.offered).bytes;
             reservation.set((held + open).min(bytes).max(held).max(backlog.bytes + open));
         }
+    }
+
+    /// Returns the oldest item that the log keeps. After each outage the host gets a small lead on
+    /// top of a full buffer, so a default buffer stretches by a quarter for unconfirmed items.
+    fn first_to_keep(&mut self, unsent: u64) -> u64 {
+        let ReplayBuffer { limit, stretches, unconfirmed, .. } = &mut self.replay_buffer;
+        let first = self.log.first_within(limit.items, limit.bytes, unsent);
+        if !*stretches {
+            return first;
+        }
+        if !self.consumers.is_empty() {
+            let readers = self.consumers.values().filter(|it| it.group.is_none());
+            *unconfirmed =
+                readers.filter(|it| it.applies_backpressure()).map(Outgoing::known).min();
+        }
+        let Some(needed) = unconfirmed.filter(|needed| *needed < first) else { return first };
+        let stretched = self.log.first_within(limit.items / 4 * 5, limit.bytes / 4 * 5, unsent);
+        if stretched <= needed { needed } else { first }
     }
 
     /// Limits the window after the last consumer has gone: it starts small again, and doubles with
