@@ -26,6 +26,7 @@ mod content;
 mod context;
 mod delta;
 mod effects;
+mod events;
 mod frames;
 mod members;
 mod position;
@@ -35,7 +36,6 @@ mod state;
 mod store;
 mod tail;
 mod vector;
-mod vocabulary;
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -48,11 +48,11 @@ pub use self::{
     content::{Content, Entry, IntoIter},
     delta::{Delta, DeltaError},
     effects::Change,
-    state::{Loader, Parts, State, Write, WriteError, Written},
-    vector::{Dot, ReplicaId, Vector},
-    vocabulary::{
+    events::{
         Action, Config, Counters, Env, Event, Input, Neighbour, Report, Status, collection_id,
     },
+    state::{Loader, Parts, State, Write, WriteError, Written},
+    vector::{Dot, ReplicaId, Vector},
 };
 use crate::{
     channels::Opened,

@@ -55,7 +55,7 @@ fn wire_04_a_hello_is_read_to_its_last_byte() {
 
 /// WIRE-05: an entry in a non-canonical encoding is valid, and is forwarded byte for byte.
 #[test]
-fn wire_05_what_is_signed_is_what_came() {
+fn wire_05_the_signature_covers_the_received_bytes() {
     let (payload, _): (Bytes, _) = wire::decode_first(&wire::encode(&entry("x"))).unwrap();
     assert_eq!(payload[0], 1, "the protocol version, as a varint");
     let other = Bytes::from([&[0x81, 0], &payload[1..]].concat());
@@ -335,7 +335,7 @@ fn link_17_invented_peers_do_not_delay_those_we_know() {
     }
     let first = crowd.step(Event::Timeout);
     assert_eq!(first.len(), limits::STRANGER_DIALS);
-    assert_eq!(crowd.core.deadline(), None, "who waits for others needs no timer");
+    assert_eq!(crowd.core.deadline(), None, "waiting for peers needs no timer");
     let known = stranger(0).id();
     crowd.step(Event::Want { interest: Interest::Streams, peer: known, addrs: Vec::new() });
     crowd.step(Event::LinkDown { link: LinkId(0), reason: DownReason::Lost });

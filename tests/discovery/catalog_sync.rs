@@ -10,8 +10,8 @@ use mosaik::{
 };
 
 use crate::common::{
-    Pass, assert_pending, discover_all, event, eventually, is_ready, known_entry, node,
-    node_with_key, nodes, shy, shy_nodes, soon, unconnected_nodes,
+    Pass, assert_pending, discover_all, event, eventually, is_ready, isolated_nodes, known_entry,
+    no_bootstrap, node, node_with_key, nodes, soon, unconnected_nodes,
 };
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn every_sync_includes_earlier_changes() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn sync_with_a_bare_id() -> anyhow::Result<()> {
-    let [a, b] = shy_nodes(NetworkId::random()).await;
+    let [a, b] = isolated_nodes(NetworkId::random()).await;
     soon(a.discovery().sync_with(b.local().id())).await?;
     assert!(a.discovery().catalog().get(&b.local().id()).is_some());
     assert!(b.discovery().catalog().get(&a.local().id()).is_some());
@@ -95,7 +95,7 @@ async fn many_syncs_at_once() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn dial_by_id_by_address_and_several() {
-    let all: [_; 5] = shy_nodes(NetworkId::random()).await;
+    let all: [_; 5] = isolated_nodes(NetworkId::random()).await;
     let [hub, by_id, by_addr, one, two] = &all;
     soon(hub.discovery().dial(by_id.local().id())).await;
     soon(hub.discovery().dial(by_addr.local().addr())).await;
@@ -109,10 +109,11 @@ async fn dial_by_id_by_address_and_several() {
 #[tokio::test]
 async fn bootstrap_by_id_and_by_address() {
     let id = NetworkId::random();
-    let seed = node(id, shy()).await;
-    let by_id = node(id, shy().with_bootstrap(seed.local().id())).await;
-    let by_addr = node(id, shy().with_bootstrap(seed.local().addr())).await;
-    let both = shy().with_bootstrap([by_id.local().id()]).with_bootstrap(by_addr.local().addr());
+    let seed = node(id, no_bootstrap()).await;
+    let by_id = node(id, no_bootstrap().with_bootstrap(seed.local().id())).await;
+    let by_addr = node(id, no_bootstrap().with_bootstrap(seed.local().addr())).await;
+    let both =
+        no_bootstrap().with_bootstrap([by_id.local().id()]).with_bootstrap(by_addr.local().addr());
     let both = node(id, both).await;
     let all = [&seed, &by_id, &by_addr, &both];
     eventually(|| all.iter().all(|n| n.discovery().catalog().peers_count() == 3)).await;
@@ -123,7 +124,7 @@ async fn bootstrap_by_id_and_by_address() {
 async fn bootstrap_before_the_peer_exists() {
     let id = NetworkId::random();
     let key = SecretKey::generate();
-    let early = node(id, shy().with_bootstrap(key.public())).await;
+    let early = node(id, no_bootstrap().with_bootstrap(key.public())).await;
     assert_pending(Duration::from_millis(700), early.discovery().catalog_changed()).await;
     let late = node_with_key(id, key).await;
     eventually(|| early.discovery().catalog().get(&late.local().id()).is_some()).await;
@@ -242,8 +243,8 @@ async fn events_report_catalog_changes() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_lagging_receiver_learns_how_many_events_it_missed() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let a = node(id, shy().with_events_backlog(2)).await;
-    let b = node(id, shy()).await;
+    let a = node(id, no_bootstrap().with_events_backlog(2)).await;
+    let b = node(id, no_bootstrap()).await;
     let mut stream = a.discovery().events();
     let mut events = a.discovery().events();
     discover_all([&a, &b]).await;
@@ -265,8 +266,8 @@ async fn a_lagging_receiver_learns_how_many_events_it_missed() -> anyhow::Result
 
 #[tokio::test]
 async fn unsigned_entries_are_local() -> anyhow::Result<()> {
-    let [a, b, c] = shy_nodes(NetworkId::random()).await;
-    let foreign = node(NetworkId::random(), shy()).await;
+    let [a, b, c] = isolated_nodes(NetworkId::random()).await;
+    let foreign = node(NetworkId::random(), no_bootstrap()).await;
     let of_b = b.discovery().me();
     let mut events = a.discovery().events();
     assert!(!a.discovery().insert(a.discovery().me()), "ourselves");
@@ -306,8 +307,8 @@ async fn unsigned_entries_are_local() -> anyhow::Result<()> {
 #[tokio::test]
 async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let [a, b] = shy_nodes(id).await;
-    let foreign = node(NetworkId::random(), shy()).await;
+    let [a, b] = isolated_nodes(id).await;
+    let foreign = node(NetworkId::random(), no_bootstrap()).await;
     let mut events = a.discovery().events();
     let old = b.discovery().me();
     b.discovery().add_tags("newer")?;
@@ -323,7 +324,7 @@ async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
     assert!(!is_ready(events.recv()), "unsigned entries cause no event");
 
     // An entry passed to `feed` is accepted and gossiped.
-    let c = node(id, shy()).await;
+    let c = node(id, no_bootstrap()).await;
     soon(c.discovery().sync_with(a.local().addr())).await?;
     assert_eq!(c.discovery().catalog().get_signed(&new.id()), Some(&new));
     Ok(())
@@ -338,13 +339,13 @@ async fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
         let wall = UnixMillis(now.saturating_add_signed(ahead * 1_000));
         LocalEntry::new(id, SecretKey::generate(), wall).signed().clone()
     };
-    let a = node(id, shy()).await;
+    let a = node(id, no_bootstrap()).await;
     assert!(!a.discovery().feed(at(120)), "two minutes ahead");
     assert!(a.discovery().feed(at(20)), "within the default of 50 s");
     assert!(a.discovery().feed(at(-100_000_000)), "three years old");
     assert_eq!(a.discovery().catalog().signed_peers_count(), 2);
 
-    let strict = node(id, shy().with_max_time_drift(Duration::from_secs(5))).await;
+    let strict = node(id, no_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
     soon(strict.discovery().sync_with(a.local().addr())).await?;
     // The catalog holds node a and the old entry, but not the entry dated 20 s ahead.
     assert_eq!(strict.discovery().catalog().signed_peers_count(), 2);
@@ -386,10 +387,10 @@ async fn an_entry_has_limits() -> anyhow::Result<()> {
 async fn an_invalid_configuration_is_refused() {
     let build = |config| Network::builder("config").with_discovery(config).build();
     for config in [
-        shy().with_announce_interval(Duration::ZERO),
-        shy().with_purge_after(Duration::ZERO),
-        shy().with_announce_jitter(-0.5),
-        shy().with_announce_jitter(f32::NAN),
+        no_bootstrap().with_announce_interval(Duration::ZERO),
+        no_bootstrap().with_purge_after(Duration::ZERO),
+        no_bootstrap().with_announce_jitter(-0.5),
+        no_bootstrap().with_announce_jitter(f32::NAN),
     ] {
         let error = build(config).await;
         assert!(matches!(error, Err(network::Error::DiscoveryConfig(_))), "{error:?}");

@@ -17,7 +17,7 @@ use mosaik::{
 };
 use mosaik_driver_smol::{Executor, Smol};
 
-use crate::common::{counter::join_fast, shy_nodes, soon, streams::assert_delivers};
+use crate::common::{counter::join_fast, isolated_nodes, soon, streams::assert_delivers};
 
 stream!(Numbers = u64, "machines.numbers");
 
@@ -115,7 +115,7 @@ async fn check_progress(node: &driver::Network, other: &driver::Network) {
 }
 
 async fn on_tokio() {
-    let [a, b] = shy_nodes(NetworkId::random()).await;
+    let [a, b] = isolated_nodes(NetworkId::random()).await;
     check_progress(&a, &b).await;
 }
 

@@ -15,7 +15,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Data2, eventually, node, shy, soon},
+    common::{Data2, eventually, no_bootstrap, node, soon},
     hostile::peers::{
         Hostile, Victim, counted,
         entries::{Fields, item, signed, wall},
@@ -130,7 +130,7 @@ async fn forged_future_foreign_and_oversized_entries_are_not_taken() {
     let cases = [
         ("for an honest peer", forged(victim.honest.local().id()), violation, "signature"),
         ("for the node itself", forged(victim.node.local().id()), violation, "signature"),
-        ("of somebody unknown", forged(SecretKey::generate().public()), violation, "signature"),
+        ("of an unknown peer", forged(SecretKey::generate().public()), violation, "signature"),
         ("from the future", changed(&|f| f.wall = future), Ok(()), "drift"),
         ("of another network", changed(&|f| f.network = NetworkId::random()), Ok(()), "network"),
         ("of another protocol", changed(&|f| f.protocol += 1), Ok(()), "protocol"),
@@ -152,8 +152,8 @@ async fn forged_future_foreign_and_oversized_entries_are_not_taken() {
         ),
         ("that is no entry", item(&signed(&[7; 100], &mallory)), violation, ""),
         ("that ends in the middle", item(&fresh().signed(&mallory))[..60].to_vec(), violation, ""),
-        ("a forged farewell", end(wall(), &SecretKey::generate()), violation, "signature"),
-        ("a farewell from the future", end(future, &mallory), Ok(()), "drift"),
+        ("a forged tombstone", end(wall(), &SecretKey::generate()), violation, "signature"),
+        ("a tombstone from the future", end(future, &mallory), Ok(()), "drift"),
     ];
     let name = "mosaik.discovery.entries.refused";
     for (what, payload, expected, reason) in cases {
@@ -192,7 +192,8 @@ async fn replays_change_nothing() -> anyhow::Result<()> {
     // Replay a recorded leave message after its sender has rejoined with the same key.
     let key = SecretKey::generate();
     let start = || {
-        let builder = Network::builder(network).with_discovery(shy()).with_secret_key(key.clone());
+        let builder =
+            Network::builder(network).with_discovery(no_bootstrap()).with_secret_key(key.clone());
         soon(builder.build())
     };
     let first = start().await?;
@@ -209,7 +210,7 @@ async fn replays_change_nothing() -> anyhow::Result<()> {
     let there = || victim.node.discovery().catalog().get(&key.public()).is_some();
     assert!(there());
     says(&mut link, &farewell).await.expect("no violation");
-    assert!(there(), "an old farewell ends nothing new");
+    assert!(there(), "an old tombstone does not remove a newer entry");
     victim.was_undisturbed().await;
     Ok(())
 }
@@ -290,7 +291,7 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     println!("a death was noticed {gone:?} after it, {:?} after the flood", died - start);
 
     // A real producer of that stream is found among the invented ones.
-    let real = node(network, shy()).await;
+    let real = node(network, no_bootstrap()).await;
     let producer = real.streams().producer::<Data2>().with_stream_id(stream).build()?;
     soon(sync_until_done(&real, &victim.node)).await?;
     soon(producer.send(Data2(1))).await?;

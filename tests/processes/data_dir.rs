@@ -15,7 +15,7 @@ use crate::{
     common::{
         assert_pending,
         counter::{join, value},
-        eventually, node, shy, soon,
+        eventually, no_bootstrap, node, soon,
     },
     support::{
         Process, RuntimeDir, TempDir,
@@ -144,11 +144,17 @@ async fn a_node_that_waits_for_the_lock_can_shut_down() {
 #[tokio::test]
 async fn one_key_in_two_networks_is_reached_in_each() {
     let (key, ids) = (SecretKey::generate(), [NetworkId::random(), NetworkId::random()]);
-    let start =
-        |id| soon(Network::builder(id).with_secret_key(key.clone()).with_discovery(shy()).build());
+    let start = |id| {
+        soon(
+            Network::builder(id)
+                .with_secret_key(key.clone())
+                .with_discovery(no_bootstrap())
+                .build(),
+        )
+    };
     let _both = [start(ids[0]).await.expect("a node"), start(ids[1]).await.expect("a node")];
     for id in ids {
-        let caller = node(id, shy()).await;
+        let caller = node(id, no_bootstrap()).await;
         soon(caller.discovery().sync_with(key.public())).await.expect("the peer is reachable");
         assert!(caller.discovery().catalog().get(&key.public()).is_some());
     }

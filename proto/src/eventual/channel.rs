@@ -11,11 +11,11 @@ use bytes::Bytes;
 use super::{
     context::Cx,
     delta::{DeltaError, PartReader},
+    events::{Config, Counters},
     frames::{self, Have, Hello},
     replica::{Replica, Transfer},
     sender::Sender,
     vector::{Dot, ReplicaId, Vector},
-    vocabulary::{Config, Counters},
 };
 use crate::{
     ids::{ChannelId, PeerId},

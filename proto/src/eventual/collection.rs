@@ -13,13 +13,13 @@ use super::{
     content::Content,
     context::Cx,
     effects::Feed,
+    events::{Config, Counters, Input, Report},
     frames,
     members::Members,
     replica::Replica,
     state::{State, Write, WriteError},
     store::Store,
     vector::Dot,
-    vocabulary::{Config, Counters, Input, Report},
 };
 use crate::{
     fmt::Short,

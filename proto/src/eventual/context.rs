@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use super::vocabulary::{Action, Config, Env, Report};
+use super::events::{Action, Config, Env, Report};
 use crate::{
     by_peer::ByPeer,
     channels::ChannelTable,

@@ -6,11 +6,11 @@ use super::{
     context::Cx,
     delta::{DeltaError, Fact, Part},
     effects::{Effects, Feed, Recorder, Touched},
+    events::{Config, Report},
     state::{Author, State, Write, WriteError, Written},
     store::Store,
     tail::{Batch, Tail},
     vector::{Dot, ReplicaId},
-    vocabulary::{Config, Report},
 };
 use crate::{fmt::Short, limits};
 

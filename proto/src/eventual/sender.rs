@@ -8,11 +8,11 @@ use bytes::{Buf as _, Bytes};
 use super::{
     content::Content,
     context::Cx,
+    events::{Action, Counters},
     frames::{self, Have},
     state::{Parts, State},
     tail::Tail,
     vector::{ReplicaId, Vector},
-    vocabulary::{Action, Counters},
 };
 use crate::{
     ids::ChannelId,

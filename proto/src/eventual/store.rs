@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{state::State, vocabulary::Report};
+use super::{events::Report, state::State};
 use crate::limits;
 
 /// Tracks a replica's log records and snapshots until they are synced (EVT-20, EVT-21).

@@ -78,7 +78,7 @@ fn disc_45_a_clock_that_is_set_right_is_noticed() {
 /// DISC-05: after its clock was set back, a node raises its version above its previous incarnation,
 /// even if only a third node knows that incarnation.
 #[test]
-fn disc_05_who_forgot_a_later_life_is_told_by_its_neighbour() {
+fn disc_05_a_node_learns_of_its_later_incarnation_from_a_neighbour() {
     let mut world = world(&[0, 0, 0]);
     world.run_for(Duration::from_secs(1));
     let later = UnixMillis(world.clock().wall.0 + 1_000);

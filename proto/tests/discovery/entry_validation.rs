@@ -216,7 +216,7 @@ fn disc_05_a_restart_with_an_old_clock_is_visible_again() {
 }
 
 #[test]
-fn disc_06_a_flood_of_strangers_leaves_the_known_alone() {
+fn disc_06_a_flood_of_unknown_peers_evicts_no_known_peer() {
     let (mut world, link) = World::pair();
     let wall = world.clock().wall;
     let strangers: Vec<_> =

@@ -222,7 +222,7 @@ fn disc_51_a_lonely_node_looks_for_its_network_once() {
 }
 
 #[test]
-fn disc_52_found_strangers_are_tried_for_a_while() {
+fn disc_52_discovered_addresses_are_dialled_for_a_limited_time() {
     let mut world = World::new(2);
     let ghosts = (100..100 + 2 * limits::HINTS).map(|n| EndpointAddr::from(key(n).public()));
     let mut found: Vec<EndpointAddr> = vec![world.id(1).into()];

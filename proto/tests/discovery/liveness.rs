@@ -40,7 +40,7 @@ fn disc_30_a_lost_link_that_comes_back_is_no_death() {
 }
 
 #[test]
-fn disc_32_hearsay_is_checked_and_never_believed() {
+fn disc_32_gossiped_suspicions_are_verified_locally() {
     let mut world = World::new(3);
     world.dial(0, 1);
     world.run_for(Duration::from_secs(2));
@@ -192,7 +192,7 @@ fn disc_34_a_late_loop_doubts_itself_first() {
 }
 
 #[test]
-fn disc_37_purge_after_ends_a_version_whatever_the_link_says() {
+fn disc_37_purge_after_expires_a_version_even_if_connected() {
     let purge = Duration::from_secs(10);
     let config = |n| Config { purge_after: (n == 0).then_some(purge), ..Config::default() };
     let mut world = World::with(3, config);
@@ -243,7 +243,7 @@ fn disc_36_tombstones_end_by_their_age_and_are_not_prolonged() {
 
 /// DISC-35: a peer that closes gracefully without a leave message is still declared dead.
 #[test]
-fn disc_35_a_lost_farewell_is_a_silence() {
+fn disc_35_a_lost_tombstone_is_handled_like_a_crash() {
     let mut world = World::mesh(3);
     let left = world.id(2);
     world.nodes[2].up = false;

@@ -74,7 +74,7 @@ fn disc_17_a_link_brings_news_at_a_bounded_rate() {
     };
     let missed = known(&world, fake);
     assert!((1..=50).contains(&missed), "{missed} not taken");
-    assert!(world.nodes[0].closes.is_empty(), "who passes on a flood need not have begun it");
+    assert!(world.nodes[0].closes.is_empty(), "a node that forwards a flood may not be its source");
     let lists = |world: &World| world.nodes[0].sent.get(&frames::HAVE).copied().unwrap_or(0);
     let before = lists(&world);
     world.run_for(limits::SYNC_TIMEOUT + Duration::from_secs(1));

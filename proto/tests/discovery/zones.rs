@@ -90,7 +90,7 @@ fn tkt_12_members_meet_in_a_large_network() {
 /// TKT-10: a node that loses its ticket gets no more updates, a restarted node has nothing in the
 /// zone until it advertises again, and members forget a node that leaves the zone.
 #[test]
-fn tkt_10_what_was_hidden_ends() {
+fn tkt_10_zone_advertisements_end_with_membership() {
     let mut world = World::new(3);
     world.dial(0, 1);
     world.dial(1, 2);

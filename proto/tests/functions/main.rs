@@ -35,7 +35,7 @@ fn result(world: &World, call: u64) -> Result<Returned, Failure> {
 
 /// FUN-01: the function's result is final. Even an error is not retried on another handler.
 #[test]
-fn fun_01_the_function_has_the_last_word() {
+fn fun_01_the_result_of_the_function_is_final() {
     let mut world = World::new(&[QUICK]);
     world.call(1, "hello", terms(1_000));
     world.call(2, vec![7; limits::CALL_BYTES], terms(30_000));
@@ -121,7 +121,7 @@ fn fun_07_calls_are_cancelled_and_hedged() {
     world.conduct = vec![QUICK; 3];
     world.run(Duration::from_secs(1));
     assert_eq!(result(&world, 1), ok("x"));
-    assert_eq!(world.abandoned, [silent], "the slower one is told to stop");
+    assert_eq!(world.abandoned, [silent], "the slower attempt is cancelled");
 }
 
 /// FUN-06: calls survive a disconnect at any message. A call with an idempotency key never runs

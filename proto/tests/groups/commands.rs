@@ -17,7 +17,7 @@ use crate::{
 fn check(cluster: &mut Cluster) {
     // Let the state machines apply their queued commands.
     cluster.run(Duration::from_millis(50));
-    let leader = cluster.leader().expect("somebody leads");
+    let leader = cluster.leader().expect("there is a leader");
     let mut applied: BTreeMap<Command, usize> = BTreeMap::new();
     for command in cluster.hosts[leader].machine.commands() {
         *applied.entry(*command).or_default() += 1;
@@ -102,7 +102,7 @@ fn grp_36_nobody_leads_and_every_command_ends() {
 }
 
 #[test]
-fn grp_22_who_may_not_vote_may_not_write() {
+fn grp_22_a_member_that_may_not_vote_may_not_write() {
     let mut cluster = Cluster::elected(1, 3, |at| GroupConfig { can_vote: at != 2, ..config() });
     let command = cluster.execute(2);
     cluster.run(Duration::from_millis(1));
@@ -257,7 +257,8 @@ fn commands_of_a_leader_that_was_cut_off_end_when_it_is_back() {
         assert!(cluster.committed((old + 1) % 3, others));
         assert!(!cluster.hosts[old].outcomes.contains_key(&stuck));
         cluster.heal();
-        cluster.until("they are in force", 3 * SECOND, |cluster| cluster.committed(old, stuck + 2));
+        cluster
+            .until("they are committed", 3 * SECOND, |cluster| cluster.committed(old, stuck + 2));
         check(&mut cluster);
     }
 }
@@ -272,7 +273,7 @@ fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
         let at = (leader + 1) % 3;
         let command = cluster.execute(at);
         let applies = |c: &Cluster| c.hosts[leader].machine.commands().contains(&command);
-        cluster.until("it is in force", SECOND, applies);
+        cluster.until("it is committed", SECOND, applies);
         cluster.partition(&[at]);
         let outcome = cluster.outcome_within(at, command, 31 * SECOND);
         assert_eq!(outcome, Outcome::Unknown, "seed {seed}");
@@ -283,7 +284,7 @@ fn grp_36_a_command_that_a_leader_took_is_never_rejected() {
 }
 
 #[test]
-fn a_member_that_applies_nothing_more_says_so_to_all_who_wait() {
+fn a_member_that_stops_applying_fails_all_waiters() {
     for (seed, input) in [
         (1, Input::Leave),
         (2, Input::MachineFailed { at: LogIndex(2), what: String::from("no more") }),

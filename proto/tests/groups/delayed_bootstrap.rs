@@ -69,7 +69,7 @@ fn grp_55_members_that_all_lost_their_stores_wait_for_an_operator() {
 }
 
 #[test]
-fn grp_55_who_lost_its_store_is_refilled_by_who_has_the_history() {
+fn grp_55_a_member_that_lost_its_store_recovers_from_its_peers() {
     for seed in 0..10 {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         // The other two members keep their data, but are down.
@@ -85,7 +85,7 @@ fn grp_55_who_lost_its_store_is_refilled_by_who_has_the_history() {
 /// A voter restarts with its old key and an empty disk, and the others go down before it has any
 /// data.
 #[test]
-fn grp_55_who_met_a_history_founds_none_beside_it() {
+fn grp_55_a_member_that_saw_a_cluster_bootstraps_no_second() {
     for seed in 0..20 {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         cluster.restart_from(2, None);

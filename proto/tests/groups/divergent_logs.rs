@@ -125,7 +125,7 @@ fn no_quorum_shrinks_after_an_election() {
 }
 
 #[test]
-fn those_who_commit_are_those_who_elect() {
+fn commit_and_election_quorums_are_the_same() {
     for seed in 0..10 {
         let mut cluster = Cluster::elected(seed, 9, |_| config());
         let mut kept = vec![cluster.commit(0)];
@@ -147,7 +147,7 @@ fn those_who_commit_are_those_who_elect() {
 }
 
 #[test]
-fn who_forgot_its_vote_has_none() {
+fn a_member_that_lost_its_vote_cannot_vote() {
     // B votes for C and restarts without its state; then A can reach only B. The invariants check
     // that no term has two leaders.
     for seed in 0..30 {
@@ -267,7 +267,7 @@ fn links_that_come_and_go_leave_one_bond_each() {
 }
 
 #[test]
-fn who_lost_only_the_leader_does_not_depose_it() {
+fn a_member_cut_off_from_only_the_leader_does_not_depose_it() {
     for seed in 0..10 {
         let (mut cluster, leader) = led(seed, 3, |_| config());
         let term = cluster.hosts[leader].status().term;
@@ -275,7 +275,7 @@ fn who_lost_only_the_leader_does_not_depose_it() {
         cluster.unlink(leader, other);
         cluster.net.cut(leader, other);
         cluster.run(20 * SECOND);
-        assert!(cluster.hosts[leader].leads(), "it goes on");
+        assert!(cluster.hosts[leader].leads(), "it continues");
         cluster.heal();
         cluster.run(5 * SECOND);
         assert_eq!(cluster.hosts[leader].status().term, term, "and was not even disturbed");
@@ -290,7 +290,7 @@ fn readers_without_a_writer_are_offline() {
         assert!(cluster.hosts[2].status().online);
         cluster.crash(0);
         cluster.crash(1);
-        cluster.until("it says so", 6 * SECOND, |cluster| !cluster.hosts[2].status().online);
+        cluster.until("it reports that", 6 * SECOND, |cluster| !cluster.hosts[2].status().online);
         assert!(cluster.hosts[2].status().blocked.is_some());
         assert!(kept.iter().all(|command| cluster.hosts[2].machine.commands().contains(command)));
     }

@@ -67,18 +67,18 @@ fn grp_57_a_smaller_part_founds_nothing() {
 }
 
 #[test]
-fn grp_57_who_is_left_alone_leads_when_the_others_are_given_up() {
+fn grp_57_the_last_member_leads_when_the_others_are_declared_dead() {
     let mut cluster = Cluster::elected(1, 2, |_| config());
     let leader = cluster.leader().unwrap();
     cluster.crash(1 - leader);
     run(&mut cluster, 10 * SECOND);
     assert_eq!(leaders(&cluster), []);
-    cluster.until("it goes on", 60 * SECOND, |cluster| leaders(cluster) == [leader]);
+    cluster.until("it continues", 60 * SECOND, |cluster| leaders(cluster) == [leader]);
     cluster.commit_within(leader, SECOND);
 }
 
 #[test]
-fn grp_57_who_says_goodbye_is_not_missed() {
+fn grp_57_a_member_that_left_gracefully_is_not_waited_for() {
     for durable in [false, true] {
         let mut cluster = Cluster::elected(1, 3, |_| GroupConfig { durable, ..config() });
         let leader = cluster.leader().unwrap();
@@ -96,7 +96,7 @@ fn grp_57_who_says_goodbye_is_not_missed() {
 /// A member's promotion to writer and its first command travel on different channels, and may be
 /// reordered.
 #[test]
-fn grp_23_who_becomes_a_writer_writes_at_once() {
+fn grp_23_a_new_writer_can_write_immediately() {
     for seed in 0..50 {
         let observes = |at| GroupConfig { can_vote: at != 0, ..config() };
         let (mut cluster, _) = formed(seed, 3, observes);

@@ -78,7 +78,7 @@ fn grp_02_a_proof_of_another_link_is_none() {
 
 /// GRP-02: a peer that knows the group id but not the secret is not a member.
 #[test]
-fn grp_02_who_has_another_secret_is_no_member() {
+fn grp_02_a_peer_with_another_secret_is_not_a_member() {
     let stranger = |at| match at {
         2 => GroupConfig::new(group(), Digest::from("another secret")),
         _ => config(),
@@ -94,7 +94,7 @@ fn grp_02_who_has_another_secret_is_no_member() {
 
 /// GRP-22: the leader rejects commands from a member that has lost its write permission.
 #[test]
-fn grp_22_who_may_not_vote_any_more_writes_nothing() {
+fn grp_22_a_member_that_may_no_longer_vote_cannot_write() {
     for seed in 0..20 {
         let (mut cluster, _) = formed(seed, 4, |_| config());
         let late = (cluster.leader().unwrap() + 1) % 4;
@@ -114,7 +114,7 @@ fn grp_22_who_may_not_vote_any_more_writes_nothing() {
 
 /// GRP-16: a partitioned non-voting replica does not take over from unreachable voters.
 #[test]
-fn grp_16_a_copy_that_is_cut_off_goes_on_for_nobody() {
+fn grp_16_a_partitioned_replica_does_not_take_over() {
     for seed in 0..10 {
         let mut cluster = Cluster::elected(seed, 6, |_| config());
         let commands: Vec<_> = (0..6).map(|at| cluster.execute(at)).collect();
@@ -175,7 +175,7 @@ fn grp_38_a_machine_that_lags_answers_no_read() {
     let rounds = limits::APPLY_BYTES / (16_000 * 10) + 3;
     for _ in 0..rounds {
         let last = cluster.execute_many(leader, 16_000) + 15_999;
-        cluster.until("it is in force", SECOND, |cluster| cluster.committed(leader, last));
+        cluster.until("it is committed", SECOND, |cluster| cluster.committed(leader, last));
     }
     cluster.run(SECOND);
     let in_force = cluster.hosts[leader].machine.handed();

@@ -155,7 +155,7 @@ fn one_of_three_loses_its_store_and_is_refilled() {
 }
 
 #[test]
-fn grp_28_who_votes_under_a_new_seat_is_not_to_be_called_gone() {
+fn grp_28_a_voter_with_a_new_seat_is_not_reported_as_gone() {
     // A second disk is lost while the first is being replaced. `recover` must accept the peers that
     // the status lists.
     let mut stopped = 0;
@@ -307,7 +307,7 @@ fn grp_17_recovery_is_refused_where_it_would_lose() {
 }
 
 #[test]
-fn grp_16_a_copy_of_a_lost_lineage_goes_on() {
+fn grp_16_a_replica_continues_a_lost_lineage() {
     // Five of six in-memory members vote. All five restart at once, and only the sixth keeps the
     // data.
     for seed in 0..20 {
@@ -464,7 +464,7 @@ fn grp_29_the_store_of_another_peer_is_left_alone() {
     other.crash(1);
     other.hosts[1].disk.put_back(store.clone());
     other.start(1);
-    other.until("it says so", SECOND, |cluster| {
+    other.until("it reports that", SECOND, |cluster| {
         let fault = StoreFault::Foreign(peer(0));
         cluster.hosts[1].status().blocked == Some(Blocked::StoreFailed(fault))
     });
@@ -478,7 +478,7 @@ fn grp_29_the_store_of_another_peer_is_left_alone() {
 }
 
 #[test]
-fn grp_24_when_all_leave_at_once_nobody_waits_for_those_who_left() {
+fn grp_24_members_that_leave_together_do_not_wait_for_each_other() {
     for durable in [false, true] {
         for (seed, hosts) in (0..20).flat_map(|seed| [2, 3, 5].map(|hosts| (seed, hosts))) {
             let (mut cluster, _) = formed(seed, hosts, |_| GroupConfig { durable, ..config() });
@@ -493,7 +493,7 @@ fn grp_24_when_all_leave_at_once_nobody_waits_for_those_who_left() {
 /// GRP-24: the last in-memory voter holds the only copy of the data. When it leaves, it hands the
 /// data to a member that rejoined, even one that does not vote or has no data yet.
 #[test]
-fn grp_24_the_last_voter_in_memory_hands_on_to_who_came_back() {
+fn grp_24_the_last_voter_in_memory_hands_over_to_a_returned_member() {
     let mut early = 0;
     for seed in 0..100 {
         let (mut cluster, commands) = formed(seed, 2, |_| config());

@@ -94,7 +94,7 @@ fn grp_41_what_is_compacted_survives_a_restart() {
 }
 
 #[test]
-fn grp_43_a_newcomer_gets_what_the_log_does_not_hold_any_more() {
+fn grp_43_a_new_member_gets_compacted_state() {
     let mut shared = 0;
     for (seed, of) in (0..20).map(|seed| (seed, if seed % 2 == 0 { small } else { durable })) {
         let mut cluster = formed(seed, 4, &[3], |_| of());
@@ -129,7 +129,7 @@ fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
         let leader = cluster.leader().unwrap();
         let mut waited = Duration::ZERO;
         while cluster.hosts[3].machine.installed == 0 {
-            assert!(waited < 3 * SECOND, "it begins anew for ever\n{}", cluster.describe());
+            assert!(waited < 3 * SECOND, "it keeps restarting\n{}", cluster.describe());
             cluster.execute(leader);
             cluster.run(Duration::from_micros(200));
             waited += Duration::from_micros(200);
@@ -170,7 +170,7 @@ fn who_fetches_still_votes() {
         let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.crash(late);
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_500_000);
-        cluster.until("they go on", 5 * SECOND, |c| c.hosts[leader].leads());
+        cluster.until("they continue", 5 * SECOND, |c| c.hosts[leader].leads());
         compacted(&mut cluster, 150);
         cluster.start(late);
         cluster.until("it fetches", 5 * SECOND, |c| c.hosts[late].machine.fetched.is_some());
@@ -178,7 +178,7 @@ fn who_fetches_still_votes() {
         cluster.until("the other leads", 10 * SECOND, |c| c.hosts[other].leads());
         cluster.until("they agree", 20 * SECOND, |c| c.is_even() && has_all(c));
         cluster.execute(late);
-        cluster.until("it is heard", 10 * SECOND, |c| c.is_even() && has_all(c));
+        cluster.until("it is received", 10 * SECOND, |c| c.is_even() && has_all(c));
     }
 }
 
@@ -229,7 +229,7 @@ fn sessions_are_part_of_snapshots() {
         let sent: Vec<_> = (0..5).map(|_| cluster.execute(late)).collect();
         cluster.run(Duration::from_micros(2_500));
         cluster.partition(&[late]);
-        cluster.until("they go on", 10 * SECOND, |c| {
+        cluster.until("they continue", 10 * SECOND, |c| {
             (0..3).any(|at| at != late && c.hosts[at].leads())
         });
         let leader = (0..3).find(|at| *at != late && cluster.hosts[*at].leads()).unwrap();

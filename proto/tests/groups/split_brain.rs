@@ -48,7 +48,7 @@ fn decided(cluster: &mut Cluster, goes_on: usize, stops: usize) {
 }
 
 #[test]
-fn grp_14_of_two_established_histories_one_goes_on() {
+fn grp_14_one_of_two_established_clusters_survives() {
     for seed in 0..30 {
         let (mut cluster, all) = established(seed, &[2, 40]);
         cluster.heal();
@@ -99,7 +99,7 @@ fn grp_14_several_voters_go_before_a_lone_one() {
 }
 
 #[test]
-fn grp_14_an_operator_has_the_other_one_go_on() {
+fn grp_14_an_operator_can_choose_the_other_cluster() {
     for seed in 0..20 {
         let (mut cluster, _) = established(seed, &[5, 2]);
         cluster.heal();
@@ -108,13 +108,13 @@ fn grp_14_an_operator_has_the_other_one_go_on() {
         cluster.input(1, Input::Recover { request, gone: gone.clone() });
         assert_eq!(cluster.replies(1), [(request, Err(OperatorError::NothingToRecover))]);
         cluster.input(0, Input::Recover { request, gone });
-        cluster.until("it goes on", SECOND, |c| c.replies(0) == [(request, Ok(()))]);
+        cluster.until("it continues", SECOND, |c| c.replies(0) == [(request, Ok(()))]);
         decided(&mut cluster, 0, 1);
     }
 }
 
 #[test]
-fn grp_14_who_yields_to_one_that_stopped_has_it_go_on_first() {
+fn grp_14_a_halted_cluster_resumes_before_another_yields_to_it() {
     for seed in 0..20 {
         let (mut cluster, all) = established(seed, &[5, 2]);
         cluster.heal();
@@ -148,7 +148,7 @@ fn grp_14_three_that_meet_in_turn() {
 
 /// A member of an old version cannot read the decision and would keep leading, so none is made.
 #[test]
-fn grp_14_with_a_member_of_the_first_release_both_go_on() {
+fn grp_14_with_a_member_of_the_first_release_both_clusters_continue() {
     let (mut cluster, _) = established(3, &[5, 2]);
     cluster.set_abilities(1, Abilities::NONE);
     cluster.heal();

@@ -32,7 +32,7 @@ fn grp_27_positions_are_published_seldom_and_the_rest_at_once() {
     let before = cluster.hosts[leader].said;
     let gone = (leader + 1) % 3;
     cluster.unlink(leader, gone);
-    assert!(cluster.hosts[leader].said > before, "who is linked is said at once");
+    assert!(cluster.hosts[leader].said > before, "connected members are reported immediately");
     assert!(!cluster.hosts[leader].status().bonds.contains(&peer(gone)));
     let before = cluster.hosts[leader].said;
     cluster.run(10 * SECOND);
@@ -40,7 +40,7 @@ fn grp_27_positions_are_published_seldom_and_the_rest_at_once() {
 }
 
 #[test]
-fn grp_28_a_member_says_why_it_is_not_online() {
+fn grp_28_a_member_reports_why_it_is_not_online() {
     let mut cluster = Cluster::apart(5, 3, |at| mosaik_proto::groups::GroupConfig {
         durable: at == 0,
         ..config()

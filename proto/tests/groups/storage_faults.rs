@@ -34,7 +34,7 @@ fn rolled_back_seat_votes_again() {
         cluster.run(3 * SECOND);
         assert!(cluster.hosts[0].notices.is_empty(), "nobody knows yet");
         cluster.heal();
-        cluster.until("it begins anew", 10 * SECOND, |cluster| {
+        cluster.until("it recreates its store", 10 * SECOND, |cluster| {
             cluster.hosts[0].notices.iter().any(|n| matches!(n, Notice::RolledBack(_)))
         });
         cluster.until("it is refilled", 10 * SECOND, Cluster::is_settled);
@@ -56,7 +56,7 @@ fn copy_of_running_store() {
 /// GRP-19: a damaged store is never reused. Its replacement has a new replica id and records that
 /// it had a predecessor.
 #[test]
-fn grp_19_a_store_that_is_damaged_is_begun_anew() {
+fn grp_19_a_damaged_store_is_recreated() {
     for seed in 0..20 {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let at = (seed % 3) as usize;
@@ -106,7 +106,7 @@ fn grp_19_a_fault_that_passes_costs_nothing() {
 /// GRP-50: a sole leader appends nothing while its storage fails. Waiting commands are rejected, or
 /// commit once there is space again, and acknowledged commands are kept.
 #[test]
-fn grp_50_a_lone_member_whose_disk_is_full_goes_on_when_there_is_room() {
+fn grp_50_a_lone_member_with_a_full_disk_resumes_when_there_is_room() {
     let (mut cluster, mut commands) = formed_alone(5);
     let fault = StoreFault::Failed("no space left".into());
     cluster.hosts[0].disk.stand_still(true);
@@ -130,7 +130,7 @@ fn grp_50_a_lone_member_whose_disk_is_full_goes_on_when_there_is_room() {
 /// GRP-19: if a store cannot be replaced, the member serves no requests and fails those that are
 /// waiting.
 #[test]
-fn grp_19_who_has_no_store_says_so_to_all_who_wait() {
+fn grp_19_a_member_without_its_store_fails_all_waiters() {
     let (mut cluster, _) = formed(5, 3, |_| durable());
     let at = (cluster.leader().unwrap() + 1) % 3;
     cluster.partition(&[at]);
@@ -237,7 +237,7 @@ fn sole_durable_voter_crashes_between_persist_and_send_of_first_change() {
 /// GRP-17: the survivor with the most up-to-date log runs the recovery, and the other survivors
 /// join the recovered cluster.
 #[test]
-fn grp_17_survivors_follow_the_one_who_recovered() {
+fn grp_17_survivors_follow_the_recovered_member() {
     for seed in 0..20 {
         let (mut cluster, mut commands) = formed(seed, 5, |_| durable());
         // The fourth misses a command that the others commit.

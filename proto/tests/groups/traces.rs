@@ -32,7 +32,7 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     cluster.crash(leader);
     cluster.run(Duration::from_secs(10));
     let Outcome::Committed { index } = cluster.hosts[caller].outcomes[&traced] else {
-        panic!("not in force")
+        panic!("not committed")
     };
     for at in (0..4).filter(|at| *at != leader) {
         assert_eq!(cluster.hosts[at].log, cluster.hosts[caller].log);

@@ -20,7 +20,7 @@ fn raft_08_the_next_entry_tells_of_a_commit() {
 }
 
 #[test]
-fn raft_08_who_waits_hears_at_once() {
+fn raft_08_a_waiting_proposer_learns_of_the_commit_immediately() {
     let mut trio = Trio::new();
     trio.propose(Some(seat(2, 0)));
     assert_eq!((trio.behind(), trio.words), ([1, 0], [0, 0, 1]));

@@ -109,7 +109,7 @@ fn dropped_leader_deposed_before_final_set(stays: bool) {
     let has_it = |host: usize| !cluster.hosts[host].raft().membership().lists(&me);
     assert_eq!([has_it(0), has_it(1), has_it(2)], [true, false, false]);
     cluster.heal();
-    cluster.until("somebody leads", 60 * SECOND, leader_has_committed);
+    cluster.until("there is a leader", 60 * SECOND, leader_has_committed);
     calm(&mut cluster, 2);
 }
 
@@ -149,7 +149,7 @@ fn learner_ahead_of_voters() {
 /// Leader 0 leaves {0, 1} while 2 and 3 become ready to vote. If 0 added them, they could commit
 /// without 1, which is now the sole voter.
 #[test]
-fn raft_11_who_votes_alone_lets_others_in_itself() {
+fn raft_11_a_sole_voter_adds_voters_by_itself() {
     let mut cluster = formed_by(&[0, 1], 4, true, 5);
     cluster.can_vote(0, false);
     let me = cluster.hosts[0].config.seat;
@@ -303,7 +303,7 @@ fn raft_02_a_vote_counts_after_a_restart() {
 }
 
 #[test]
-fn raft_02_a_vote_counts_after_its_winner_was_heard() {
+fn raft_02_a_vote_counts_after_a_message_from_its_winner() {
     raft_02_one_vote_whatever_happens(|cluster| {
         cluster.write_of(2);
         cluster.deliver_one(2, 1);
@@ -382,7 +382,7 @@ fn stale_ack_of_old_seat_is_not_counted() {
 /// Hosts 0 and 4 miss a new leader's commits. Host 4 installs a snapshot of them, then receives
 /// conflicting entries from 0, which must be treated as a stale leader and not as faulty.
 #[test]
-fn raft_16_who_installs_follows_no_older_leader() {
+fn raft_16_a_member_installing_a_snapshot_follows_no_older_leader() {
     let mut cluster = formed(5, true);
     cluster.island(&[]);
     (0..3).for_each(|_| assert!(cluster.propose(0)));

@@ -81,7 +81,7 @@ fn raft_02_one_vote_per_term_also_after_a_restart() {
 }
 
 #[test]
-fn raft_03_who_hears_a_leader_topples_nobody() {
+fn raft_03_a_member_with_a_live_leader_does_not_disrupt_it() {
     let mut cluster = formed(3, true);
     let term = cluster.hosts[1].raft().term();
     let last = cluster.hosts[2].raft().log().last();
@@ -124,7 +124,7 @@ fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
 }
 
 #[test]
-fn raft_11_who_votes_alone_writes_the_change_before_it_sends_it() {
+fn raft_11_a_sole_voter_persists_a_change_before_sending_it() {
     let mut cluster = begun(2, true);
     assert!(!cluster.hosts[0].raft().membership().is_joint());
     let change = cluster.hosts[0].raft().log().last().index;
@@ -192,7 +192,7 @@ fn raft_12_a_learner_that_is_silent_gets_no_seat() {
         let membership = cluster.hosts[0].raft().membership();
         (membership.lists(&cluster.hosts[host].config.seat), membership.voters.len())
     };
-    assert_eq!(lists(&cluster, leaver), (false, 4), "who leaves is let go");
+    assert_eq!(lists(&cluster, leaver), (false, 4), "a leaving member is removed");
     assert_eq!(lists(&cluster, learner), (false, 4), "nobody knows that it is there");
     cluster.deaf.clear();
     cluster.run(3 * SECOND);
@@ -298,7 +298,7 @@ fn raft_15_a_new_leader_does_not_send_the_log_again() {
 }
 
 #[test]
-fn raft_17_nothing_is_handed_to_who_cannot_be_reached() {
+fn raft_17_leadership_is_not_transferred_to_an_unreachable_member() {
     let mut cluster = formed(3, true);
     cluster.unlink(0, 2);
     let to = cluster.hosts[2].config.seat;

@@ -67,7 +67,7 @@ fn raft_04_a_minority_acknowledges_nothing_and_catches_up() {
 /// A leader that receives nothing still sends heartbeats, so its followers would not start an
 /// election on their own.
 #[test]
-fn raft_04_a_leader_that_hears_nobody_has_another_campaign() {
+fn raft_04_a_leader_that_receives_nothing_asks_another_to_campaign() {
     for offset in 0..10 {
         let mut cluster = formed(3, true);
         cluster.run(offset * Duration::from_millis(170));
@@ -85,7 +85,7 @@ fn raft_04_a_leader_that_hears_nobody_has_another_campaign() {
 /// Heartbeats and reads must not restart log probing while a slow follower is still receiving, or
 /// the whole log would be sent again each time.
 #[test]
-fn raft_15_who_catches_up_over_a_slow_path_is_sent_everything_once() {
+fn raft_15_a_follower_on_a_slow_path_gets_each_entry_once() {
     let mut cluster = formed(3, true);
     let leader = cluster.leader().unwrap();
     let behind = (leader + 1) % 3;
@@ -126,7 +126,11 @@ fn raft_01_pre_vote_keeps_terms_low() {
     cluster.run(100 * SECOND);
     cluster.heal();
     cluster.run(5 * SECOND);
-    assert_eq!(cluster.hosts[0].raft().term(), term, "who comes back topples nobody");
+    assert_eq!(
+        cluster.hosts[0].raft().term(),
+        term,
+        "a returning member does not depose the leader"
+    );
 }
 
 #[test]
@@ -178,7 +182,7 @@ fn raft_19_a_leader_that_leaves_is_succeeded() {
     let mut cluster = formed(3, true);
     let seat = cluster.hosts[0].config.seat;
     cluster.can_vote(0, false);
-    cluster.until("somebody else leads", SECOND, |cluster| {
+    cluster.until("another member leads", SECOND, |cluster| {
         cluster.leader().is_some_and(|leader| leader != 0)
     });
     let leader = cluster.leader().unwrap();
@@ -204,7 +208,7 @@ fn raft_13_reads_are_answered_everywhere_and_not_by_a_minority() {
 }
 
 #[test]
-fn raft_16_who_is_far_behind_fetches_a_snapshot() {
+fn raft_16_a_lagging_follower_fetches_a_snapshot() {
     let mut cluster = formed(3, true);
     cluster.partition(&[2]);
     (0..50).for_each(|_| assert!(cluster.propose(0)));

@@ -44,7 +44,7 @@ fn raft_22_a_spare_voter_gets_few_messages_and_lags_little() {
     }
     assert_eq!((trio.appends[spare], trio.appends[3 - spare]), (10, 10 * together));
     trio.pass(COMMIT_WORD);
-    assert_eq!(trio.behind(), [0, 0], "the end of the load is told as soon as ever");
+    assert_eq!(trio.behind(), [0, 0], "the last entry is sent without delay");
 }
 
 #[test]

@@ -47,7 +47,7 @@ impl Trio {
         trio.deliver();
         trio.propose(None);
         assert_eq!(trio.members[0].membership().voters.len(), 3);
-        assert_eq!(trio.commits(), [trio.members[0].commit(); 3], "changes are told at once");
+        assert_eq!(trio.commits(), [trio.members[0].commit(); 3], "changes are sent immediately");
         (trio.words, trio.appends) = Default::default();
         trio
     }

@@ -198,7 +198,7 @@ fn str_31_nonsense_of_workers_ends_their_channel() {
 /// STR-17, STR-29: arbitrary work queue messages crash neither side, and well-behaved workers are
 /// still served.
 #[test]
-fn str_17_any_words_of_workers_are_survived() {
+fn str_17_arbitrary_worker_frames_cause_no_panic() {
     for seed in 0..300 {
         let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
         let mut bench = after(&["producer 1 s tail=100/100000 patient", "peer b", "accept b 1"]);

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_is_read_as_it_was_said() {
+    fn every_line_is_read_as_it_was_written() {
         let command = |update| Command { client: 1, number: 2, key: 3, update };
         let asks = [
             Ask::Known("aa@127.0.0.1:1,127.0.0.1:2".into()),

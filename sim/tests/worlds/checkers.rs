@@ -187,7 +187,7 @@ fn versions_refuse_forgeries_regress_and_revival() {
     let mut versions = signed();
     versions.seen(PROCESS, &new).unwrap();
     versions.departed(new.id(), new.update_version());
-    assert!(versions.seen(PROCESS, &new).is_ok(), "the farewell may not have come yet");
+    assert!(versions.seen(PROCESS, &new).is_ok(), "the tombstone may not have arrived yet");
     versions.event(PROCESS, &told());
     versions.gone(PROCESS, new.id());
     assert!(versions.seen(PROCESS, &new).is_err(), "revived");
@@ -199,7 +199,7 @@ fn told() -> Event {
 }
 
 #[test]
-fn who_is_given_up_may_come_to_say_farewell() {
+fn a_peer_marked_down_may_still_send_its_tombstone() {
     // The leave message is lost and the node times out. A later connection then delivers both its
     // entry and the leave message.
     let entry = local_entry();
@@ -221,12 +221,12 @@ fn who_is_given_up_may_come_to_say_farewell() {
         Ok::<_, String>(())
     };
     assert_eq!(after(&[Event::Timeout]), Ok(()));
-    assert!(after(&[told()]).is_err(), "it heard the farewell");
+    assert!(after(&[told()]).is_err(), "it received the tombstone");
     assert!(after(&[Event::Timeout, told()]).is_err(), "the second time");
 }
 
 #[test]
-fn a_farewell_is_said_when_groups_were_left() {
+fn the_tombstone_is_sent_after_groups_were_left() {
     // The node times out between `Shutdown` and its leave message, and is rediscovered.
     let mut checkers = Checkers::default();
     let entry = local_entry();
@@ -249,7 +249,7 @@ fn a_farewell_is_said_when_groups_were_left() {
     checkers.action(now, PROCESS, &closed).unwrap();
     checkers.event(witness, &told()).unwrap();
     let mut witnesses = |change| checkers.action(now, witness, &Action::Catalog(change));
-    witnesses(sees()).expect("the farewell may not have come yet");
+    witnesses(sees()).expect("the tombstone may not have arrived yet");
     witnesses(Change::Gone { peer, departed: true }).unwrap();
     assert!(witnesses(sees()).is_err(), "revived");
 }
@@ -375,7 +375,7 @@ fn ends_refuse_a_late_start() {
 }
 
 #[test]
-fn ends_refuse_to_cut_off_who_takes() {
+fn ends_refuse_to_disconnect_a_reading_consumer() {
     let channel = ChannelId::core(3);
     let after = |millis| {
         let mut pair = pair();
@@ -387,12 +387,12 @@ fn ends_refuse_to_cut_off_who_takes() {
 }
 
 #[test]
-fn presence_refuses_to_give_up_who_is_linked() {
+fn presence_refuses_to_mark_a_connected_peer_down() {
     let (peer, mut presence) = (PeerId::from_bytes([3; 32]), Presence::default());
     assert!(presence.gone(PROCESS, peer, false).is_ok());
     presence.path(PROCESS, peer, true);
     assert!(presence.gone(PROCESS, peer, false).is_err());
-    assert!(presence.gone(PROCESS, peer, true).is_ok(), "it said farewell");
+    assert!(presence.gone(PROCESS, peer, true).is_ok(), "it sent a tombstone");
     presence.path(PROCESS, peer, false);
     assert!(presence.gone(PROCESS, peer, false).is_ok());
 }

@@ -95,7 +95,7 @@ fn a_restart_with_the_clock_behind_is_seen() {
 }
 
 #[test]
-fn who_leaves_is_gone_within_three_seconds_for_good() {
+fn a_leaving_node_is_removed_within_three_seconds_and_stays_removed() {
     for seed in 0..5 {
         let (mut world, leaver) = (joined(seed, 10), HostId(4));
         // Two nodes miss the leave message and still have the entry when they reconnect.
@@ -229,7 +229,7 @@ fn a_slow_loop_removes_nobody() {
 /// The leave message must arrive before the connection closes, so that a graceful shutdown is
 /// noticed within a few round trips and not after a timeout.
 #[test]
-fn farewells_arrive_before_links_are_closed() {
+fn tombstones_arrive_before_links_are_closed() {
     for seed in 0..40 {
         let mut world = World::new(seed, Options { net: net::Options::wan(), trace: false });
         cluster(&mut world, &mut generator(seed), 2, Duration::from_millis(100), 2);

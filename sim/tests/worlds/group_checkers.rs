@@ -210,11 +210,11 @@ fn state_machine_safety_refuses_two_commands_at_one_place() {
     assert!(groups.machine(Lineage([2; 16]), Index(1), Digest::hash(b"of another")).is_ok());
     assert!(groups.machine(L, Index(1), Digest::hash(b"another")).is_err(), "machines differ");
     let diverged = Output::Notice(Notice::Diverged { at: LogIndex(1) });
-    assert!(says(&mut checkers, 0, diverged).is_err(), "a member says so itself");
+    assert!(says(&mut checkers, 0, diverged).is_err(), "a member reports it itself");
 }
 
 #[test]
-fn monotonic_commit_refuses_what_goes_back() {
+fn monotonic_commit_refuses_a_decreasing_index() {
     let after = |term, committed| {
         let mut checkers = group_of(false);
         says(&mut checkers, 0, status(0, Role::Follower, 5, 3)).unwrap();
@@ -320,7 +320,7 @@ fn write(checkers: &mut Checkers, host: usize, ticket: u64, run: &Run) -> Checke
 /// A sole voter 0 names others and leaves, {0} to {1, 2}. This is sound if 0 has the entry before
 /// any other does (RAFT-11).
 #[test]
-fn who_votes_alone_may_leave_with_the_change() {
+fn a_sole_voter_may_leave_with_the_change() {
     for to in [&[0, 1][..], &[1, 2]] {
         let written = after_one(to, true, &|checkers, run| {
             write(checkers, 0, 2, run)?;
@@ -344,7 +344,7 @@ fn who_votes_alone_may_leave_with_the_change() {
 /// A sole voter without the change on its disk could crash, vote alone again, and lead without the
 /// entry (RAFT-11).
 #[test]
-fn who_votes_alone_has_the_change_before_others() {
+fn a_sole_voter_has_the_change_before_others() {
     let refused = |steps: &dyn Fn(&mut Checkers, &Run) -> Checked, why: &str| {
         for to in [&[0, 1][..], &[1, 2]] {
             assert!(after_one(to, true, steps).is_err(), "{why}");
@@ -386,7 +386,7 @@ fn exactly_once_refuses_commands_that_count_twice_or_not() {
     assert!(acknowledged(Some(L), 7, 1).is_ok());
     assert!(acknowledged(Some(L), 8, 1).is_err(), "at a place that is another's");
     assert!(acknowledged(Some(L), 9, 3).is_err(), "that nobody applied");
-    assert!(acknowledged(None, 7, 1).is_err(), "by who is in no history");
+    assert!(acknowledged(None, 7, 1).is_err(), "by a member of no lineage");
     let rejected = |of, id| two().groups.rejected(of, id, Rejection::Offline);
     assert!(rejected(Some(L), 9).is_ok());
     assert!(rejected(Some(L), 7).is_err(), "rejected, but applied");

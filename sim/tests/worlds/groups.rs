@@ -192,7 +192,7 @@ fn a_fork_is_remembered_where_its_members_forget_it() {
 /// A snapshot that could not be installed leaves the machine as it was, and the next commands
 /// follow that state.
 #[test]
-fn grp_47_a_machine_goes_on_where_it_was_if_a_snapshot_is_not_installed() {
+fn grp_47_a_machine_keeps_its_state_if_a_snapshot_is_not_installed() {
     let report = Groups::new(45_412).run();
     assert!(report.is_ok(), "{report:?}");
 }

@@ -71,10 +71,10 @@ impl Node {
     async fn produce(self, jobs: std::ops::Range<u8>, workers: usize, limit: Option<u32>) {
         let producer = self.producer(workers, limit);
         for job in jobs {
-            producer.send(job).await.expect("the node goes on");
+            producer.send(job).await.expect("the node is running");
         }
         self.host.spawn(self.clone().ask_why());
-        producer.flush().await.expect("the node goes on");
+        producer.flush().await.expect("the node is running");
         self.note(|seen| seen.flushed += 1);
         pending().await
     }
@@ -243,7 +243,7 @@ fn str_37_a_poison_job_spares_concurrent_jobs() -> Result<(), Failure> {
 async fn work_with_deadline(node: Node, rounds: u32, extends: bool) {
     let mut worker = node.consumer().shared("workers").with_ack_timeout(secs(2)).build();
     let mut events = worker.events();
-    let job = worker.next().await.expect("the node goes on");
+    let job = worker.next().await.expect("the node is running");
     node.note(|seen| seen.started.push((*job, job.deliveries())));
     for _ in 0..rounds {
         node.host.sleep(secs(1)).await;
@@ -341,7 +341,7 @@ fn str_33_flush_fails_if_jobs_are_left_undone() -> Result<(), Failure> {
             let producer = builder.with_tail(8, 1 << 20).build().expect("the only one");
             let mut events = producer.events();
             for job in 0..jobs {
-                producer.send(job).await.expect("the node goes on");
+                producer.send(job).await.expect("the node is running");
                 node.host.sleep(Duration::from_millis(1)).await;
             }
             let both = futures_util::future::join(producer.flush(), node.network.shutdown());
@@ -367,7 +367,7 @@ fn sends_are_accepted_in_order() -> Result<(), Failure> {
     cluster.add(|node| async move {
         let builder = node.network.streams().producer::<u8>().with_stream_id("jobs");
         let producer = builder.with_buffer_size(1).build().expect("the only one");
-        producer.send(0).await.expect("the node goes on");
+        producer.send(0).await.expect("the node is running");
         let mut earlier = pin!(producer.send(1));
         assert!((&mut earlier).now_or_never().is_none(), "the buffer is full");
         node.host.sleep(secs(1)).await;
@@ -376,8 +376,8 @@ fn sends_are_accepted_in_order() -> Result<(), Failure> {
 
         let mut abandoned = pin!(producer.send(4));
         assert!((&mut abandoned).now_or_never().is_none(), "the buffer is full");
-        producer.send(3).await.expect("the node goes on");
-        abandoned.await.expect("the node goes on");
+        producer.send(3).await.expect("the node is running");
+        abandoned.await.expect("the node is running");
         let rest = join_all((5..60).map(|item| producer.send(item))).await;
         assert!(rest.iter().all(Result::is_ok));
         pending().await

@@ -141,7 +141,7 @@ fn a_slow_consumer_is_bounded() {
 
 #[test]
 fn a_slow_consumer_holds_nobody() {
-    assert_eq!(s1().offered(HostId(0)), 20_000, "the others go on");
+    assert_eq!(s1().offered(HostId(0)), 20_000, "the others continue");
 }
 
 /// The application stops for a while, within the lag timeout; nothing is lost.
@@ -192,7 +192,7 @@ fn a_late_joiner_holds_nobody() {
     world.inject(Fault::Pause(HostId(2), secs(60)));
     world.run_until_holds(world.now() + secs(5), World::subscribed).unwrap();
     world.run_for(secs(30)).unwrap();
-    assert_eq!(world.offered(HostId(0)), 10_000, "the live consumer goes on");
+    assert_eq!(world.offered(HostId(0)), 10_000, "the live consumer continues");
     world.run_until_holds(world.now() + secs(60), World::delivered).unwrap();
     assert!(world.checkers().order.counts().reported > 5_000);
 }

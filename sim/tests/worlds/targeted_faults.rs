@@ -19,12 +19,12 @@ fn str_13_a_closing_producer_sends_what_it_accepted() {
 }
 
 #[test]
-fn the_window_opens_when_who_held_it_dies() {
+fn the_window_opens_when_the_blocking_consumer_dies() {
     seeds(single::holder_dies, 5);
 }
 
 #[test]
-fn str_08_who_took_everything_is_not_too_slow() {
+fn str_08_a_consumer_that_read_everything_is_not_too_slow() {
     seeds(single::idle, 5);
 }
 
@@ -34,12 +34,12 @@ fn who_is_refused_waits() {
 }
 
 #[test]
-fn farewells_are_final() {
+fn tombstones_are_final() {
     seeds(single::farewell, 3);
 }
 
 #[test]
-fn who_dies_unseen_is_missed_by_all() {
+fn an_unobserved_crash_is_detected_by_all() {
     seeds(single::silent_death, 1);
 }
 

@@ -8,7 +8,7 @@ use mosaik::{
 };
 
 use super::{connect, diagnosed};
-use crate::common::{assert_pending, is_ready, shy_nodes, soon};
+use crate::common::{assert_pending, is_ready, isolated_nodes, soon};
 
 /// One collection of each type.
 struct All {
@@ -105,7 +105,7 @@ async fn concurrent_writes_merge(
 
 #[tokio::test]
 async fn concurrent_writes_merge_on_tokio() -> anyhow::Result<()> {
-    let [a, b] = shy_nodes(NetworkId::random()).await;
+    let [a, b] = isolated_nodes(NetworkId::random()).await;
     soon(concurrent_writes_merge(&a, &b)).await
 }
 
@@ -113,7 +113,8 @@ async fn concurrent_writes_merge_on_tokio() -> anyhow::Result<()> {
 #[tokio::test]
 async fn concurrent_writes_merge_on_smol() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let start = || soon(smol::Network::builder(id).with_discovery(crate::common::shy()).build());
+    let start =
+        || soon(smol::Network::builder(id).with_discovery(crate::common::no_bootstrap()).build());
     let (a, b) = (start().await?, start().await?);
     soon(concurrent_writes_merge(&a, &b)).await
 }
@@ -122,7 +123,7 @@ collection!(Scores = Map<u32, u32>, "scores");
 
 #[tokio::test]
 async fn a_new_member_is_synced_and_a_reader_passes_writes_on() -> anyhow::Result<()> {
-    let [first, second, third] = shy_nodes(NetworkId::random()).await;
+    let [first, second, third] = isolated_nodes(NetworkId::random()).await;
     let writer = soon(Scores::online_writer(&first)).await;
     soon(writer.extend((0..3_000).map(|key| (key, key)))).await?;
     let reader = soon(Scores::online_reader(&second)).await;
@@ -141,7 +142,7 @@ async fn a_new_member_is_synced_and_a_reader_passes_writes_on() -> anyhow::Resul
 
 #[tokio::test]
 async fn a_raft_collection_of_the_same_name_is_another_collection() -> anyhow::Result<()> {
-    let [a, b] = shy_nodes(NetworkId::random()).await;
+    let [a, b] = isolated_nodes(NetworkId::random()).await;
     let (eventual, raft) =
         (Map::<u8, u8>::new(&a, "twin"), collections::Map::<u8, u8>::new(&b, "twin"));
     soon(eventual.insert(1, 1)).await?;

@@ -344,7 +344,7 @@ impl World {
         let paths = self.node.paths();
         assert!(paths.len() <= limits::LINKS && self.links.len() < limits::LINKS);
         for (peer, path) in paths.iter() {
-            assert!(self.admitted.contains(peer), "an admission is told");
+            assert!(self.admitted.contains(peer), "an admission is reported");
             assert!(self.links.contains_key(&path.link), "admitted, but the link is down");
         }
         assert_eq!(paths.len(), self.admitted.len());

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_is_heard_and_what_fails_is_found() {
+    fn output_is_captured_and_failures_are_reported() {
         let limit = Duration::from_secs(10);
         let heard = capture_within(Path::new("."), "echo", &["21.5"], limit);
         assert_eq!(heard.as_deref(), Ok("21.5\n"));

@@ -4,9 +4,9 @@ use super::{Collection, Phase};
 use crate::{
     eventual::{
         channel::Channel,
+        events::{Env, Neighbour, Status},
         store::Store,
         vector::Vector,
-        vocabulary::{Env, Neighbour, Status},
     },
     ids::{GroupId, PeerId},
     inspect::{self, Cause, Obstacle, Partner},

@@ -381,7 +381,7 @@ mod tests {
         let heir = MemberState { parent: Some(L), ..leader(2, N, 5) };
         assert_eq!(decide(&own(voter(1, L, 5)), &[heir]), Verdict::Follow(N));
         let served = MemberState { follows: true, ..voter(1, L, 5) };
-        assert_eq!(decide(&own(served), &[heir]), Verdict::Stay, "it does go on");
+        assert_eq!(decide(&own(served), &[heir]), Verdict::Stay, "it continues");
         let stranger = leader(2, N, 5);
         assert_eq!(decide(&own(voter(1, L, 5)), &[stranger]), Verdict::Stay);
     }

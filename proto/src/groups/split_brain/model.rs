@@ -133,7 +133,7 @@ impl State {
     /// Asserts that at least one lineage has not stopped.
     fn check(&self) {
         let stopped = self.histories.iter().filter(|cluster| cluster.log.is_stopped()).count();
-        assert!(stopped < self.histories.len(), "nobody goes on: {self:#?}");
+        assert!(stopped < self.histories.len(), "no cluster continues: {self:#?}");
     }
 
     /// Lets all leaders exchange messages without faults, and asserts that exactly one lineage

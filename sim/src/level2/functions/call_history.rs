@@ -150,7 +150,7 @@ impl Ledger {
                 book.counts.denied += 1;
                 book.denied.insert(ask.call);
                 if book.called.contains(&ask.call) || ask.keyed && book.ran.contains_key(&ask.job) {
-                    return Err(format!("{ask} ran, and its caller is told: {error}"));
+                    return Err(format!("{ask} ran, but its caller got: {error}"));
                 }
                 Ok(true)
             }

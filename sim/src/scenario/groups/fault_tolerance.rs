@@ -125,7 +125,7 @@ mod tests {
 
     /// A paused member that was asked to leave counts as lost before it handles the request.
     #[test]
-    fn who_was_asked_to_leave_and_is_frozen_is_as_good_as_gone() {
+    fn a_frozen_node_that_was_asked_to_leave_counts_as_gone() {
         for fault in [Fault::Leave(HostId(0)), Fault::Shutdown(HostId(0))] {
             let mut world = pair();
             assert!(may_lose(&world, group(), HostId(1)), "the other voter is intact");

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn definitions_are_told_from_mentions() {
+    fn definitions_are_distinguished_from_mentions() {
         for line in [
             "**XYZ-07** text",
             "**XYZ-07.** text",

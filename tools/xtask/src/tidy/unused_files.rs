@@ -62,7 +62,7 @@ mod tests {
     use crate::{finding::texts, tidy::rust_files};
 
     #[test]
-    fn who_is_named_by_nobody_is_found() {
+    fn files_outside_the_module_tree_are_found() {
         let tree = Tree::fake(&[
             ("a/Cargo.toml", "[[bench]]\npath = \"../benches/deep/speed.rs\"\n"),
             ("a/src/lib.rs", "mod one;\npub(crate) mod two;\n"),

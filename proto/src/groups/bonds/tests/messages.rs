@@ -143,7 +143,7 @@ fn grp_06_a_message_from_another_lineage_is_a_violation() {
 
 /// Frames that arrive on a channel of a closed bond are ignored.
 #[test]
-fn grp_06_nothing_of_an_earlier_bond_is_heard() {
+fn grp_06_messages_of_an_earlier_bond_are_dropped() {
     let mut harness = Harness::bonded();
     let second = harness.sides[1].me;
     harness.sides[0].act(|bonds, cx| bonds.send(&second, &vote(7, 2), cx));
@@ -308,7 +308,7 @@ fn grp_08_a_malformed_frame_closes_the_bond() {
 
 /// A Raft message before the end of the handshake is a protocol violation.
 #[test]
-fn grp_08_nothing_is_heard_before_the_bond_is_up() {
+fn grp_08_no_message_is_delivered_before_the_bond_is_up() {
     let mut harness = Harness::meeting(Some(7));
     let second = harness.sides[1].me;
     harness.sides[0].act(|bonds, cx| {
@@ -444,7 +444,7 @@ fn raft_21_members_exchange_their_heartbeat_intervals() {
         assert_eq!(
             harness.sides[0].bonds.heartbeat(&second),
             None,
-            "the first release is told nothing"
+            "nothing is sent to the first release"
         );
     }
 }
