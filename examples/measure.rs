@@ -11,7 +11,7 @@ struct SensorReading {
 async fn main() -> anyhow::Result<()> {
     let network = Network::builder("my-app").with_data_dir("data/measure").build().await?;
     let producer = network.streams().produce::<SensorReading>();
-    producer.send(SensorReading { temp: 21.5 }).await?; // waits until somebody consumes
+    producer.send(SensorReading { temp: 21.5 }).await?; // waits for a consumer
     network.shutdown().await; // what was accepted is delivered first
     Ok(())
 }

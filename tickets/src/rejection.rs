@@ -34,7 +34,7 @@ impl Rejection {
         Self::new(refusal, format!("`{name}`: expected {expected}, found {found}"))
     }
 
-    /// Returns the reason that both peers are told.
+    /// Returns the reason that is reported to both peers.
     #[must_use]
     pub const fn refusal(&self) -> Refusal {
         self.refusal
