@@ -342,3 +342,13 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
         }
     }
 }
+
+/// Ends the tasks of all channels. An idle one does not notice that its connection has closed.
+impl<R, T> Drop for LinkHandler<R, T> {
+    fn drop(&mut self) {
+        self.registry.end();
+        let links = self.links.values().map(|link| &link.slot);
+        links.chain(self.closing.values()).for_each(|slot| slot.abandon());
+        self.channels.values().for_each(|channel| _ = channel.close(CloseCode::CANCELLED));
+    }
+}

@@ -33,6 +33,8 @@ struct State {
     /// Channels that the loop asks the link's task to open.
     opens: VecDeque<Arc<Channel>>,
     close: Option<CloseCode>,
+    /// True once the event loop has ended, and takes no more channels.
+    abandoned: bool,
 }
 
 /// A connection's pending events and commands, shared by the event loop and the connection's task.
@@ -111,6 +113,14 @@ impl SharedLink {
         self.task.wake();
     }
 
+    /// Closes the channels that the event loop has not taken, now or later.
+    /// Their tasks would otherwise outlive the node.
+    pub(crate) fn abandon(&self) {
+        let mut state = lock(&self.state);
+        state.abandoned = true;
+        state.accepted.drain(..).for_each(|channel| _ = channel.close(CloseCode::CANCELLED));
+    }
+
     /// The transport's present estimate of the round-trip time.
     pub(crate) fn rtt(&self) -> Duration {
         (self.methods.rtt)()
@@ -127,7 +137,13 @@ impl SharedLink {
 
     /// Adds a channel that the other end opened.
     pub(crate) fn accepted(&self, channel: Arc<Channel>, inbox: &Inbox) {
-        lock(&self.state).accepted.push_back(channel);
+        let mut state = lock(&self.state);
+        if state.abandoned {
+            channel.close(CloseCode::CANCELLED);
+            return;
+        }
+        state.accepted.push_back(channel);
+        drop(state);
         self.notify_loop(inbox);
     }
 
@@ -153,6 +169,50 @@ impl SharedLink {
     pub(crate) fn notify_loop(&self, inbox: &Inbox) {
         if self.queued.set() {
             inbox.push(Source::Link(self.id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, task::Waker};
+
+    use bytes::Bytes;
+    use mosaik_proto::{ids::ChannelId, wire::Head};
+
+    use super::*;
+    use crate::transport::ChunkWrite;
+
+    struct IdleWriter;
+
+    impl ChunkWrite for IdleWriter {
+        async fn write(&mut self, _: Head, _: Bytes) -> Result<(), DownReason> {
+            Ok(())
+        }
+
+        fn finish(&mut self) {}
+
+        fn reset(&mut self, _: CloseCode) {}
+    }
+
+    #[test]
+    fn link_12_channels_that_the_loop_never_takes_leave_no_task() {
+        let link = SharedLink {
+            id: LinkId(1),
+            queued: Queued::default(),
+            state: Mutex::default(),
+            task: AtomicWaker::new(),
+            methods: LinkMethods { rtt: Box::new(Duration::default), admitted: Box::new(|| ()) },
+            admitted: AtomicBool::new(false),
+        };
+        let inbox = Arc::<Inbox>::default();
+        let [early, late] = [1, 3].map(|id| Arc::new(Channel::new(ChannelId(id), link.id, None)));
+        link.accepted(Arc::clone(&early), &inbox);
+        link.abandon();
+        link.accepted(Arc::clone(&late), &inbox);
+        for channel in [early, late] {
+            let task = pin!(channel.write_task(IdleWriter, Arc::clone(&inbox)));
+            assert!(task.poll(&mut Context::from_waker(Waker::noop())).is_ready());
         }
     }
 }

@@ -23,8 +23,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Registry {
     pub(crate) inbox: Arc<Inbox>,
-    /// New connections that the event loop has not taken yet.
-    fresh: Mutex<BTreeMap<LinkId, Arc<SharedLink>>>,
+    /// New connections that the event loop has not taken yet. `None` once it has ended.
+    fresh: Mutex<Option<BTreeMap<LinkId, Arc<SharedLink>>>>,
     links: AtomicU64,
     channels: AtomicU64,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn new(inbox: Arc<Inbox>) -> Self {
         let (links, channels) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { inbox, fresh: Mutex::default(), links, channels }
+        Self { inbox, fresh: Mutex::new(Some(BTreeMap::new())), links, channels }
     }
 
     /// Registers a new connection and notifies the event loop.
@@ -41,7 +41,10 @@ impl Registry {
         let (peer, rtt, binding) = (link.peer(), link.rtt(), link.binding());
         let up = Event::LinkUp { link: id, peer, side, rtt, binding };
         let slot = Arc::new(SharedLink::new(id, up, link));
-        lock(&self.fresh).insert(id, Arc::clone(&slot));
+        match &mut *lock(&self.fresh) {
+            Some(fresh) => drop(fresh.insert(id, Arc::clone(&slot))),
+            None => slot.abandon(),
+        }
         slot.notify_loop(&self.inbox);
         slot
     }
@@ -53,6 +56,12 @@ impl Registry {
 
     /// Takes a newly established connection, which the event loop tracks from then on.
     pub(crate) fn take_new(&self, id: LinkId) -> Option<Arc<SharedLink>> {
-        lock(&self.fresh).remove(&id)
+        lock(&self.fresh).as_mut()?.remove(&id)
+    }
+
+    /// Abandons the connections that the event loop has not taken, and all later ones.
+    pub(crate) fn end(&self) {
+        let fresh = lock(&self.fresh).take();
+        fresh.iter().flat_map(BTreeMap::values).for_each(|slot| slot.abandon());
     }
 }
