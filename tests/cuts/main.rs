@@ -150,7 +150,7 @@ impl Endpoints {
         let time = cut.time(&mut self.rng);
         for (from, to) in ends.into_iter().flatten() {
             self.hosts.swallow(from, to).expect("a route");
-            self.timeouts[to] += u64::from(cut != Outage::Short);
+            self.timeouts[usize::from(to)] += u64::from(cut != Outage::Short);
         }
         thread::sleep(time);
         for (from, to) in ends.into_iter().flatten() {
