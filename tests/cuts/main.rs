@@ -197,6 +197,7 @@ fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
     println!("  {found}");
     assert_eq!(found.damaged, 0);
     assert_eq!(found.missing, found.told, "the consumer's gap events match the missing items");
+    let told = without_superseded(&told);
     assert_eq!(found.missing, told, "the producer's gap events match the missing items");
     let missed = found.missing.iter().map(|(first, last)| last - first + 1).sum::<u64>();
     assert_eq!((found.received + missed, found.missed), (sent, missed), "the numbers add up");
@@ -206,6 +207,17 @@ fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
     }
     assert!(witness || missed == 0, "a producer waits for its only consumer");
     assert!(!witness || missed > 0, "the producer kept sending, so items were missed");
+}
+
+/// STR-09: removes the gaps that a later one includes. The link was lost before the consumer had
+/// learned of them, so it resumed from its old position.
+fn without_superseded(gaps: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    let mut latest = Vec::new();
+    for &(first, last) in gaps {
+        latest.retain(|&(from, to)| from < first || to > last);
+        latest.push((first, last));
+    }
+    latest
 }
 
 fn answer<T: DeserializeOwned>(process: &Process, word: &str) -> T {

@@ -35,6 +35,9 @@ pub enum StreamEvent {
     },
     /// Items were missed, because they were evicted from the producer's replay buffer before they
     /// could be sent. Sequence numbers count from the producer's start.
+    ///
+    /// A consumer reports each item once. A producer reports a gap again, possibly as part of a
+    /// larger one, if the connection was lost before the consumer had learned of it.
     Gap {
         /// The remote peer.
         peer: PeerId,
