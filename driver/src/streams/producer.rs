@@ -99,7 +99,8 @@ impl<D: Datum> Producer<D> {
         self.state.subscriptions.events.subscribe()
     }
 
-    /// Number of items that were missed, over all consumers so far.
+    /// Returns the number of items that were missed, over all consumers so far. It is an upper bound,
+    /// because a [gap](StreamEvent::Gap) that is reported again is counted again.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.state.subscriptions.missed()
