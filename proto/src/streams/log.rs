@@ -154,12 +154,16 @@ impl Log {
     /// Returns the first item that is left if the oldest batches before `needed` are dropped, as far
     /// as `items` items or `bytes` bytes remain.
     pub(super) fn first_within(&self, items: u64, bytes: u64, needed: u64) -> u64 {
-        let excess = |batch: &&Batch| {
+        let excess = |batch: &Batch| {
             let behind = self.payload_next - batch.before - batch.payload;
             batch.end() <= needed && (self.next - batch.end() >= items || behind >= bytes)
         };
-        let dropped = self.batches.iter().take_while(excess).last();
-        dropped.map_or_else(|| self.first(), Batch::end)
+        // Usually at most one batch is in excess, but thousands are while the buffer is stretched.
+        let dropped = match self.batches.iter().take(2).take_while(|it| excess(it)).count() {
+            2 => self.batches.partition_point(excess),
+            few => few,
+        };
+        self.batches.get(dropped).map_or(self.next, |batch| batch.first)
     }
 
     /// Drops the batches that hold only items before `first`.
