@@ -196,9 +196,8 @@ fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
     println!("  {:.0?} in all, {down:.0?} of them cut; {sent} items sent", start.elapsed());
     println!("  {found}");
     assert_eq!(found.damaged, 0);
-    assert_eq!(found.missing, found.told, "the consumer's gap events match the missing items");
-    let told = without_superseded(&told);
-    assert_eq!(found.missing, told, "the producer's gap events match the missing items");
+    assert_eq!(found.missing, joined(&found.told), "the gap events match the missing items");
+    assert_eq!(found.told, without_superseded(&told), "both ends report the same gaps");
     let missed = found.missing.iter().map(|(first, last)| last - first + 1).sum::<u64>();
     assert_eq!((found.received + missed, found.missed), (sent, missed), "the numbers add up");
     let reconnects = [answer(&site.producer, "reconnects"), found.connections - 1];
@@ -207,6 +206,12 @@ fn cuts(count: usize, long: usize, longest: usize, witness: bool) {
     }
     assert!(witness || missed == 0, "a producer waits for its only consumer");
     assert!(!witness || missed > 0, "the producer kept sending, so items were missed");
+}
+
+/// Joins adjacent gaps, which arise if the link is lost again before an item has arrived.
+fn joined(gaps: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    let runs = gaps.chunk_by(|before, after| before.1 + 1 == after.0);
+    runs.map(|run| (run[0].0, run[run.len() - 1].1)).collect()
 }
 
 /// STR-09: removes the gaps that a later one includes. The link was lost before the consumer had
