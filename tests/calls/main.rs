@@ -24,7 +24,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{no_bootstrap, node},
+    common::{no_auto_bootstrap, node},
     support::{Process, TempDir, child_role},
 };
 
@@ -87,7 +87,7 @@ impl HandlerProcesses {
 
 /// Serves the function until standard input is closed.
 async fn serve(network: NetworkId, known: discovery::EndpointAddr, file: PathBuf) {
-    let network = node(network, no_bootstrap().with_bootstrap(known)).await;
+    let network = node(network, no_auto_bootstrap().with_bootstrap(known)).await;
     let file = Arc::new(Mutex::new(File::create_new(file).expect("a new file")));
     let handler = network.functions().handler().with_function_id("triple");
     let handler = handler.serve(move |job: u64, _| {
@@ -136,7 +136,7 @@ async fn call(caller: &Caller<u64, u64>, job: u64) -> (u64, CallOutcome, Duratio
 /// Makes the calls while killing a handler at the interval `every`.
 async fn run(calls: u64, every: Duration) {
     let id = NetworkId::random();
-    let network = node(id, no_bootstrap()).await;
+    let network = node(id, no_auto_bootstrap()).await;
     let local = network.local().addr();
     let address = local.addrs.iter().next().expect("an address");
     let mut site = HandlerProcesses::new(format!("{id} {}@{address}", local.id));

@@ -10,7 +10,7 @@ use mosaik::{collections::Map, groups::Status, *};
 use tokio::{runtime, sync::oneshot};
 
 use crate::{
-    common::{discover_all, eventually, no_bootstrap, soon},
+    common::{discover_all, eventually, no_auto_bootstrap, soon},
     support::TempDir,
 };
 
@@ -64,7 +64,8 @@ impl Cluster {
     ) -> Host {
         let dir = self.dirs.path().join(name);
         let log = File::create(dir.with_extension("log")).expect("a log file");
-        let builder = Network::builder(self.id).with_discovery(no_bootstrap()).with_data_dir(&dir);
+        let builder =
+            Network::builder(self.id).with_discovery(no_auto_bootstrap()).with_data_dir(&dir);
         let ((built, node), (kill, killed)) = (oneshot::channel(), oneshot::channel());
         let thread = thread::spawn(move || {
             let log = tracing_subscriber::fmt().with_ansi(false).with_writer(log).finish();

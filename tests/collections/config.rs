@@ -7,7 +7,7 @@ use mosaik::{
     *,
 };
 
-use crate::common::{discover_all, eventually, is_ready, no_bootstrap, node, nodes, soon};
+use crate::common::{discover_all, eventually, is_ready, no_auto_bootstrap, node, nodes, soon};
 
 const NAME: &str = "flags";
 collection!(Flags = Set<u8>, "flags", founders: 2);
@@ -37,9 +37,9 @@ async fn strings_are_names_but_ids_and_keys_are_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_write_waits_for_voting_founders() {
     let id = NetworkId::random();
-    let builder = Network::builder(id).with_discovery(no_bootstrap()).with_founders(2);
+    let builder = Network::builder(id).with_discovery(no_auto_bootstrap()).with_founders(2);
     let a = soon(builder.build()).await.expect("a node");
-    let b = node(id, no_bootstrap()).await;
+    let b = node(id, no_auto_bootstrap()).await;
     discover_all([&a, &b]).await;
     let (by_default, by_macro) = (Set::<u8>::new(&a, "default"), Flags::writer(&b));
     let tool = FlagsTool::writer(&a);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use mosaik::{driver::Network, *};
 
 use crate::{
-    common::{log, no_bootstrap, soon},
+    common::{log, no_auto_bootstrap, soon},
     support::TempDir,
 };
 
@@ -80,7 +80,7 @@ impl Deployment {
     async fn start(&self, dir: Option<PathBuf>, peers: &[&Network]) -> Network {
         macro_rules! build {
             ($network:ty) => {{
-                let builder = <$network>::builder(self.id).with_discovery(no_bootstrap());
+                let builder = <$network>::builder(self.id).with_discovery(no_auto_bootstrap());
                 let builder = dir.into_iter().fold(builder, |it, dir| it.with_data_dir(dir));
                 Network::clone(&soon(builder.build()).await.expect("a node"))
             }};

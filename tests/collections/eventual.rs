@@ -12,11 +12,12 @@ use std::path::Path;
 
 use mosaik::{driver, *};
 
-use crate::common::{no_bootstrap, soon};
+use crate::common::{no_auto_bootstrap, soon};
 
 /// Starts a node with a data directory, which finds no peers on its own.
 async fn durable(id: NetworkId, dir: impl AsRef<Path>) -> Network {
-    let builder = Network::builder(id).with_discovery(no_bootstrap()).with_data_dir(dir.as_ref());
+    let builder =
+        Network::builder(id).with_discovery(no_auto_bootstrap()).with_data_dir(dir.as_ref());
     soon(builder.build()).await.expect("a node")
 }
 

@@ -7,7 +7,7 @@ use mosaik::{
     *,
 };
 
-use crate::common::{discover_all, no_bootstrap, node, nodes, soon};
+use crate::common::{discover_all, no_auto_bootstrap, node, nodes, soon};
 
 collection!(
     /// Points of each player.
@@ -48,12 +48,12 @@ async fn writes_replicate_to_all_nodes() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_reader_receives_all_entries() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let mut all = join_all((0..2).map(|_| node(id, no_bootstrap()))).await;
+    let mut all = join_all((0..2).map(|_| node(id, no_auto_bootstrap()))).await;
     discover_all(&all).await;
     let map = soon(Scores::online_writer(&all[0])).await;
     let _other = Scores::writer(&all[1]);
     let written = soon(map.extend((0..1_000).map(|n| (format!("player {n:04}"), n)))).await?;
-    all.push(node(id, no_bootstrap()).await);
+    all.push(node(id, no_auto_bootstrap()).await);
     discover_all(&all).await;
     let reader = soon(Scores::online_reader(&all[2])).await;
     soon(reader.when().reaches(written)).await;

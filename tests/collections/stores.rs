@@ -7,7 +7,7 @@ use mosaik::{
     *,
 };
 
-use crate::common::{discover_all, no_bootstrap, node, nodes, soon};
+use crate::common::{discover_all, no_auto_bootstrap, node, nodes, soon};
 
 collection!(Shop = Store, "shop");
 
@@ -63,7 +63,7 @@ async fn a_transaction_changes_several_collections() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_reader_has_the_whole_store() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let mut all = vec![node(id, no_bootstrap()).await, node(id, no_bootstrap()).await];
+    let mut all = vec![node(id, no_auto_bootstrap()).await, node(id, no_auto_bootstrap()).await];
     discover_all(&all).await;
     let (shop, _other) = (Shop::writer(&all[0]), Shop::writer(&all[1]));
     soon(shop.when().online()).await;
@@ -71,7 +71,7 @@ async fn a_late_reader_has_the_whole_store() -> anyhow::Result<()> {
     soon(set.extend(0..1_000)).await?;
     soon(shop.once::<u8>("once").write(7)).await?;
     let version = soon(queue.insert(1, 'a', ())).await?;
-    all.push(node(id, no_bootstrap()).await);
+    all.push(node(id, no_auto_bootstrap()).await);
     discover_all(&all).await;
     let late = soon(Shop::online_reader(&all[2])).await;
     soon(late.when().reaches(version)).await;

@@ -77,7 +77,7 @@ async fn an_unawaited_failure_is_reported_by_the_next_awaited_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn collections_replicate_beyond_the_peer_records_group_limit() {
     let id = NetworkId::random();
-    let [a, b] = [(); 2].map(|()| crate::common::node(id, crate::common::no_bootstrap()));
+    let [a, b] = [(); 2].map(|()| crate::common::node(id, crate::common::no_auto_bootstrap()));
     let (a, b) = (a.await, b.await);
     let open = |number| Map::<u8, u8>::new(&a, StoreId::from_usize(number));
     let maps: Vec<_> = (0..limits::ENTRY_LIST + 10).map(open).collect();

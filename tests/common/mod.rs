@@ -147,7 +147,7 @@ pub(crate) async fn unconnected_nodes<const N: usize>() -> [Network; N] {
 
 /// Returns a discovery configuration without automatic bootstrap, so that a node finds no peers on
 /// its own.
-pub(crate) fn no_bootstrap() -> discovery::ConfigBuilder {
+pub(crate) fn no_auto_bootstrap() -> discovery::ConfigBuilder {
     discovery::Config::builder().no_auto_bootstrap()
 }
 
@@ -158,13 +158,14 @@ pub(crate) async fn node(id: NetworkId, config: discovery::ConfigBuilder) -> Net
 
 /// Starts `N` unconnected nodes that find no peers on their own.
 pub(crate) async fn isolated_nodes<const N: usize>(id: NetworkId) -> [Network; N] {
-    let all = join_all((0..N).map(|_| node(id, no_bootstrap()))).await;
+    let all = join_all((0..N).map(|_| node(id, no_auto_bootstrap()))).await;
     all.try_into().expect("there are N nodes")
 }
 
 /// Starts a node with this secret key, which finds no peers on its own.
 pub(crate) async fn node_with_key(id: NetworkId, key: impl Into<SecretKey>) -> Network {
-    let builder = Network::builder(id).with_secret_key(key.into()).with_discovery(no_bootstrap());
+    let builder =
+        Network::builder(id).with_secret_key(key.into()).with_discovery(no_auto_bootstrap());
     soon(builder.build()).await.expect("a node")
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
-    common::{no_bootstrap, node},
+    common::{no_auto_bootstrap, node},
     cuts::{Item, STREAM},
     support::child_role::say,
 };
@@ -70,7 +70,7 @@ impl ConsumerReport {
 
 /// Consumes items until it reaches the total that the test sends on standard input.
 pub(crate) async fn run(network: NetworkId, known: EndpointAddr, told: Receiver<String>) {
-    let node = node(network, no_bootstrap().with_bootstrap(known)).await;
+    let node = node(network, no_auto_bootstrap().with_bootstrap(known)).await;
     let mut consumer = node.streams().consumer::<Item>().with_stream_id(STREAM).build();
     let mut events = consumer.events();
     let mut found = ConsumerReport::default();

@@ -9,7 +9,7 @@ use mosaik::{streams::StreamEvent, *};
 use tokio::time::sleep;
 
 use crate::{
-    common::{gaps, no_bootstrap, node},
+    common::{gaps, no_auto_bootstrap, node},
     cuts::{Item, STREAM},
     support::child_role::say,
 };
@@ -24,7 +24,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends until the test says stop, then reports gaps.
 pub(crate) async fn run(network: NetworkId, witness: bool, told: Receiver<String>) {
-    let node = node(network, no_bootstrap()).await;
+    let node = node(network, no_auto_bootstrap()).await;
     let builder = node.streams().producer::<Item>().with_stream_id(STREAM);
     let producer = builder.build().expect("there is exactly one producer");
     let (mut events, mut connections) = (producer.events(), producer.events());
@@ -72,7 +72,7 @@ async fn send(producer: &streams::Producer<Item>, sent: &mut u64, count: u64) {
 
 /// Runs a second consumer in this process, which no outage affects.
 async fn run_local_consumer(network: NetworkId, known: discovery::EndpointAddr) {
-    let node = node(network, no_bootstrap().with_bootstrap(known)).await;
+    let node = node(network, no_auto_bootstrap().with_bootstrap(known)).await;
     let mut consumer = node.streams().consumer::<Item>().with_stream_id(STREAM).build();
     let mut next = 0;
     while let Some(item) = consumer.next().await {

@@ -9,7 +9,8 @@ use mosaik::{
 };
 
 use crate::common::{
-    Data2, Pass, eventually, isolated_nodes, no_bootstrap, node, soon, streams::assert_delivers,
+    Data2, Pass, eventually, isolated_nodes, no_auto_bootstrap, node, soon,
+    streams::assert_delivers,
 };
 
 fn linked(a: &Network, b: &Network) -> bool {
@@ -50,9 +51,9 @@ async fn the_admission_predicate_is_rechecked_when_an_entry_changes() -> Result<
 {
     let id = NetworkId::random();
     let badge = |peer: &discovery::PeerEntry| peer.tags().contains(&"badge".into());
-    let builder = Network::builder(id).with_discovery(no_bootstrap()).with_admission(badge);
+    let builder = Network::builder(id).with_discovery(no_auto_bootstrap()).with_admission(badge);
     let (guarded, visitor) =
-        (builder.build().await.expect("starts"), node(id, no_bootstrap()).await);
+        (builder.build().await.expect("starts"), node(id, no_auto_bootstrap()).await);
     guarded.discovery().dial(visitor.local().addr()).await;
     assert!(!syncs_within(1, &visitor, &guarded).await);
     assert!(!linked(&guarded, &visitor));
@@ -66,7 +67,7 @@ async fn the_admission_predicate_is_rechecked_when_an_entry_changes() -> Result<
     // A predicate that panics refuses the peer without stopping the node.
     guarded.admission().require(|_| panic!("deliberate"));
     visitor.discovery().add_tags("badge")?;
-    let other = node(id, no_bootstrap()).await;
+    let other = node(id, no_auto_bootstrap()).await;
     assert!(!syncs_within(1, &other, &guarded).await);
     guarded.admission().require(|_| true);
     soon(other.discovery().sync_with(guarded.local().addr())).await?;
@@ -82,8 +83,11 @@ async fn a_lower_link_limit_refuses_only_new_peers() -> anyhow::Result<()> {
     let refused = Network::builder(id).with_link_limits(nonsense).build().await;
     assert!(matches!(refused, Err(Error::LinkLimits(LimitsError::TooLow { limit: "links", .. }))));
 
-    let a =
-        Network::builder(id).with_discovery(no_bootstrap()).with_link_limits(few).build().await?;
+    let a = Network::builder(id)
+        .with_discovery(no_auto_bootstrap())
+        .with_link_limits(few)
+        .build()
+        .await?;
     assert_eq!(a.admission().limits(), few);
     let [b, c, d] = isolated_nodes(id).await;
     for visitor in [&b, &c] {
@@ -105,9 +109,12 @@ async fn a_lower_link_limit_refuses_only_new_peers() -> anyhow::Result<()> {
 #[tokio::test]
 async fn links_close_when_their_tickets_expire() -> anyhow::Result<()> {
     let (id, pass) = (NetworkId::random(), Pass::new("admission"));
-    let guarded =
-        Network::builder(id).with_discovery(no_bootstrap()).require_ticket(pass).build().await?;
-    let inside = node(id, no_bootstrap()).await;
+    let guarded = Network::builder(id)
+        .with_discovery(no_auto_bootstrap())
+        .require_ticket(pass)
+        .build()
+        .await?;
+    let inside = node(id, no_auto_bootstrap()).await;
     soon(guarded.discovery().sync_with(inside.local().addr())).await.expect_err("no ticket yet");
     assert!(inside.discovery().catalog().get(&guarded.local().id()).is_none());
 
@@ -129,7 +136,7 @@ async fn links_close_when_their_tickets_expire() -> anyhow::Result<()> {
     soon(inside.discovery().sync_with(guarded.local().addr())).await?;
     guarded.admission().forget_tickets();
     inside.discovery().remove_tickets_of(pass.class)?;
-    let other = node(id, no_bootstrap()).await;
+    let other = node(id, no_auto_bootstrap()).await;
     soon(other.discovery().sync_with(guarded.local().addr())).await?;
     assert!(linked(&guarded, &inside));
     Ok(())

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use mosaik::*;
 
 use crate::common::{
-    Data1, assert_pending, discover_all, eventually, no_bootstrap, node, nodes, soon,
+    Data1, assert_pending, discover_all, eventually, no_auto_bootstrap, node, nodes, soon,
     streams::assert_delivers, unconnected_nodes,
 };
 
@@ -30,10 +30,10 @@ fn all_discovered(all: &[Network]) -> bool {
 async fn from_one_seed(count: usize) {
     let id = NetworkId::random();
     let before = memory();
-    let mut all = vec![node(id, no_bootstrap()).await];
+    let mut all = vec![node(id, no_auto_bootstrap()).await];
     let seed = all[0].local().addr();
     let start = Instant::now();
-    let joining = (1..count).map(|_| node(id, no_bootstrap().with_bootstrap(seed.clone())));
+    let joining = (1..count).map(|_| node(id, no_auto_bootstrap().with_bootstrap(seed.clone())));
     all.extend(soon(join_all(joining)).await);
     eventually(|| all_discovered(&all)).await;
     let (took, grown) = (start.elapsed(), memory().saturating_sub(before));
@@ -65,7 +65,7 @@ async fn local_discovery_starts_at_once() -> anyhow::Result<()> {
     println!("three nodes with nothing but a name: {took:?}");
 
     // A node without local discovery and a node of another network are not found.
-    let isolated = node(id, no_bootstrap()).await;
+    let isolated = node(id, no_auto_bootstrap()).await;
     let other = node(NetworkId::random(), local()).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(isolated.discovery().catalog().peers_count(), 0);
@@ -137,11 +137,14 @@ async fn two_hundred_networks_at_once() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_host_name_works_as_a_seed() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let seed = node(id, no_bootstrap()).await;
+    let seed = node(id, no_auto_bootstrap()).await;
     let port = seed.local().addr().addrs.iter().find(|addr| addr.is_ipv4()).expect("one").port();
     let names = ["localhost:9".to_owned(), format!("dns:localhost:{port}\n")];
-    let by_name =
-        Network::builder(id).with_discovery(no_bootstrap()).with_bootstrap(names).build().await?;
+    let by_name = Network::builder(id)
+        .with_discovery(no_auto_bootstrap())
+        .with_bootstrap(names)
+        .build()
+        .await?;
     eventually(|| by_name.discovery().catalog().rtt(&seed.local().id()).is_some()).await;
 
     let refused = Network::builder(id).with_bootstrap("http://seed/").build().await;
@@ -150,9 +153,9 @@ async fn a_host_name_works_as_a_seed() -> anyhow::Result<()> {
 
     // Both nodes have no peers, and the seed starts second.
     let free = std::net::UdpSocket::bind("127.0.0.1:0")?.local_addr()?;
-    let early = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_bootstrap());
+    let early = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_auto_bootstrap());
     let early = early.with_bootstrap(free.to_string()).build().await?;
-    let late = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_bootstrap());
+    let late = Network::builder(NetworkId::from(id.hashed())).with_discovery(no_auto_bootstrap());
     let late = late.with_addresses(free).build().await?;
     eventually(|| early.discovery().catalog().rtt(&late.local().id()).is_some()).await;
     Ok(())

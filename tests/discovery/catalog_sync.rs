@@ -11,7 +11,7 @@ use mosaik::{
 
 use crate::common::{
     Pass, assert_pending, discover_all, event, eventually, is_ready, isolated_nodes, known_entry,
-    no_bootstrap, node, node_with_key, nodes, soon, unconnected_nodes,
+    no_auto_bootstrap, node, node_with_key, nodes, soon, unconnected_nodes,
 };
 
 #[tokio::test]
@@ -109,11 +109,12 @@ async fn dial_by_id_by_address_and_several() {
 #[tokio::test]
 async fn bootstrap_by_id_and_by_address() {
     let id = NetworkId::random();
-    let seed = node(id, no_bootstrap()).await;
-    let by_id = node(id, no_bootstrap().with_bootstrap(seed.local().id())).await;
-    let by_addr = node(id, no_bootstrap().with_bootstrap(seed.local().addr())).await;
-    let both =
-        no_bootstrap().with_bootstrap([by_id.local().id()]).with_bootstrap(by_addr.local().addr());
+    let seed = node(id, no_auto_bootstrap()).await;
+    let by_id = node(id, no_auto_bootstrap().with_bootstrap(seed.local().id())).await;
+    let by_addr = node(id, no_auto_bootstrap().with_bootstrap(seed.local().addr())).await;
+    let both = no_auto_bootstrap()
+        .with_bootstrap([by_id.local().id()])
+        .with_bootstrap(by_addr.local().addr());
     let both = node(id, both).await;
     let all = [&seed, &by_id, &by_addr, &both];
     eventually(|| all.iter().all(|n| n.discovery().catalog().peers_count() == 3)).await;
@@ -124,7 +125,7 @@ async fn bootstrap_by_id_and_by_address() {
 async fn bootstrap_before_the_peer_exists() {
     let id = NetworkId::random();
     let key = SecretKey::generate();
-    let early = node(id, no_bootstrap().with_bootstrap(key.public())).await;
+    let early = node(id, no_auto_bootstrap().with_bootstrap(key.public())).await;
     assert_pending(Duration::from_millis(700), early.discovery().catalog_changed()).await;
     let late = node_with_key(id, key).await;
     eventually(|| early.discovery().catalog().get(&late.local().id()).is_some()).await;
@@ -243,8 +244,8 @@ async fn events_report_catalog_changes() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_lagging_receiver_learns_how_many_events_it_missed() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let a = node(id, no_bootstrap().with_events_backlog(2)).await;
-    let b = node(id, no_bootstrap()).await;
+    let a = node(id, no_auto_bootstrap().with_events_backlog(2)).await;
+    let b = node(id, no_auto_bootstrap()).await;
     let mut stream = a.discovery().events();
     let mut events = a.discovery().events();
     discover_all([&a, &b]).await;
@@ -267,7 +268,7 @@ async fn a_lagging_receiver_learns_how_many_events_it_missed() -> anyhow::Result
 #[tokio::test]
 async fn unsigned_entries_are_local() -> anyhow::Result<()> {
     let [a, b, c] = isolated_nodes(NetworkId::random()).await;
-    let foreign = node(NetworkId::random(), no_bootstrap()).await;
+    let foreign = node(NetworkId::random(), no_auto_bootstrap()).await;
     let of_b = b.discovery().me();
     let mut events = a.discovery().events();
     assert!(!a.discovery().insert(a.discovery().me()), "ourselves");
@@ -308,7 +309,7 @@ async fn unsigned_entries_are_local() -> anyhow::Result<()> {
 async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
     let id = NetworkId::random();
     let [a, b] = isolated_nodes(id).await;
-    let foreign = node(NetworkId::random(), no_bootstrap()).await;
+    let foreign = node(NetworkId::random(), no_auto_bootstrap()).await;
     let mut events = a.discovery().events();
     let old = b.discovery().me();
     b.discovery().add_tags("newer")?;
@@ -324,7 +325,7 @@ async fn signed_entries_can_be_fed() -> anyhow::Result<()> {
     assert!(!is_ready(events.recv()), "unsigned entries cause no event");
 
     // An entry passed to `feed` is accepted and gossiped.
-    let c = node(id, no_bootstrap()).await;
+    let c = node(id, no_auto_bootstrap()).await;
     soon(c.discovery().sync_with(a.local().addr())).await?;
     assert_eq!(c.discovery().catalog().get_signed(&new.id()), Some(&new));
     Ok(())
@@ -339,13 +340,13 @@ async fn entries_from_the_future_are_refused() -> anyhow::Result<()> {
         let wall = UnixMillis(now.saturating_add_signed(ahead * 1_000));
         LocalEntry::new(id, SecretKey::generate(), wall).signed().clone()
     };
-    let a = node(id, no_bootstrap()).await;
+    let a = node(id, no_auto_bootstrap()).await;
     assert!(!a.discovery().feed(at(120)), "two minutes ahead");
     assert!(a.discovery().feed(at(20)), "within the default of 50 s");
     assert!(a.discovery().feed(at(-100_000_000)), "three years old");
     assert_eq!(a.discovery().catalog().signed_peers_count(), 2);
 
-    let strict = node(id, no_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
+    let strict = node(id, no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
     soon(strict.discovery().sync_with(a.local().addr())).await?;
     // The catalog holds node a and the old entry, but not the entry dated 20 s ahead.
     assert_eq!(strict.discovery().catalog().signed_peers_count(), 2);
@@ -387,10 +388,10 @@ async fn an_entry_has_limits() -> anyhow::Result<()> {
 async fn an_invalid_configuration_is_refused() {
     let build = |config| Network::builder("config").with_discovery(config).build();
     for config in [
-        no_bootstrap().with_announce_interval(Duration::ZERO),
-        no_bootstrap().with_purge_after(Duration::ZERO),
-        no_bootstrap().with_announce_jitter(-0.5),
-        no_bootstrap().with_announce_jitter(f32::NAN),
+        no_auto_bootstrap().with_announce_interval(Duration::ZERO),
+        no_auto_bootstrap().with_purge_after(Duration::ZERO),
+        no_auto_bootstrap().with_announce_jitter(-0.5),
+        no_auto_bootstrap().with_announce_jitter(f32::NAN),
     ] {
         let error = build(config).await;
         assert!(matches!(error, Err(network::Error::DiscoveryConfig(_))), "{error:?}");

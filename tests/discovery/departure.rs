@@ -10,8 +10,8 @@ use mosaik::{
 use mosaik_testkit::scaled;
 
 use crate::common::{
-    Data1, assert_pending, discover_all, event, eventually, isolated_nodes, no_bootstrap, node,
-    node_with_key, nodes, soon,
+    Data1, assert_pending, discover_all, event, eventually, isolated_nodes, no_auto_bootstrap,
+    node, node_with_key, nodes, soon,
 };
 
 pub(super) fn departed(event: &Event) -> Option<PeerId> {
@@ -31,7 +31,11 @@ fn discovered(event: &Event) -> Option<PeerId> {
 /// Starts two unconnected nodes. The first purges entries after the returned time.
 pub(super) async fn purging_pair() -> (Network, Network, Duration) {
     let (id, purge) = (NetworkId::random(), scaled(Duration::from_secs(3)));
-    (node(id, no_bootstrap().with_purge_after(purge)).await, node(id, no_bootstrap()).await, purge)
+    (
+        node(id, no_auto_bootstrap().with_purge_after(purge)).await,
+        node(id, no_auto_bootstrap()).await,
+        purge,
+    )
 }
 
 /// Dropping a node announces its departure. `sim/tests/worlds/latency_bounds.rs` checks that peers do
@@ -103,7 +107,7 @@ async fn departed_peers_are_not_revived() {
     assert!(a.discovery().catalog().get(&gone).is_none(), "revived");
     assert_eq!(event(&mut of_c, departed).await, gone);
     assert!(c.discovery().catalog().get(&gone).is_none());
-    let d = node(id, no_bootstrap()).await;
+    let d = node(id, no_auto_bootstrap()).await;
     for other in [&a, &c] {
         soon(d.discovery().sync_with(other.local().addr())).await.expect("the nodes connect");
     }
@@ -114,7 +118,7 @@ async fn departed_peers_are_not_revived() {
 async fn a_restart_with_the_same_key_is_the_same_peer() {
     let id = NetworkId::random();
     let key = SecretKey::generate();
-    let a = node(id, no_bootstrap()).await;
+    let a = node(id, no_auto_bootstrap()).await;
     let mut events = a.discovery().events();
     let first = node_with_key(id, key.clone()).await;
     discover_all([&a, &first]).await;
@@ -138,7 +142,7 @@ async fn a_restart_with_the_same_key_is_the_same_peer() {
 async fn a_second_node_with_the_same_key_does_not_spin() {
     let id = NetworkId::random();
     let key = SecretKey::generate();
-    let a = node(id, no_bootstrap()).await;
+    let a = node(id, no_auto_bootstrap()).await;
     let (one, two) = (node_with_key(id, key.clone()).await, node_with_key(id, key.clone()).await);
     for twin in [&one, &two] {
         soon(twin.discovery().sync_with(a.local().addr())).await.expect("met");
@@ -156,7 +160,7 @@ async fn a_second_node_with_the_same_key_does_not_spin() {
 async fn networks_stay_apart() {
     let ours = NetworkId::random();
     let [a, b] = isolated_nodes(ours).await;
-    let foreign = node(NetworkId::random(), no_bootstrap()).await;
+    let foreign = node(NetworkId::random(), no_auto_bootstrap()).await;
     discover_all([&a, &b]).await;
     let mut events = foreign.discovery().events();
     let _consumer = foreign.streams().consume::<Data1>();
@@ -174,11 +178,11 @@ async fn networks_stay_apart() {
 async fn an_announce_interval_keeps_an_entry_fresh() {
     let id = NetworkId::random();
     let interval = Duration::from_millis(200);
-    let fresh = no_bootstrap().with_announce_interval(interval).with_announce_jitter(0.1);
+    let fresh = no_auto_bootstrap().with_announce_interval(interval).with_announce_jitter(0.1);
     let purge = scaled(Duration::from_secs(4));
-    let a = node(id, no_bootstrap().with_purge_after(purge)).await;
+    let a = node(id, no_auto_bootstrap().with_purge_after(purge)).await;
     let fresh = node(id, fresh).await;
-    let stale = node(id, no_bootstrap()).await;
+    let stale = node(id, no_auto_bootstrap()).await;
     let mut events = a.discovery().events();
     discover_all([&a, &fresh, &stale]).await;
     let version = fresh.discovery().me().update_version();
@@ -255,9 +259,10 @@ fn a_crash_without_a_leave_message_is_detected() {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let (alive, dying) = (runtime(), runtime());
     let id = NetworkId::random();
-    let (a, c) =
-        alive.block_on(async { (node(id, no_bootstrap()).await, node(id, no_bootstrap()).await) });
-    let b = dying.block_on(node(id, no_bootstrap()));
+    let (a, c) = alive.block_on(async {
+        (node(id, no_auto_bootstrap()).await, node(id, no_auto_bootstrap()).await)
+    });
+    let b = dying.block_on(node(id, no_auto_bootstrap()));
     let mut events = [&a, &c].map(|n| n.discovery().events());
     alive.block_on(discover_all([&a, &b, &c]));
     let consumer = alive.block_on(async { a.streams().consume::<Data1>() });
@@ -281,7 +286,7 @@ fn a_crash_without_a_leave_message_is_detected() {
 async fn two_hundred_nodes_start_in_one_process() {
     let id = NetworkId::random();
     let start = Instant::now();
-    let all = soon(join_all((0..200).map(|_| node(id, no_bootstrap())))).await;
+    let all = soon(join_all((0..200).map(|_| node(id, no_auto_bootstrap())))).await;
     let took = start.elapsed();
     println!("200 nodes started in {took:?}");
     let mut ids: Vec<_> = all.iter().map(|n| n.local().id()).collect();

@@ -7,8 +7,8 @@ use crate::common::*;
 /// `DIFFERENT_NETWORK`.
 #[tokio::test]
 async fn a_sync_across_networks_is_ok() {
-    let a = node(NetworkId::random(), no_bootstrap()).await;
-    let foreign = node(NetworkId::random(), no_bootstrap()).await;
+    let a = node(NetworkId::random(), no_auto_bootstrap()).await;
+    let foreign = node(NetworkId::random(), no_auto_bootstrap()).await;
     soon(foreign.discovery().sync_with(a.local().addr())).await.expect("nothing merged");
     soon(a.discovery().sync_with(foreign.local().id())).await.expect("nothing merged");
     assert_eq!(foreign.discovery().catalog().peers_count(), 0);
@@ -37,10 +37,10 @@ fn a_lost_link_leaks_no_tasks() {
     let tasks = || runtime.metrics().num_alive_tasks();
     runtime.block_on(async {
         let id = NetworkId::random();
-        let a = node(id, no_bootstrap()).await;
+        let a = node(id, no_auto_bootstrap()).await;
         let before = tasks();
         for _ in 0..10 {
-            let b = node(id, no_bootstrap()).await;
+            let b = node(id, no_auto_bootstrap()).await;
             discover_all([&a, &b]).await;
             soon(b.shutdown()).await;
         }

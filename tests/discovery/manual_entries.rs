@@ -8,7 +8,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{discover_all, event, isolated_nodes, no_bootstrap, node, soon},
+    common::{discover_all, event, isolated_nodes, no_auto_bootstrap, node, soon},
     discovery::departure::{departed, purging_pair},
 };
 
@@ -17,7 +17,7 @@ async fn feed_applies_the_configured_clock_drift_limit() {
     let id = NetworkId::random();
     let wall = UnixMillis(chrono::Utc::now().timestamp_millis() as u64 + 20_000);
     let ahead = LocalEntry::new(id, SecretKey::generate(), wall).signed().clone();
-    let strict = node(id, no_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
+    let strict = node(id, no_auto_bootstrap().with_max_time_drift(Duration::from_secs(5))).await;
     let taken = strict.discovery().feed(ahead.clone());
     tokio::time::sleep(Duration::from_millis(200)).await;
     let shown = strict.discovery().catalog().get(&ahead.id()).is_some();

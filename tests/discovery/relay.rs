@@ -5,10 +5,10 @@ use mosaik::{
     *,
 };
 
-use crate::common::{eventually, no_bootstrap, nodes, soon};
+use crate::common::{eventually, no_auto_bootstrap, nodes, soon};
 
 async fn relay_only_node(relays: &[Network]) -> Network {
-    let builder = Network::builder(*relays[0].network_id()).with_discovery(no_bootstrap());
+    let builder = Network::builder(*relays[0].network_id()).with_discovery(no_auto_bootstrap());
     let seeds: Vec<_> = relays.iter().map(|relay| relay.local().addr()).collect();
     builder.with_relay_mode(RelayMode::Only).with_bootstrap(seeds).build().await.expect("a node")
 }

@@ -19,7 +19,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{discover_all, eventually, log, no_bootstrap, soon, when_online},
+    common::{discover_all, eventually, log, no_auto_bootstrap, soon, when_online},
     support::{TempDir, alone::in_own_process},
 };
 
@@ -31,8 +31,9 @@ function!(Price = u64 -> u64, "price");
 stream!(Jobs = u64, "jobs");
 
 fn builder(id: NetworkId, secrets: &[&str]) -> NetworkBuilder {
-    let builder =
-        Network::builder(id).with_discovery(no_bootstrap()).with_addresses(([127, 0, 0, 1], 0));
+    let builder = Network::builder(id)
+        .with_discovery(no_auto_bootstrap())
+        .with_addresses(([127, 0, 0, 1], 0));
     // On a busy machine, a timeout must not replace the refusal that a test expects.
     let limits = LinkLimits { handshake_timeout: Duration::from_secs(60), ..LinkLimits::default() };
     secrets.iter().fold(builder.with_link_limits(limits), NetworkBuilder::with_secret)
@@ -338,7 +339,7 @@ async fn only_an_exposed_open_node_warns_and_no_output_has_the_secret() {
     }
     log::record(tracing::Level::TRACE);
     let (id, pass) = (NetworkId::random(), crate::common::Pass::new("pass"));
-    let exposed = || Network::builder(id).with_discovery(no_bootstrap());
+    let exposed = || Network::builder(id).with_discovery(no_auto_bootstrap());
     let mut shown = format!("{:?}", exposed().with_secret(OLD).with_secret("hunter2"));
     let (a, b) = (start(exposed().with_secret(OLD)).await, start(builder(id, &[OLD, NEW])).await);
     let _others = (start(exposed().require_ticket(pass)).await, start(builder(id, &[])).await);

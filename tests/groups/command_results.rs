@@ -12,7 +12,7 @@ use mosaik::{
 
 use crate::common::{
     counter::{Counter, join_fast, join_with, machine, value},
-    discover_all, isolated_nodes, no_bootstrap, node, soon,
+    discover_all, isolated_nodes, no_auto_bootstrap, node, soon,
 };
 
 /// A state machine that hands out unique numbers as the results of its commands.
@@ -82,7 +82,7 @@ async fn each_caller_receives_the_result_of_its_command() {
 /// A state machine that sets no result responds with `()`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_without_a_result_returns_unit() {
-    let node = node(NetworkId::random(), no_bootstrap()).await;
+    let node = node(NetworkId::random(), no_auto_bootstrap()).await;
     let group = join_fast(&node, GroupKey::random(), Counter::default());
     let (index, ()) = soon(group.call(5)).await.expect("the command commits");
     assert_eq!((index, value(&group).await), (Index(1), 5));

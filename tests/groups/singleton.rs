@@ -11,7 +11,7 @@ use std::{
 use mosaik::{groups::Index, *};
 
 use crate::{
-    common::{discover_all, eventually, no_bootstrap, nodes, soon},
+    common::{discover_all, eventually, no_auto_bootstrap, nodes, soon},
     support::TempDir,
 };
 
@@ -85,7 +85,8 @@ async fn leave_one_by_one(exit: Exit) {
     let mut nodes = Vec::new();
     for name in ["a", "b", "c"] {
         let builder = Network::builder(id).with_data_dir(dirs.path().join(name));
-        nodes.push(soon(builder.with_discovery(no_bootstrap()).build()).await.expect("a node"));
+        nodes
+            .push(soon(builder.with_discovery(no_auto_bootstrap()).build()).await.expect("a node"));
     }
     discover_all(&nodes).await;
     let fences = Mutex::new(Vec::new());

@@ -14,7 +14,7 @@ use crate::{
     common::{
         Pass,
         counter::{Counter, counters, join_durable, join_fast, leader_of, machine, value},
-        discover_all, eventually, is_ready, no_bootstrap, node, nodes, soon,
+        discover_all, eventually, is_ready, no_auto_bootstrap, node, nodes, soon,
     },
     support::TempDir,
 };
@@ -39,7 +39,7 @@ async fn leader_changed_resolves_to_the_new_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reverted_resolves_when_a_split_brain_discards_writes() {
     let (id, key) = (NetworkId::random(), GroupKey::random());
-    let nodes = [node(id, no_bootstrap()).await, node(id, no_bootstrap()).await];
+    let nodes = [node(id, no_auto_bootstrap()).await, node(id, no_auto_bootstrap()).await];
     // Lone in-memory clusters would merge without an operator (GRP-12).
     let dirs = [TempDir::new(), TempDir::new()];
     let join = |at: usize| join_durable(&nodes[at], key, &dirs[at]);

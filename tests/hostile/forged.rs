@@ -15,7 +15,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Data2, eventually, no_bootstrap, node, soon},
+    common::{Data2, eventually, no_auto_bootstrap, node, soon},
     hostile::peers::{
         Hostile, Victim, counted,
         entries::{Fields, item, signed, wall},
@@ -192,8 +192,9 @@ async fn replays_change_nothing() -> anyhow::Result<()> {
     // Replay a recorded leave message after its sender has rejoined with the same key.
     let key = SecretKey::generate();
     let start = || {
-        let builder =
-            Network::builder(network).with_discovery(no_bootstrap()).with_secret_key(key.clone());
+        let builder = Network::builder(network)
+            .with_discovery(no_auto_bootstrap())
+            .with_secret_key(key.clone());
         soon(builder.build())
     };
     let first = start().await?;
@@ -291,7 +292,7 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     println!("a death was noticed {gone:?} after it, {:?} after the flood", died - start);
 
     // A real producer of that stream is found among the invented ones.
-    let real = node(network, no_bootstrap()).await;
+    let real = node(network, no_auto_bootstrap()).await;
     let producer = real.streams().producer::<Data2>().with_stream_id(stream).build()?;
     soon(sync_until_done(&real, &victim.node)).await?;
     soon(producer.send(Data2(1))).await?;

@@ -15,7 +15,7 @@ use mosaik::{
 };
 
 use crate::{
-    common::{Data2, eventually, no_bootstrap, node, soon},
+    common::{Data2, eventually, no_auto_bootstrap, node, soon},
     hostile::peers::{
         Hostile, Victim, counted,
         counts::refused,
@@ -105,7 +105,7 @@ async fn fill_the_links(links: usize, crowd: usize) {
     assert!((links - 1 - links / 50..links).contains(&alive), "{alive} of {links}");
     assert!(busy >= (crowd - links) / 2, "{busy} were refused");
     assert_eq!(refused(&victim.node, "busy"), busy as u64);
-    let friend = node(*victim.node.network_id(), no_bootstrap()).await;
+    let friend = node(*victim.node.network_id(), no_auto_bootstrap()).await;
     victim.node.discovery().dial(friend.local().addr()).await;
     let linked = || victim.node.discovery().catalog().rtt(&friend.local().id()).is_some();
     eventually(linked).await;

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use mosaik::*;
 
 use crate::{
-    common::{eventually, no_bootstrap, soon},
+    common::{eventually, no_auto_bootstrap, soon},
     support::alone::in_own_namespace,
 };
 
@@ -76,14 +76,16 @@ async fn an_address_with_a_scope_is_dialled() {
     }
     let at = link_local(9_000).await;
     let any = BTreeSet::from([SocketAddr::from((Ipv6Addr::UNSPECIFIED, 9_000))]);
-    let listener = Network::builder("scope").with_addresses(any).with_discovery(no_bootstrap());
+    let listener =
+        Network::builder("scope").with_addresses(any).with_discovery(no_auto_bootstrap());
     let listener = listener.build().await.expect("a node");
     // One dialler uses every interface; the other's socket is itself bound to an address with a
     // scope.
     let mut own = at;
     own.set_port(0);
     for from in [BTreeSet::new(), BTreeSet::from([own])] {
-        let dialler = Network::builder("scope").with_addresses(from).with_discovery(no_bootstrap());
+        let dialler =
+            Network::builder("scope").with_addresses(from).with_discovery(no_auto_bootstrap());
         let dialler = dialler.build().await.expect("a node");
         let met = soon(dialler.discovery().sync_with((listener.local().id(), at))).await;
         assert_eq!(met, Ok(()), "dialled {at}");
@@ -103,7 +105,8 @@ async fn a_node_without_free_file_descriptors_still_dials() {
     ) {
         return;
     }
-    let [a, b] = [0; 2].map(|_| Network::builder("files").with_discovery(no_bootstrap()).build());
+    let [a, b] =
+        [0; 2].map(|_| Network::builder("files").with_discovery(no_auto_bootstrap()).build());
     let (a, b) = (a.await.expect("a node"), b.await.expect("a node"));
     let mut files = Vec::new();
     while let Ok(file) = File::open("/dev/null") {
@@ -117,9 +120,11 @@ async fn a_node_without_free_file_descriptors_still_dials() {
 async fn a_port_is_free_when_its_node_has_shut_down() {
     let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
     let id = NetworkId::random();
-    let other = Network::builder(id).with_discovery(no_bootstrap()).build().await.expect("a node");
-    let build =
-        |at: SocketAddr| Network::builder(id).with_addresses([at]).with_discovery(no_bootstrap());
+    let other =
+        Network::builder(id).with_discovery(no_auto_bootstrap()).build().await.expect("a node");
+    let build = |at: SocketAddr| {
+        Network::builder(id).with_addresses([at]).with_discovery(no_auto_bootstrap())
+    };
     let mut at = loopback;
     for _ in 0..30 {
         let node = build(at).build().await.expect("the port is free");
@@ -133,8 +138,10 @@ async fn a_port_is_free_when_its_node_has_shut_down() {
 async fn a_node_waits_for_a_port_that_is_being_released() {
     let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
     let at = held.local_addr().expect("bound");
-    let build =
-        Network::builder("given-back").with_addresses([at]).with_discovery(no_bootstrap()).build();
+    let build = Network::builder("given-back")
+        .with_addresses([at])
+        .with_discovery(no_auto_bootstrap())
+        .build();
     let mut build = pin!(build);
     assert!((&mut build).now_or_never().is_none(), "the port is still in use");
     drop(held);

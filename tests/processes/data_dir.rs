@@ -15,7 +15,7 @@ use crate::{
     common::{
         assert_pending,
         counter::{join, value},
-        eventually, no_bootstrap, node, soon,
+        eventually, no_auto_bootstrap, node, soon,
     },
     support::{
         Process, RuntimeDir, TempDir,
@@ -148,13 +148,13 @@ async fn one_key_in_two_networks_is_reached_in_each() {
         soon(
             Network::builder(id)
                 .with_secret_key(key.clone())
-                .with_discovery(no_bootstrap())
+                .with_discovery(no_auto_bootstrap())
                 .build(),
         )
     };
     let _both = [start(ids[0]).await.expect("a node"), start(ids[1]).await.expect("a node")];
     for id in ids {
-        let caller = node(id, no_bootstrap()).await;
+        let caller = node(id, no_auto_bootstrap()).await;
         soon(caller.discovery().sync_with(key.public())).await.expect("the peer is reachable");
         assert!(caller.discovery().catalog().get(&key.public()).is_some());
     }

@@ -11,7 +11,7 @@ use std::{
 use mosaik::{collections::eventual::Map, discovery::EndpointAddr, *};
 
 use crate::{
-    common::no_bootstrap,
+    common::no_auto_bootstrap,
     support::{Hosts, Process, TempDir, child_role, files_below, hosts},
 };
 
@@ -31,8 +31,8 @@ fn role() {
         let builder = Network::builder("eventual").with_data_dir(dir);
         let builder =
             builder.with_addresses(address.parse::<std::net::SocketAddr>().expect("an address"));
-        let node =
-            runtime.block_on(builder.with_discovery(no_bootstrap().with_bootstrap(seeds)).build());
+        let node = runtime
+            .block_on(builder.with_discovery(no_auto_bootstrap().with_bootstrap(seeds)).build());
         let node = node.expect("a node");
         let map = Map::<String, u32>::new(&node, "map");
         child_role::say("address", format!("{}@{address}", node.local().id()));

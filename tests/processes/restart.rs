@@ -8,7 +8,7 @@ use mosaik::{discovery::EndpointAddr, streams::StreamEvent, *};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    common::{no_bootstrap, soon},
+    common::{no_auto_bootstrap, soon},
     support::{child_role, unique},
 };
 
@@ -41,7 +41,7 @@ fn role() {
 async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr) {
     let node = Network::builder(network)
         .with_secret_key(Digest::from(secret))
-        .with_discovery(no_bootstrap().with_bootstrap(known))
+        .with_discovery(no_auto_bootstrap().with_bootstrap(known))
         .build()
         .await
         .expect("a node");
@@ -57,7 +57,7 @@ async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr
 async fn a_killed_producer_is_reported_as_restarted() -> anyhow::Result<()> {
     let network = NetworkId::random();
     let secret = unique("restart");
-    let node = Network::builder(network).with_discovery(no_bootstrap()).build().await?;
+    let node = Network::builder(network).with_discovery(no_auto_bootstrap()).build().await?;
     let mut consumer = node.streams().consumer::<Item>().with_stream_id(STREAM).build();
     let mut events = consumer.events();
     let start = |run: u64| {

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, future::join_all};
 use mosaik::*;
 
 use crate::common::{
-    Data1, Data2, eventually, no_bootstrap, node, nodes, soon,
+    Data1, Data2, eventually, no_auto_bootstrap, node, nodes, soon,
     streams::{assert_delivers, stream_pair, take},
 };
 
@@ -138,19 +138,19 @@ async fn two_types_under_one_stream_id_panic() -> anyhow::Result<()> {
 #[tokio::test]
 async fn aborted_syncs_do_not_disturb_the_node() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let a = node(id, no_bootstrap()).await;
+    let a = node(id, no_auto_bootstrap()).await;
     for _ in 0..100 {
         drop(a.discovery().sync_with(SecretKey::generate().public()));
     }
     let mut syncs = Vec::new();
     for _ in 0..5 {
-        let b = node(id, no_bootstrap()).await;
+        let b = node(id, no_auto_bootstrap()).await;
         syncs.push(a.discovery().sync_with(b.local().addr()));
         drop(b);
     }
     // A sync may succeed or fail, but it must end.
     soon(join_all(syncs)).await;
-    let c = node(id, no_bootstrap()).await;
+    let c = node(id, no_auto_bootstrap()).await;
     soon(a.discovery().sync_with(c.local().addr())).await?;
     eventually(|| a.discovery().catalog().peers_count() == 1).await;
     assert!(a.discovery().catalog().get(&c.local().id()).is_some());

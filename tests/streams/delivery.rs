@@ -8,7 +8,9 @@ use mosaik::{
 };
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::common::{Data2, eventually, is_ready, no_bootstrap, nodes, soon, streams::send_range};
+use crate::common::{
+    Data2, eventually, is_ready, no_auto_bootstrap, nodes, soon, streams::send_range,
+};
 
 /// Runs a node that dials `peer` on its own runtime, which stops abruptly when `main` returns, as a
 /// process would.
@@ -19,8 +21,8 @@ where
     let (network, addr) = (*peer.network_id(), peer.local().addr());
     let program = std::thread::spawn(move || {
         let runtime = tokio::runtime::Runtime::new()?;
-        let node =
-            runtime.block_on(Network::builder(network).with_discovery(no_bootstrap()).build())?;
+        let node = runtime
+            .block_on(Network::builder(network).with_discovery(no_auto_bootstrap()).build())?;
         runtime.block_on(node.discovery().dial(addr));
         let result = runtime.block_on(main(node));
         runtime.shutdown_background();

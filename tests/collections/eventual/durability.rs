@@ -19,7 +19,7 @@ use mosaik::{
 
 use super::{connect, diagnosed, durable};
 use crate::{
-    common::{eventually, log, no_bootstrap, soon},
+    common::{eventually, log, no_auto_bootstrap, soon},
     support::{
         TempDir, files_below,
         hooked_store::{Call, HookedStore},
@@ -161,7 +161,7 @@ async fn no_write_is_acknowledged_while_the_disk_fails() -> anyhow::Result<()> {
         let stores = Arc::new(Faulty(dir.to_path_buf(), Arc::clone(&failing)));
         soon(
             Network::builder(NetworkId::random())
-                .with_discovery(no_bootstrap())
+                .with_discovery(no_auto_bootstrap())
                 .with_stores(stores)
                 .build(),
         )

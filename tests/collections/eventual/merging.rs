@@ -113,8 +113,9 @@ async fn concurrent_writes_merge_on_tokio() -> anyhow::Result<()> {
 #[tokio::test]
 async fn concurrent_writes_merge_on_smol() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let start =
-        || soon(smol::Network::builder(id).with_discovery(crate::common::no_bootstrap()).build());
+    let start = || {
+        soon(smol::Network::builder(id).with_discovery(crate::common::no_auto_bootstrap()).build())
+    };
     let (a, b) = (start().await?, start().await?);
     soon(concurrent_writes_merge(&a, &b)).await
 }

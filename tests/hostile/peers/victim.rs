@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::counts;
-use crate::common::{Data2, discover_all, no_bootstrap, node, soon};
+use crate::common::{Data2, discover_all, no_auto_bootstrap, node, soon};
 
 /// Limits how many attack tests run at once. Each saturates a processor, which could make another
 /// fail spuriously.
@@ -58,8 +58,8 @@ impl Victim {
         counts::install();
         let attack = ATTACKS.acquire().await.expect("never closed");
         let id = NetworkId::random();
-        let node_ = node(id, no_bootstrap()).await;
-        let honest = node(id, no_bootstrap()).await;
+        let node_ = node(id, no_auto_bootstrap()).await;
+        let honest = node(id, no_auto_bootstrap()).await;
         discover_all([&node_, &honest]).await;
         let producer = node_.streams().produce::<Data2>();
         let mut consumer = honest.streams().consume::<Data2>();
