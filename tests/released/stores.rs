@@ -12,7 +12,7 @@ use std::{error::Error, path::Path, process::Command, time::Duration};
 use futures::future::{join_all, try_join_all};
 use mosaik::{
     discovery::Config,
-    driver::storage::Wal,
+    driver::{book::Books, storage::Wal},
     groups::{
         ApplyContext, ConsensusConfig, Image, LogReplaySync, SnapshotMachine, SnapshotSync,
         StateMachine,
@@ -149,6 +149,8 @@ async fn member<M: StateMachine<Command = Add, Query = (), QueryResult = i64> + 
     let network = Network::builder(NetworkId::from("released"))
         .with_secret_key(SecretKey::from_bytes(&[number + 1; 32]))
         .with_discovery(Config::builder().no_auto_bootstrap())
+        // All cases use the same keys and run at once, so they must not find each other.
+        .with_books(Books::isolated())
         .build()
         .await?;
     let builder = network
