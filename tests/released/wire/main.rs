@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! wire upgrade OLD                        replaces three members of the program OLD one by one
+//! wire private OLD                        does so in a network with a secret
 //! wire split OLD                          connects clusters that bootstrapped separately
 //! wire crowd OLD                          joins 24 nodes of each version
 //! wire nodes [PORT]                       24 nodes, whose seed is the first or listens on PORT
@@ -13,6 +14,8 @@
 mod crowd;
 mod member;
 mod node;
+#[cfg(feature = "replicas")]
+mod replicas;
 #[cfg(feature = "services")]
 mod services;
 mod split;
@@ -31,7 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["upgrade", old] => upgrade(Path::new(old), &env::current_exe()?),
+        [name @ ("upgrade" | "private"), old] => {
+            upgrade(name, Path::new(old), &env::current_exe()?)
+        }
         ["split", old] => split::run(Path::new(old), &env::current_exe()?),
         ["crowd", old] => crowd::run(Path::new(old), &env::current_exe()?),
         ["nodes"] => crowd::nodes(None),
@@ -40,12 +45,12 @@ fn main() -> Result<(), Failure> {
         ["member", network, number, founders] => {
             node::run(network, number.parse()?, Some(founders.parse()?))
         }
-        _ => Err("usage: wire upgrade OLD | wire split OLD | wire crowd OLD".into()),
+        _ => Err("usage: wire upgrade|private|split|crowd OLD".into()),
     }
 }
 
-fn upgrade(old: &Path, new: &Path) -> Result<(), Failure> {
-    let start = |program, number| Member::start(program, "upgrade", number, None);
+fn upgrade(network: &str, old: &Path, new: &Path) -> Result<(), Failure> {
+    let start = |program, number| Member::start(program, network, number, None);
     let mut members = (0..MEMBERS).map(|n| start(old, n)).collect::<Result<Vec<_>, _>>()?;
     let mut sum = 0;
     for upgraded in 0..=MEMBERS {
@@ -53,6 +58,9 @@ fn upgrade(old: &Path, new: &Path) -> Result<(), Failure> {
         (1..).zip(&mut members).try_for_each(|(by, member)| member.add(by, &mut sum))?;
         if cfg!(feature = "services") {
             Member::all(&mut members, &format!("services {upgraded}"))?;
+        }
+        if cfg!(feature = "replicas") {
+            Member::all(&mut members, &format!("replicas {upgraded}"))?;
         }
         let first_upgraded = usize::from(MEMBERS - upgraded);
         Member::all(&mut members[first_upgraded..], &format!("upgraded {upgraded}"))?;

@@ -10,12 +10,17 @@ use mosaik::{
 };
 use tokio::time::timeout;
 
+#[cfg(feature = "replicas")]
+use crate::replicas::Replicas;
 #[cfg(feature = "services")]
 use crate::services::Services;
 use crate::{Failure, MEMBERS, TIMEOUT};
 
 /// Items that each member sends to the others.
 const ITEMS: u64 = 1000;
+/// The secret of the network `private`.
+#[cfg(feature = "replicas")]
+const SECRET: &str = "6f1d0c9b7a3e48d2b5c4f09e81a7d36b";
 
 stream!(Items = (u8, u64), "released.items");
 
@@ -48,6 +53,8 @@ struct Node {
     group: Group<Sum>,
     #[cfg(feature = "services")]
     services: Option<Services>,
+    #[cfg(feature = "replicas")]
+    replicas: Option<Replicas>,
     /// Counts the upgraded members. Released ones see its id in their peers' records.
     #[cfg(feature = "eventual")]
     upgraded: collections::eventual::Counter,
@@ -66,6 +73,8 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
         .with_discovery(discovery);
     #[cfg(feature = "services")]
     let network = network.with_data_dir(format!("{name}/node-{number}"));
+    #[cfg(feature = "replicas")]
+    let network = if name == "private" { network.with_secret(SECRET) } else { network };
     let network = network.build().await?;
     let mut group = network
         .groups()
@@ -80,6 +89,8 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
         group: group.join(),
         #[cfg(feature = "services")]
         services: founders.is_none().then(|| Services::open(&network, number)).transpose()?,
+        #[cfg(feature = "replicas")]
+        replicas: founders.is_none().then(|| Replicas::open(&network, number)),
         #[cfg(feature = "eventual")]
         upgraded: collections::eventual::Counter::new(&network, "upgraded"),
         network,
@@ -126,6 +137,10 @@ impl Node {
             #[cfg(feature = "services")]
             ("services", round) => {
                 self.services.as_ref().ok_or("no services")?.round(network, round.parse()?).await?;
+            }
+            #[cfg(feature = "replicas")]
+            ("replicas", round) => {
+                self.replicas.as_ref().ok_or("no replicas")?.round(round.parse()?).await?;
             }
             #[cfg(feature = "eventual")]
             ("upgraded", count) => loop {

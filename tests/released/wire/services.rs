@@ -95,7 +95,7 @@ fn id(number: u8) -> UniqueId {
     UniqueId::from_u8(number)
 }
 
-async fn until(done: impl Fn() -> bool) {
+pub async fn until(done: impl Fn() -> bool) {
     while !done() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

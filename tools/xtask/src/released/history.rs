@@ -1,6 +1,6 @@
 //! Files from released commits.
 
-use std::{fs, io, path::Path};
+use std::{collections::BTreeSet, fs, io, path::Path};
 
 use crate::{command, finding::Finding};
 
@@ -30,6 +30,13 @@ pub(super) fn take(
     let args = [&["archive", "--output", &packed, commit], paths].concat();
     command::capture(root, "git", &args)?;
     unpack(&packed, folder)
+}
+
+/// The names of the commit's examples that have been changed or removed since.
+pub(super) fn changed_examples(root: &Path, commit: &str) -> Result<BTreeSet<String>, Finding> {
+    let args = ["diff", "--name-only", "--no-renames", "--diff-filter=a", commit, "--", "examples"];
+    let paths = command::capture(root, "git", &args)?;
+    Ok(paths.lines().filter_map(|path| path.split(['/', '.']).nth(1)).map(str::to_owned).collect())
 }
 
 /// Unpacks an archive into a folder.

@@ -4,18 +4,19 @@ use std::{collections::BTreeSet, path::Path};
 
 use super::{
     exhaustive_types,
-    history::{copy, put, take},
+    history::{changed_examples, copy, put, take},
     package::{Package, folder},
     release::{KEPT, Release},
 };
 use crate::finding::Finding;
 
 /// Sources of the program that is built against both versions.
-const WIRE: [&str; 6] = [
+const WIRE: [&str; 7] = [
     "wire/main.rs",
     "wire/crowd.rs",
     "wire/member.rs",
     "wire/node.rs",
+    "wire/replicas.rs",
     "wire/services.rs",
     "wire/split.rs",
 ];
@@ -38,7 +39,11 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
     let old = Package::released(root, &format!("wire-{name}"), &sources)?;
     add_examples(root, &old, &WIRE)?;
     let new = Package::current(root, &format!("programs-{name}"))?;
-    take(root, release.commit, &["examples"], &new.folder)?;
+    // `cargo xtask examples` builds and runs those that are the same today.
+    let changed = changed_examples(root, release.commit)?;
+    for example in &changed {
+        take(root, release.commit, &[&format!("examples/{example}*")], &new.folder)?;
+    }
     put(&new.folder.join("src/lib.rs"), pages(release).as_bytes())?;
     add_examples(root, &new, &WIRE)?;
     add_examples(root, &new, &["stores.rs"])?;
@@ -46,6 +51,10 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
     if release.services {
         add_examples(root, &new, &["collections.rs"])?;
         build.push_str(" --features services");
+    }
+    if release.replicas {
+        add_examples(root, &new, &["backups.rs"])?;
+        build.push_str(" --features replicas");
     }
     let mut built = new.cargo(&format!("{build} --features eventual"));
     built.extend(old.cargo(&build));
@@ -57,7 +66,9 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
     let mut run = |program: &str, args: &[&str], expected: &str| {
         found.extend(print(new.run(program, args), &format!("{program} of {name}"), expected));
     };
-    release.examples.iter().for_each(|(example, expected)| run(example, &[], expected));
+    for (example, expected) in release.examples.iter().filter(|it| changed.contains(it.0)) {
+        run(example, &[], expected);
+    }
     let archive = |file| release.recorded(root, file).display().to_string();
     run("stores", &["check", &archive("stores.tar.gz")], "all are whole");
     run("wire", &["upgrade", &old.program("wire")], "no write was lost");
@@ -65,6 +76,10 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
         run("collections", &["check", &archive("collections.tar.gz")], "all are intact");
         run("wire", &["split", &old.program("wire")], "exactly one continued");
         run("wire", &["crowd", &old.program("wire")], "all nodes know each other");
+    }
+    if release.replicas {
+        run("backups", &["check", &archive("backups.tar.gz")], "all are intact");
+        run("wire", &["private", &old.program("wire")], "no write was lost");
     }
     Ok(found)
 }

@@ -14,6 +14,8 @@ pub(super) struct Release {
     pub(super) examples: &'static [(&'static str, &'static str)],
     /// True if the release has collections and functions, and resolves a split brain.
     pub(super) services: bool,
+    /// True if the release has eventual collections, entry versions, backups and network secrets.
+    pub(super) replicas: bool,
 }
 
 const EXAMPLES: [(&str, &str); 7] = [
@@ -26,12 +28,13 @@ const EXAMPLES: [(&str, &str); 7] = [
     ("rate_limiter", "with a budget of 500 a second"),
 ];
 
-pub(super) const RELEASES: [Release; 2] = [
+pub(super) const RELEASES: [Release; 3] = [
     Release {
         commit: "47ab34c98522974b52077c69c976fa4782007efc",
         pages: &["write-your-own-driver"],
         examples: EXAMPLES.split_at(5).0,
         services: false,
+        replicas: false,
     },
     Release {
         commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
@@ -49,6 +52,48 @@ pub(super) const RELEASES: [Release; 2] = [
         ],
         examples: &EXAMPLES,
         services: true,
+        replicas: false,
+    },
+    Release {
+        commit: "0b3a626f34458663773ab0ad49b82acb253a171d",
+        pages: &[
+            "guides/attestation",
+            "guides/changing-types",
+            "guides/collections",
+            "guides/coming-from-0.4",
+            "guides/eventual-collections",
+            "guides/functions",
+            "guides/groups",
+            "guides/job-queues",
+            "guides/runtimes",
+            "guides/streams",
+            "guides/tickets",
+            "guides/traces",
+            "guides/tutorial",
+            "guides/write-your-own-driver",
+            "guides/zones",
+            "internals/simulator",
+            "operations/dht-and-gateways",
+            "operations/hosts",
+            "operations/nat-traversal",
+            "operations/network-tuning",
+            "operations/operating-groups",
+            "operations/runbook",
+            "operations/running-a-node",
+            "operations/security",
+            "reference/cli",
+        ],
+        examples: &[
+            EXAMPLES[0],
+            EXAMPLES[1],
+            EXAMPLES[2],
+            EXAMPLES[3],
+            ("simulate", "seed 20: passed"),
+            EXAMPLES[5],
+            EXAMPLES[6],
+        ],
+        services: true,
+        replicas: true,
     },
 ];
 
