@@ -85,6 +85,7 @@ pub mod nat;
 pub mod net;
 pub mod netns;
 mod queue;
+mod releases;
 pub mod scenario;
 pub mod soak;
 mod swarm;

@@ -8,6 +8,7 @@ use super::{cluster, generator};
 use crate::{
     failure::Failure,
     net::{self, HostId},
+    releases::V_0B3A626,
     world::{Fault, Options, World},
 };
 
@@ -119,7 +120,7 @@ impl Discovery {
         let mut rng = generator(self.seed);
         cluster(&mut world, &mut rng, self.nodes.max(1), SPREAD, TAGS);
         for host in world.hosts().filter(|_| (rng.below(100) as usize) < released_percent) {
-            world.set_versions(host, vec![Abilities::OURS.without(Abilities::GOSSIP)]);
+            world.set_versions(host, vec![V_0B3A626.without(Abilities::GOSSIP)]);
         }
         world
     }

@@ -305,7 +305,7 @@ impl World {
 
     fn restore_commit_point(&mut self, process: Process, group: GroupId) {
         let host = &self.hosts[process.host.0];
-        if let (Some(&point), None) = (host.commit_points.get(&group), host.old_version()) {
+        if let (Some(&point), false) = (host.commit_points.get(&group), host.is_before_0b3a626()) {
             let event = Event::Groups(Fact::Committed { group, point });
             self.queue.push(self.now, Task::Feed(process, event));
         }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use mosaik_proto::{
     Digest,
-    discovery::Abilities,
     groups::{ConsensusConfig, GroupConfig},
     ids::GroupId,
     raft::Founders,
@@ -17,6 +16,7 @@ use crate::{
     disk::Habits,
     host::{GroupSpec, NodeSpec},
     net::{self, HostId},
+    releases::{V_0B3A626, V_47AB34C, V_9124D07},
     scenario::network,
     world::{Options, World},
 };
@@ -95,16 +95,17 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
     (world, group())
 }
 
-/// In a third of the seeds, hosts begin with released versions and are upgraded as they restart.
+/// In half of the seeds, hosts begin with released versions and are upgraded as they restart.
 fn mix_versions(world: &mut World, draw: &mut Rng) {
-    if draw.below(3) > 0 {
-        return;
-    }
-    let releases =
-        [Abilities::NONE, Abilities::OURS.without(Abilities::LIFECYCLE.and(Abilities::GOSSIP))];
-    let releases = &releases[draw.below(2) as usize..];
+    let mut latest = draw.fork("latest release");
+    let earlier: &[_] = match draw.below(3) {
+        0 => &[V_47AB34C, V_9124D07][draw.below(2) as usize..],
+        _ if latest.below(4) == 0 => &[],
+        _ => return,
+    };
     for host in world.hosts() {
-        let starts = releases.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
+        let starts = earlier.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
+        let starts = starts.chain(vec![V_0B3A626; latest.below(3) as usize]);
         world.set_versions(host, starts.collect());
     }
 }

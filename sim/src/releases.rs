@@ -1,0 +1,24 @@
+//! The abilities that simulated hosts advertise when they stand for a released commit.
+
+use mosaik_proto::discovery::Abilities;
+
+pub(crate) const V_47AB34C: Abilities = Abilities::NONE;
+
+pub(crate) const V_9124D07: Abilities =
+    V_0B3A626.without(Abilities::LIFECYCLE.and(Abilities::GOSSIP));
+
+/// Listed by name, so that later abilities are not part of it.
+pub(crate) const V_0B3A626: Abilities = Abilities::NOTES
+    .and(Abilities::HEARTBEATS)
+    .and(Abilities::CONFLICTS)
+    .and(Abilities::STREAM_WORDS)
+    .and(Abilities::CLOCKS)
+    .and(Abilities::TICKETS)
+    .and(Abilities::SHARED_STREAMS)
+    .and(Abilities::CALL_STREAMS)
+    .and(Abilities::LIFECYCLE)
+    .and(Abilities::JOB_TRACKING)
+    .and(Abilities::CALL_OPTIONS)
+    .and(Abilities::WINDOWS)
+    .and(Abilities::EVENTUAL)
+    .and(Abilities::GOSSIP);
