@@ -138,7 +138,10 @@ impl Commands {
 
     /// Emits the ready reads, the send window and the outcomes at the end of a step.
     pub(super) fn settle(&mut self, step: &mut Step<'_, '_>) {
-        self.calls.reads.serve(self.apply_queue.dispatched(), &mut self.calls.out);
+        // GRP-38: a lineage that has lost a split brain misses the writes of the winner.
+        let outcome =
+            if self.split_brain().is_stopped() { Output::ReadFailed } else { Output::ReadReady };
+        self.calls.reads.serve(self.apply_queue.dispatched(), outcome, &mut self.calls.out);
         self.calls.client.tune(|| step.commit_rtt(), step.now());
         self.calls.client.open_window(&mut self.calls.out);
         self.flush(step);

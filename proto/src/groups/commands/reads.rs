@@ -76,12 +76,17 @@ impl Reads {
         self.asked = 0;
     }
 
-    /// Serves the reads whose read index is at most `dispatched`, the last entry dispatched to the
-    /// state machine.
-    pub(super) fn serve(&mut self, dispatched: LogIndex, out: &mut Outbox<Output>) {
+    /// Ends with `outcome` the reads whose read index is at most `dispatched`, the last entry
+    /// dispatched to the state machine.
+    pub(super) fn serve(
+        &mut self,
+        dispatched: LogIndex,
+        outcome: fn(u64) -> Output,
+        out: &mut Outbox<Output>,
+    ) {
         let is_served = |(_, index): &mut (usize, LogIndex)| *index <= dispatched;
         while let Some((count, _)) = self.ready.pop_front_if(is_served) {
-            self.waiting.drain(..count).for_each(|(id, _)| out.push(Output::ReadReady(id)));
+            self.waiting.drain(..count).for_each(|(id, _)| out.push(outcome(id)));
         }
     }
 
@@ -152,14 +157,14 @@ mod tests {
         reads.read(3, at(1), &mut out);
         assert_eq!(reads.next(), None, "one at a time");
         reads.on_answer(1, LogIndex(5));
-        reads.serve(LogIndex(4), &mut out);
+        reads.serve(LogIndex(4), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [], "not applied yet");
         assert_eq!(reads.next(), Some(2));
         reads.on_answer(1, LogIndex(9));
-        reads.serve(LogIndex(5), &mut out);
+        reads.serve(LogIndex(5), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [(1, true), (2, true)]);
         reads.on_answer(2, LogIndex(6));
-        reads.serve(LogIndex(6), &mut out);
+        reads.serve(LogIndex(6), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [(3, true)]);
     }
 
@@ -174,12 +179,12 @@ mod tests {
         assert_eq!(told(&mut out), [(1, false)]);
         assert_eq!(reads.next(), None, "the read-index request is still pending");
         reads.on_answer(1, LogIndex(5));
-        reads.serve(LogIndex(5), &mut out);
+        reads.serve(LogIndex(5), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [], "the second read arrived after the request");
         assert_eq!(reads.next(), Some(2));
         reads.on_answer(2, LogIndex(5));
         reads.on_timeout(at(2_500), &mut out);
-        reads.serve(LogIndex(5), &mut out);
+        reads.serve(LogIndex(5), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [(2, false)]);
         assert_eq!(reads.deadline(), None);
     }
@@ -196,7 +201,7 @@ mod tests {
         assert_eq!(reads.next(), Some(3));
         reads.on_answer(2, LogIndex(71));
         reads.on_answer(3, LogIndex(4));
-        reads.serve(LogIndex(4), &mut out);
+        reads.serve(LogIndex(4), Output::ReadReady, &mut out);
         assert_eq!(told(&mut out), [(1, true), (2, true)]);
         reads.read(3, at(0), &mut out);
         assert_eq!(reads.next(), Some(4));
