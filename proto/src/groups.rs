@@ -69,12 +69,14 @@ mod diagnostics;
 mod dirty_flags;
 mod events;
 mod faults;
+mod freshness;
 mod group;
 mod health;
 mod index;
 mod leader_probes;
 mod operator_notices;
 mod optional_events;
+mod redundancy;
 mod removals;
 mod restore;
 mod schema;
@@ -264,6 +266,12 @@ impl Groups {
             }
             Fact::CheckUpgraded { group, request } => {
                 self.with_group(env, group, out, |group, cx| group.check_upgraded(request, cx));
+            }
+            Fact::CheckRedundancy { group, request } => {
+                self.with_group(env, group, out, |group, cx| group.check_redundancy(request, cx));
+            }
+            Fact::BarrierReached { group, barrier } => {
+                self.with_group(env, group, out, |group, cx| group.on_barrier(barrier, cx));
             }
             Fact::RequireUpgraded { group, required } => {
                 self.with_group(env, group, out, |group, cx| group.require_upgraded(required, cx));

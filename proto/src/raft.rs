@@ -498,11 +498,11 @@ impl Raft {
     /// Finishes a step: persists appended entries, advances the commit index and sends a pending
     /// acknowledgement.
     fn settle(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        self.flush(out);
+        self.flush(now, out);
         if matches!(self.state, State::Leader(_)) {
             self.lead(now, out);
         }
-        self.flush(out);
+        self.flush(now, out);
         self.acknowledge(out);
         self.report(out);
     }

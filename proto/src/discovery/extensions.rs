@@ -89,6 +89,8 @@ abilities! {
     EVENTUAL = 13,
     /// Announces and pulls items, compares digests, follows redirects and forwards alarms (DISC-23).
     GOSSIP = 14,
+    /// Says on bonds whether it is usable as a voter, and answers redundancy checks (GRP-72, GRP-73).
+    HEALTH = 15,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

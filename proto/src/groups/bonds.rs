@@ -3,6 +3,7 @@
 mod admission;
 mod bond;
 pub(super) mod frames;
+mod health;
 pub(super) mod key;
 mod liveness;
 mod peers;
@@ -157,7 +158,11 @@ impl Bonds {
 
     /// Sends a signal to a member. Returns false if it is not connected or cannot decode signals.
     pub(super) fn signal(&mut self, to: &PeerId, signal: Signal, cx: &mut Cx<'_>) -> bool {
-        !cx.is_legacy(to) && self.send(to, &Frame::Signal(signal), cx)
+        let sent = !cx.is_legacy(to) && self.send(to, &Frame::Signal(signal), cx);
+        if let Some(bond) = self.bond_mut(to).filter(|_| sent && signal == Signal::Ping) {
+            bond.health.pings += 1;
+        }
+        sent
     }
 
     /// Returns this member's latest announcement.

@@ -151,6 +151,12 @@ impl Cx<'_> {
             || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 
+    /// True if both this node and the peer advertise [`Abilities::HEALTH`].
+    pub(super) fn reports_health(&self, peer: &PeerId) -> bool {
+        self.has_ability(peer, Abilities::HEALTH)
+            && self.env.catalog.local().is_none_or(|ours| ours.abilities().has(Abilities::HEALTH))
+    }
+
     /// Returns `true` if the peer is known to run an older version. A peer without a record does
     /// not count.
     pub(super) fn is_outdated(&self, peer: &PeerId) -> bool {
@@ -177,7 +183,7 @@ impl Cx<'_> {
         channel
     }
 
-    /// Returns the serial number for the next `OPEN` frame.
+    /// Returns a number that is higher than all earlier ones, for an `OPEN` frame or a request.
     pub(super) const fn next_serial(&mut self) -> u64 {
         self.shared.next_serial += 1;
         self.shared.next_serial

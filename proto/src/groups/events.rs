@@ -1,6 +1,6 @@
 //! The events and actions of the groups core, and the inputs and outputs of a single group.
 
-use alloc::{boxed::Box, collections::BTreeSet, string::String};
+use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 
 use bytes::Bytes;
 
@@ -566,6 +566,14 @@ pub enum OperatorError {
         "voter {0} is unreachable, so its version is unknown; nothing changed: start or remove it and retry"
     )]
     VersionUnknown(PeerId),
+    /// The group might not survive the loss of a voter, or this member is not online.
+    #[error("{}", super::health::not_redundant(*voters, missing))]
+    NotRedundant {
+        /// The number of voters.
+        voters: usize,
+        /// The voters that did not show in time that they store entries.
+        missing: Vec<PeerId>,
+    },
 }
 
 /// A metric update from a group.

@@ -11,12 +11,14 @@ pub(super) struct Faults {
     machine: Option<String>,
     /// The storage fault, which may be temporary or permanent.
     store: Option<StoreFault>,
+    /// GRP-72: true while a write has been pending for too long, although none has failed.
+    stalled: bool,
 }
 
 impl Faults {
     /// Creates the fault-free state.
     pub(super) const fn new() -> Self {
-        Self { machine: None, store: None }
+        Self { machine: None, store: None, stalled: false }
     }
 
     /// Marks the state machine as failed. Only the first reason is kept.
@@ -34,6 +36,15 @@ impl Faults {
 
     pub(super) const fn store(&self) -> Option<&StoreFault> {
         self.store.as_ref()
+    }
+
+    pub(super) const fn is_store_stalled(&self) -> bool {
+        self.stalled
+    }
+
+    /// Records whether storage is stalled. Returns true if that changed.
+    pub(super) const fn set_store_stalled(&mut self, stalled: bool) -> bool {
+        core::mem::replace(&mut self.stalled, stalled) != stalled
     }
 
     /// Records a storage fault.

@@ -17,6 +17,8 @@ mod in_memory_writers;
 mod members;
 mod pacing;
 mod proposals;
+mod readiness;
+mod redundancy_checks;
 mod rollback;
 mod schemas;
 mod transitions;
@@ -37,9 +39,10 @@ use super::{
     context::Cx,
     dirty_flags::Changes,
     faults::Faults,
+    redundancy::Check,
     removals::Removals,
     snapshots::Snapshots,
-    status::{Published, View},
+    status::Published,
     step_context::Step,
 };
 use crate::{
@@ -67,6 +70,10 @@ pub(super) struct Group {
     snapshots: Snapshots,
     operator: Operator,
     removals: Removals,
+    /// The running redundancy checks, oldest first.
+    checks: Vec<Check>,
+    /// GRP-72: true if this member was usable as a voter at the end of the last step.
+    usable: bool,
     options: MemberOptions,
     commit_reports: CommitReports,
     /// The leader that is being probed for this group.
@@ -101,6 +108,8 @@ impl Group {
             snapshots: Snapshots::new(&config),
             operator: Operator::default(),
             removals: Removals::default(),
+            checks: Vec::new(),
+            usable: false,
             options: MemberOptions::default(),
             commit_reports: CommitReports::default(),
             probed: None,
@@ -150,6 +159,7 @@ impl Group {
             self.operator.deadline(),
             self.leaving.deadline(),
             self.published.deadline(),
+            self.readiness_deadline(),
         ];
         earliest(parts)
     }
@@ -165,6 +175,7 @@ impl Group {
         let (commands, snapshots, mut step) = self.parts(cx);
         snapshots.on_timeout(&mut step);
         commands.on_timeout(now);
+        self.step_down_if_stalled();
         self.requests_timeout(cx);
         self.leaving_timeout(cx);
     }
@@ -250,6 +261,7 @@ impl Group {
             }
             BondEvent::Changed(peer) => self.on_announcement(peer, cx),
             BondEvent::Down(peer) => {
+                self.on_bond_down(&peer, cx.now());
                 self.cluster.forget(&peer);
                 self.changes |= Changes::BONDS;
             }
@@ -313,7 +325,7 @@ impl Group {
         if let Some(replica) =
             self.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
         {
-            replica.hear(from, &message);
+            replica.hear(from, &message, cx.now());
             self.raft(raft::Event::Message { from, message }, cx);
         }
     }
@@ -387,7 +399,7 @@ impl Group {
             raft::Action::Apply(run) => replica.commit(&run),
             raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
             raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
-            raft::Action::ReadReady { id, index } => self.commands.on_read_ready(id, index),
+            raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
             raft::Action::Truncated(from) => self.snapshots.on_truncated(from),
             raft::Action::Fetch { from, base } => {
                 let (_, snapshots, mut step) = self.parts(cx);
@@ -401,7 +413,7 @@ impl Group {
     fn on_role(&mut self, role: Role, leader: Option<Seat>, cx: &mut Cx<'_>) {
         self.changes |= Changes::CLUSTER_AND_STATUS;
         if let Some(replica) = self.cluster.replica_mut() {
-            replica.on_role(role, leader);
+            replica.on_role(role, leader, cx.now());
         }
         self.cluster.reset_conflicts();
         if leader.is_some_and(|leader| leader.peer != cx.me)
@@ -533,25 +545,6 @@ impl Group {
             self.report_commit(cx);
             self.publish(cx);
         }
-    }
-
-    fn publish(&mut self, cx: &mut Cx<'_>) {
-        let changed = self.changes.take(Changes::STATUS);
-        let seeds = cx.shared.seeds.clone();
-        let view = View {
-            seeds: seeds.as_ref(),
-            was_online: self.published.is_online(),
-            unconfirmed: self.cluster.leads() && self.cluster.delays_first_command(&self.bonds, cx),
-            config: &self.config,
-            bonds: &self.bonds,
-            cluster: &self.cluster,
-            faults: &self.faults,
-            leaving: self.leaving.has_begun(),
-            fetching: self.snapshots.is_fetching(),
-            refused: self.snapshots.refused(),
-            stopped: self.commands.split_brain().stopped,
-        };
-        self.published.publish(&view, changed, cx);
     }
 
     // --- helpers ---------------------------------------------------------------------------

@@ -51,11 +51,13 @@ pub struct Status {
     pub committed: Index,
     /// The last command that survives a crash of this member.
     pub durable: Index,
-    /// True if writes and linearizable reads work here, as far as this member knows.
+    /// True if this member has a leader, its storage works, and it has applied every write that was
+    /// acknowledged before it joined or, with default timing, more than 10 s ago.
     pub online: bool,
     /// The reason, if this member is not online.
     pub blocked: Option<Blocked>,
-    /// How many more voters can fail before the quorum is lost.
+    /// How many more voters can fail before the quorum is lost, counting only those that are
+    /// connected and have not reported a fault. It may take 10 s to show a failure.
     pub tolerates: usize,
 }
 
@@ -98,6 +100,21 @@ pub enum Blocked {
     /// The log or a snapshot is being fetched.
     #[error("catching up with the leader")]
     CatchingUp,
+    /// The member had caught up, but its link or its state machine is slower than the writes.
+    #[error(
+        "this member is more than {:?} behind the leader, so its local reads are stale; check its \
+         network and processor, and the speed of the state machine",
+        crate::limits::LAG
+    )]
+    Lagging,
+    /// A write to this member's storage has been pending for too long. The member resumes when the
+    /// write completes.
+    #[error(
+        "a write to this member's disk has been pending for more than {:?}; check the disk: this \
+         member resumes once the write completes",
+        crate::limits::STORE_STALL
+    )]
+    StoreStalled,
     /// The other members have compacted their logs, and this member cannot restore their snapshot.
     /// It retries periodically.
     #[error(
@@ -191,6 +208,22 @@ pub enum Blocked {
 
 fn list(peers: &[PeerId]) -> String {
     peers.iter().map(|peer| format!("{peer}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Formats the message of [`OperatorError::NotRedundant`](super::OperatorError::NotRedundant).
+pub(super) fn not_redundant(voters: usize, missing: &[PeerId]) -> String {
+    if !missing.is_empty() {
+        format!(
+            "not redundant: no stored response from {} of {voters} voters: {}; run `mosaik groups` \
+             there to see why",
+            missing.len(),
+            list(missing)
+        )
+    } else if voters < 3 {
+        format!("not redundant: that takes three voters, and there are {voters}")
+    } else {
+        "not redundant: this member is offline, or the voters are changing".into()
+    }
 }
 
 /// Formats the message of [`Blocked::HistoryAway`].

@@ -62,6 +62,21 @@ pub enum Fact {
         /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
         request: RequestId,
     },
+    /// Asks whether the group can lose any one voter, counting only those that store something
+    /// after this request (GRP-73). Before the first command, it asks for three such writers.
+    CheckRedundancy {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+    },
+    /// The response to a [`Report::Barrier`].
+    BarrierReached {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the barrier.
+        barrier: u64,
+    },
     /// Sets whether the log and the snapshots hold data that older versions cannot read. If so, the
     /// log is not replicated to members that run such a version (COL-12).
     RequireUpgraded {
@@ -139,6 +154,23 @@ pub enum Report {
         /// False if it has its own data and continues separately.
         withdrawn: bool,
     },
+    /// Asks for a [`Fact::BarrierReached`] once the state machine has processed all outputs so far,
+    /// including those of this step. Needs [`MemberOptions::confirms_barriers`] (GRP-71).
+    Barrier {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the barrier.
+        barrier: u64,
+    },
+    /// Figures for monitoring changed. Reports are rate-limited like the status (GRP-27).
+    Health {
+        /// The id of the group.
+        group: GroupId,
+        /// The voters that are connected and store entries, as far as this member knows (GRP-72).
+        usable_voters: usize,
+        /// The log entries that are known to be committed and have not reached the state machine.
+        lag: u64,
+    },
     /// The commit index of a durable member advanced. A driver that stores it, which needs no
     /// fsync, can serve local reads after a restart without a quorum (GRP-64). Reports are
     /// rate-limited.
@@ -167,6 +199,9 @@ pub struct MemberOptions {
     pub writes_without_vote: bool,
     /// A durable member gives up its vote whenever it leaves, as an in-memory member does (GRP-24).
     pub retires_on_leave: bool,
+    /// The driver responds to [`Report::Barrier`]. Otherwise the member is online however long its
+    /// state machine takes for the commands that it has been given (GRP-71).
+    pub confirms_barriers: bool,
 }
 
 /// The configured seeds that a node has not reached yet.

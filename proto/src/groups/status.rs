@@ -3,17 +3,19 @@
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use super::{
-    Blocked, Cursor, Index, Member, MissingSeeds, Output, Status,
+    Blocked, Cursor, Index, Member, MissingSeeds, Output, Report, Status,
     bonds::Bonds,
-    cluster::{ClusterState, Phase},
+    cluster::{ClusterState, Phase, Replica},
     config::GroupConfig,
     context::Cx,
     faults::Faults,
+    freshness::State,
     split_brain::Weight,
 };
 use crate::{
     ids::PeerId,
-    raft::{Founders, Lag, Membership, Raft, Role, Seat, Term},
+    limits,
+    raft::{Founders, Lag, LogIndex, Membership, Raft, Role, Seat, Term, Voters},
     time::Instant,
 };
 
@@ -22,6 +24,10 @@ use crate::{
 pub(super) struct Published {
     status: Option<Status>,
     log: Cursor,
+    /// The log indexes known to be committed, committed here, durable and dispatched.
+    progress: [LogIndex; 4],
+    /// The usable voters and the lag that were reported last.
+    health: (usize, u64),
     /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
 }
@@ -44,12 +50,17 @@ pub(super) struct View<'a> {
     pub(super) refused: Option<&'a str>,
     /// The weight of the lineage that won a split brain against this one.
     pub(super) stopped: Option<Weight>,
+    /// True if this member is usable as a voter (GRP-72).
+    pub(super) usable: bool,
+    /// The last entry dispatched to the state machine.
+    pub(super) dispatched: LogIndex,
 }
 
 impl Published {
     /// Creates the state before any status is published.
     pub(super) const fn new() -> Self {
-        Self { status: None, log: Cursor::new(Term(0), Index::ZERO), due: None }
+        let log = Cursor::new(Term(0), Index::ZERO);
+        Self { status: None, log, progress: [LogIndex(0); 4], health: (0, 0), due: None }
     }
 
     /// Returns when the next rate-limited update of the log positions is due.
@@ -66,21 +77,33 @@ impl Published {
     /// once. `changed` is true if anything other than the positions may have changed.
     pub(super) fn publish(&mut self, view: &View<'_>, mut changed: bool, cx: &mut Cx<'_>) {
         let (now, group) = (cx.now(), view.config.id);
-        let log = view.end_of_log();
+        let (log, progress) = (view.end_of_log(), view.progress());
+        let next = now + view.config.timing.heartbeat_interval;
+        if log != self.log || progress != self.progress {
+            self.progress = progress;
+            self.due.get_or_insert(next);
+        }
         if log != self.log {
             self.log = log;
             cx.output(group, Output::LogPosition(log));
-            self.due.get_or_insert(now + view.config.timing.heartbeat_interval);
         }
         // A blocking condition can clear without setting a dirty flag.
         let before = self.status.as_ref().and_then(|status| status.blocked.as_ref());
-        if before.is_some() || view.fetching {
+        if before.is_some() || view.fetching || view.is_catching_up() {
             changed |= view.blocked().as_ref() != before;
         }
         if !changed && self.due.is_none_or(|at| at > now) {
             return;
         }
-        self.due = None;
+        // The progress of other members sets no dirty flag either.
+        self.due = view.replicates().then_some(next);
+        let health = view.health();
+        // A driver does not have to drain reports, so the queue is bounded here.
+        if health != self.health && cx.shared.reports.len() < limits::GROUPS {
+            self.health = health;
+            let (usable_voters, lag) = health;
+            cx.shared.reports.push_back(Report::Health { group, usable_voters, lag });
+        }
         let status = view.status();
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
@@ -95,6 +118,38 @@ impl View<'_> {
         let log = raft.log();
         let term = if log.commands() == 0 { Term(0) } else { log.last().term };
         Cursor::new(term, Index(log.commands()))
+    }
+
+    fn progress(&self) -> [LogIndex; 4] {
+        let Some(replica) = self.cluster.replica() else { return [LogIndex(0); 4] };
+        let raft = replica.raft();
+        [replica.known_commit(), raft.commit(), raft.durable(), self.dispatched]
+    }
+
+    fn is_catching_up(&self) -> bool {
+        self.cluster.replica().is_some_and(Replica::is_catching_up)
+    }
+
+    /// True if this member leads, and a connected member has not stored the whole log.
+    fn replicates(&self) -> bool {
+        let last = |raft: &Raft| raft.log().last().index;
+        let behind = |raft: &Raft| raft.lags().any(|lag| lag.linked && lag.durable < last(raft));
+        self.cluster.raft().is_some_and(behind)
+    }
+
+    /// Returns the number of usable voters, and of committed entries that are not dispatched.
+    fn health(&self) -> (usize, u64) {
+        let Some(replica) = self.cluster.replica() else { return (0, 0) };
+        let voters = replica.raft().membership().seats();
+        let usable = voters.iter().filter(|seat| self.is_usable(seat)).count();
+        (usable, replica.known_commit().0.saturating_sub(self.dispatched.0))
+    }
+
+    fn is_usable(&self, seat: &Seat) -> bool {
+        if self.cluster.seat() == Some(*seat) {
+            return self.usable;
+        }
+        self.cluster.seats(self.bonds).is_linked(seat) && self.bonds.is_usable(&seat.peer)
     }
 
     fn status(&self) -> Status {
@@ -145,14 +200,7 @@ impl View<'_> {
         status.voters = membership.seats().iter().map(member).collect();
         let learners = lags.iter().filter(|lag| !lag.voter && lag.linked);
         status.learners = learners.map(|lag| member(&lag.seat)).collect();
-        status.tolerates = membership
-            .sets()
-            .map(|set| {
-                let linked = set.iter().filter(|seat| seats.is_linked(seat)).count();
-                linked.saturating_sub(set.len() / 2 + 1)
-            })
-            .min()
-            .unwrap_or(0);
+        status.tolerates = spare(membership, |seat| self.is_usable(seat));
     }
 
     /// GRP-28: returns why this member cannot serve commands and reads, or needs an operator.
@@ -168,6 +216,9 @@ impl View<'_> {
         }
         if let Some(what) = self.faults.machine() {
             return Some(Blocked::Fenced(what.clone()));
+        }
+        if self.faults.is_store_stalled() {
+            return Some(Blocked::StoreStalled);
         }
         let bound = || self.cluster.must_wait_for_voter(self.config);
         let replica = match self.cluster.phase() {
@@ -212,6 +263,11 @@ impl View<'_> {
         if let Some(other) = self.stopped {
             return Some(Blocked::Stopped(other.lineage.0));
         }
+        match replica.freshness.state() {
+            State::Unconfirmed => return Some(Blocked::CatchingUp),
+            State::Lagging => return Some(Blocked::Lagging),
+            State::Fresh => {}
+        }
         let (_, lineage) = self.cluster.conflict()?;
         Some(match self.cluster.blocked_by() {
             Some(by) => Blocked::Undecided { lineage, by },
@@ -255,7 +311,7 @@ impl View<'_> {
         if hopeless {
             return Blocked::NeedsRecovery { lost: self.lost(membership) };
         }
-        let of = |set: &crate::raft::Voters| {
+        let of = |set: &Voters| {
             let linked = set.iter().filter(|seat| seats.is_linked(seat)).count();
             (linked, set.len() / 2 + 1)
         };
@@ -275,6 +331,14 @@ impl View<'_> {
         let lost = listed.iter().map(|seat| seat.peer).filter(|peer| !here.contains(peer));
         lost.collect::<BTreeSet<_>>().into_iter().collect()
     }
+}
+
+/// Returns how many of the voters selected by `counts` can fail before the rest is no quorum.
+pub(super) fn spare(membership: &Membership, counts: impl Fn(&Seat) -> bool) -> usize {
+    let of = |set: &Voters| {
+        set.iter().filter(|seat| counts(seat)).count().saturating_sub(set.len() / 2 + 1)
+    };
+    membership.sets().map(of).min().unwrap_or(0)
 }
 
 /// Returns true if the voters selected by `has` can elect a leader.

@@ -166,7 +166,7 @@ impl Cause {
             Blocked::Conflict(_) | Blocked::Undecided { .. } | Blocked::Stopped(_) => {
                 Self::TwoHistories
             }
-            Blocked::StoreFailed(_) => Self::Disk,
+            Blocked::StoreFailed(_) | Blocked::StoreStalled => Self::Disk,
             _ => Self::Blocked,
         }
     }

@@ -115,6 +115,14 @@ pub const LEADER_PROBES: u32 = 3;
 pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
 /// How long a slow response keeps the interval between leader probes lengthened.
 pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
+/// How long after new entries a member confirms that it keeps up with the leader.
+pub(crate) const LAG_PROBE: Duration = Duration::from_secs(1);
+/// How long a member may lack a committed write and stay online, or three election timeouts if longer.
+pub(crate) const LAG: Duration = Duration::from_secs(6);
+/// How long a write to a member's log may be pending before the member goes offline.
+pub(crate) const STORE_STALL: Duration = Duration::from_secs(5);
+/// How long a redundancy check waits for the voters, or one election timeout if longer.
+pub(crate) const REDUNDANCY_CHECK: Duration = Duration::from_secs(2);
 /// Shortest time between two reports of a group's commit point.
 pub const COMMIT_REPORT: Duration = Duration::from_millis(50);
 /// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].

@@ -17,6 +17,8 @@ pub(crate) enum InternalEvent {
     Evict(PeerId),
     /// This entry was committed before the restart (GRP-64).
     Committed(Position),
+    /// Write the term and vote again, to test the storage (GRP-73).
+    RewriteState,
     /// The channel to this peer has drained and has `room` for this many bytes. `rtt` is the
     /// minimum round-trip time on a high-latency path (WIN-11, WIN-12).
     Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
@@ -48,6 +50,7 @@ impl Raft {
             (InternalEvent::Committed(at), _) if self.log.term_at(at.index) == Some(at.term) => {
                 self.commit_to(at.index, out);
             }
+            (InternalEvent::RewriteState, _) => self.set_hard(self.hard),
             (InternalEvent::Channel { peer, room, rtt }, State::Leader(leader)) => {
                 for member in leader.members.iter_mut().filter(|member| member.seat.peer == peer) {
                     (member.channel_room, member.rtt) = (room, rtt);

@@ -23,6 +23,7 @@ struct Pending {
     last: LogIndex,
     /// Bytes of the entries in the write.
     bytes: usize,
+    since: Instant,
     done: bool,
 }
 
@@ -86,6 +87,21 @@ impl Store {
 }
 
 impl Raft {
+    /// Returns when the oldest write that is not durable yet was issued.
+    pub(crate) fn oldest_write(&self) -> Option<Instant> {
+        self.store.pending.front().map(|pending| pending.since)
+    }
+
+    /// Returns the id of the last write that was issued.
+    pub(crate) const fn last_write(&self) -> Ticket {
+        self.store.last_ticket
+    }
+
+    /// Returns `true` if this write and all earlier ones are durable.
+    pub(crate) fn has_written(&self, ticket: Ticket) -> bool {
+        self.store.pending.front().is_none_or(|pending| pending.ticket > ticket)
+    }
+
     pub(super) fn set_hard(&mut self, hard: HardState) {
         self.hard = hard;
         if self.config.durable {
@@ -116,7 +132,7 @@ impl Raft {
     }
 
     /// Emits the changes of the current step as one storage write.
-    pub(super) fn flush(&mut self, out: &mut Outbox<Action>) {
+    pub(super) fn flush(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if !self.config.durable {
             return;
         }
@@ -126,7 +142,7 @@ impl Raft {
             let write = Box::new(take(&mut self.store.write));
             let bytes = write.runs.iter().map(|run| run.data.len() + limits::RUN_COST).sum();
             self.store.unwritten += bytes;
-            self.store.pending.push_back(Pending { ticket, last, bytes, done: false });
+            self.store.pending.push_back(Pending { ticket, last, bytes, since: now, done: false });
             out.push(Action::Persist { ticket, write });
         }
         while let Some(deferred) = self.store.fresh.pop_front() {

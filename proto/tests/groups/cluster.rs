@@ -116,6 +116,8 @@ pub(crate) struct Cluster {
     pub(crate) strangers: BTreeSet<(usize, usize)>,
     /// Hosts whose process is stopped, with their links up.
     pub(crate) paused: BTreeSet<usize>,
+    /// The additional delay of messages to these hosts.
+    pub(crate) queueing: BTreeMap<usize, Duration>,
     /// The messages in flight to each channel end.
     wires: Queues<End, Message>,
     /// Bytes sent but not yet reported to the core. Drivers may hold back a report of the last few.
@@ -197,6 +199,7 @@ impl Cluster {
             net: Network::default(),
             strangers: pairs(hosts).collect(),
             paused: BTreeSet::new(),
+            queueing: BTreeMap::new(),
             wires: Queues::default(),
             drained: BTreeMap::new(),
             next_command: 0,
@@ -383,7 +386,8 @@ impl Cluster {
     /// Sends a message to the other end of a channel, with a random delay.
     fn send(&mut self, from: End, message: Message) {
         let Some((_, to)) = self.net.route(from) else { return };
-        self.wires.push(to, self.now + random_delay(&mut self.rng, self.delay), message);
+        let queued = self.now + self.queueing.get(&to.0).copied().unwrap_or_default();
+        self.wires.push(to, queued + random_delay(&mut self.rng, self.delay), message);
     }
 
     fn deliver(&mut self, to: End) {

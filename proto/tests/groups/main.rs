@@ -17,6 +17,7 @@ mod lifecycle;
 #[cfg(mosaik_mutants)]
 mod mutants;
 mod random_faults;
+mod readiness;
 mod rejections;
 mod restarts;
 mod snapshot_storage;

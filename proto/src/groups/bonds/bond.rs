@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{
     frames::{self, Announcement, Class, Frame, Open},
+    health::Health,
     key::{End, Prover},
 };
 use crate::{
@@ -136,6 +137,7 @@ pub(in crate::groups) struct Bond {
     /// The reason why the peer's schema is incompatible with ours.
     pub(super) mismatch: Option<String>,
     pub(super) count: AnnouncementCounts,
+    pub(super) health: Health,
     pub(in crate::groups) since: Instant,
 }
 
@@ -163,6 +165,7 @@ impl Bond {
             writes: false,
             could_vote: false,
             last_data: since,
+            health: Health::default(),
             mismatch: None,
             count: AnnouncementCounts::default(),
             since,

@@ -201,6 +201,12 @@ pub(in crate::groups) enum Signal {
     Leaving,
     /// The response to `Leaving` if the receiver is not a voter, and so may leave.
     Released,
+    /// Whether the sender is usable as a voter (GRP-72). Needs the ability `HEALTH`, like the next two.
+    Usable(bool),
+    /// Asks the receiver to show that it stores entries (GRP-73).
+    Check(u64),
+    /// The response to the check with this id, and to all earlier ones.
+    Checked(u64),
 }
 
 /// The description of a snapshot that can be fetched.

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::{
     core::{Core as _, Outbox},
-    groups::{bonds::Bonds, index::Index},
+    groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
     ids::PeerId,
     raft::{
         Action, Event, InternalEvent, Lineage, LogIndex, Membership, Message, Position, Raft, Role,
@@ -56,15 +56,20 @@ pub(in crate::groups) struct Replica {
     /// The replica ids of all connected members, as last reported to Raft.
     met: Vec<Seat>,
     heard: LeaderProgress,
+    pub(in crate::groups) freshness: Freshness,
+    /// The redundancy checks that this member answers.
+    pub(in crate::groups) responses: Responses,
 }
 
 /// Facts about the leader that Raft does not keep.
 #[derive(Debug, Default)]
 struct LeaderProgress {
     leader: Option<Seat>,
-    /// The first commit index received from the leader. This member is catching up until it reaches
-    /// it.
+    /// The first commit index received from the leader since this member last had none, or needed
+    /// a snapshot. It is catching up until it reaches that index.
     goal: Option<LogIndex>,
+    /// The highest index that the leader has reported as committed.
+    commit: LogIndex,
     /// The sender of a large message that is still arriving, and when Raft was last told about it.
     receiving: Option<(Seat, Instant)>,
 }
@@ -84,6 +89,8 @@ impl Replica {
             shared: false,
             met: Vec::new(),
             heard: LeaderProgress::default(),
+            freshness: Freshness::default(),
+            responses: Responses::default(),
         }
     }
 
@@ -150,10 +157,23 @@ impl Replica {
     /// Returns true while this member may lack committed entries. A new leader does not know the
     /// commit index until it commits an entry of its own term (Raft dissertation, §6.4).
     pub(in crate::groups) fn is_catching_up(&self) -> bool {
-        let (raft, commit) = (&self.raft, self.raft.commit());
-        let certain = raft.log().term_at(commit) == Some(raft.term());
-        let behind = self.heard.goal.is_some_and(|goal| commit < goal);
-        !certain || self.heard.leader.is_none() || behind
+        let behind = self.heard.goal.is_some_and(|goal| self.raft.commit() < goal);
+        !self.has_commit_of_term() || self.heard.leader.is_none() || behind
+    }
+
+    fn has_commit_of_term(&self) -> bool {
+        self.raft.log().term_at(self.raft.commit()) == Some(self.raft.term())
+    }
+
+    /// Returns true if there is a leader that can say what is committed.
+    pub(in crate::groups) fn can_probe(&self) -> bool {
+        self.raft.leader().is_some()
+            && (self.raft.role() != Role::Leader || self.has_commit_of_term())
+    }
+
+    /// Returns the highest index that is known to be committed, here or on the leader.
+    pub(in crate::groups) fn known_commit(&self) -> LogIndex {
+        self.raft.commit().max(self.heard.commit)
     }
 
     /// Returns the metadata for a snapshot taken after the entries in `run`.
@@ -200,23 +220,35 @@ impl Replica {
     }
 
     /// Handles a change of role or leader.
-    pub(in crate::groups) fn on_role(&mut self, role: Role, leader: Option<Seat>) {
-        if role == Role::Leader {
-            (self.heard.leader, self.heard.goal) = (leader, None);
+    pub(in crate::groups) fn on_role(&mut self, role: Role, leader: Option<Seat>, now: Instant) {
+        if role == Role::Leader || leader.is_none() {
+            self.heard = LeaderProgress { leader, ..LeaderProgress::default() };
         }
+        self.freshness.on_leader_changed(now);
     }
 
     /// Records the first commit index from a new leader, which this member must reach to count as
     /// up to date.
-    pub(in crate::groups) fn hear(&mut self, leader: Seat, message: &Message) {
-        let commit = match message {
-            Message::Append(append) => append.commit,
-            Message::Behind { base, .. } => base.index,
-            _ => return,
-        };
-        if self.heard.leader != Some(leader) {
-            self.heard.leader = Some(leader);
-            self.heard.goal = Some(commit);
+    pub(in crate::groups) fn hear(&mut self, leader: Seat, message: &Message, now: Instant) {
+        if message.term() < self.raft.term() {
+            return;
+        }
+        match message {
+            Message::Append(append) => {
+                if self.heard.leader.replace(leader) != Some(leader) {
+                    self.heard.goal = Some(append.commit);
+                }
+                self.heard.commit = self.heard.commit.max(append.commit);
+                if !append.runs.is_empty() {
+                    self.freshness.on_activity(now);
+                }
+            }
+            // The snapshot may be arbitrarily old, so the goal comes with the append after it.
+            Message::Behind { base, .. } if base.index > self.raft.commit() => {
+                self.heard.leader = None;
+                self.heard.commit = self.heard.commit.max(base.index);
+            }
+            _ => {}
         }
     }
 
@@ -232,6 +264,7 @@ impl Replica {
         let tell = !self.heard.receiving.is_some_and(lately);
         if tell {
             self.heard.receiving = Some((from, now));
+            self.freshness.on_activity(now);
         }
         tell
     }

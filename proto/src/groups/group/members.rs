@@ -92,7 +92,16 @@ impl Group {
             Signal::Released if self.cluster.leader() == Some(peer) => {
                 self.leaving.advance(Vote::Released)
             }
-            Signal::Pong => self.changes |= Changes::BONDS.when(self.pinged.remove(&peer)),
+            Signal::Pong => {
+                self.bonds.on_pong(&peer);
+                self.changes |= Changes::BONDS.when(self.pinged.remove(&peer));
+            }
+            Signal::Usable(usable) => {
+                self.bonds.on_usable(&peer, usable);
+                self.changes |= Changes::STATUS;
+            }
+            Signal::Check(id) => self.on_check(peer, id),
+            Signal::Checked(id) => self.on_checked(peer, id),
             Signal::Released => {}
         }
     }

@@ -275,7 +275,8 @@ impl Group {
 
     /// Fails all pending operator requests, because the group is closing.
     pub(super) fn end_requests(&mut self, cx: &mut Cx<'_>) {
-        for request in self.operator.end().chain(self.removals.end()) {
+        let checks = core::mem::take(&mut self.checks).into_iter().map(|check| check.request);
+        for request in self.operator.end().chain(self.removals.end()).chain(checks) {
             self.reply(request, Err(OperatorError::Closed), cx);
         }
     }

@@ -1,0 +1,151 @@
+//! Runs and answers redundancy checks (GRP-73).
+
+use alloc::vec::Vec;
+
+use super::{Group, readiness::read_id};
+use crate::{
+    groups::{
+        OperatorError,
+        bonds::frames::Signal,
+        context::Cx,
+        redundancy::{Check, Evidence, Stage},
+        status::spare,
+    },
+    ids::{PeerId, RequestId},
+    limits,
+    raft::{self, InternalEvent, LogIndex, Raft, Seat},
+};
+
+impl Group {
+    // --- asking ----------------------------------------------------------------------------
+
+    /// Asks every voter to show that it stores entries.
+    pub(in crate::groups) fn check_redundancy(&mut self, request: RequestId, cx: &mut Cx<'_>) {
+        let id = cx.next_serial();
+        let commit = self.cluster.raft().map(Raft::commit).unwrap_or_default();
+        let mut ask = |this: &mut Self, peer: PeerId| {
+            if peer == cx.me {
+                this.on_check(peer, id);
+            } else if cx.reports_health(&peer) {
+                this.bonds.signal(&peer, Signal::Check(id), cx);
+            } else {
+                return Evidence::Pong(this.bonds.ping(&peer, cx).unwrap_or(0), commit);
+            }
+            Evidence::Response
+        };
+        let peers = self.candidates().into_iter().map(|seat| seat.peer);
+        let voters = peers.map(|peer| (peer, ask(self, peer))).collect();
+        let until = cx.now() + limits::REDUNDANCY_CHECK.max(self.config.timing.election_timeout);
+        self.checks.push(Check { request, id, until, voters });
+    }
+
+    /// Returns the voters or, before the first command, the members that it will make voters.
+    fn candidates(&self) -> Vec<Seat> {
+        let Some(raft) = self.cluster.raft() else { return Vec::new() };
+        if raft.log().commands() > 0 {
+            return raft.membership().seats();
+        }
+        let writers = self.bonds.peers().filter(|(_, announced)| {
+            announced.can_vote && announced.lineage == Some(raft.lineage())
+        });
+        let others = writers.map(|(peer, announced)| Seat { peer, id: announced.seat });
+        others.chain(self.votes().then(|| raft.seat())).collect()
+    }
+
+    pub(super) fn on_checked(&mut self, peer: PeerId, id: u64) {
+        for check in self.checks.iter_mut().filter(|check| check.id <= id) {
+            check.voters.entry(peer).and_modify(|evidence| *evidence = Evidence::Complete);
+        }
+    }
+
+    /// Advances the response to checks, and replies to the checks that have ended.
+    pub(super) fn advance_checks(&mut self, cx: &mut Cx<'_>) {
+        self.respond_to_checks(cx);
+        for check in core::mem::take(&mut self.checks) {
+            let result = self.verdict(&check, cx);
+            if result.is_ok() || check.until <= cx.now() {
+                self.reply(check.request, result, cx);
+            } else {
+                self.checks.push(check);
+            }
+        }
+    }
+
+    fn verdict(&self, check: &Check, cx: &Cx<'_>) -> Result<(), OperatorError> {
+        let raft = self.cluster.raft().ok_or(OperatorError::NoQuorum)?;
+        let seats = self.cluster.seats(&self.bonds);
+        let counts = |seat: &Seat| {
+            let usable =
+                if seat.peer == cx.me { self.usable } else { self.bonds.is_usable(&seat.peer) };
+            let shown = check.voters.get(&seat.peer).is_some_and(|evidence| match *evidence {
+                Evidence::Response => false,
+                Evidence::Pong(ping, commit) => {
+                    self.bonds.has_pong(&seat.peer, ping)
+                        && raft.lags().all(|lag| lag.seat != *seat || lag.durable >= commit)
+                }
+                Evidence::Complete => true,
+            });
+            seats.is_linked(seat) && usable && shown
+        };
+        let candidates = self.candidates();
+        let redundant = match raft.log().commands() {
+            0 => candidates.iter().filter(|seat| counts(seat)).count() >= 3,
+            _ => spare(raft.membership(), counts) > 0,
+        };
+        if redundant && self.published.is_online() {
+            return Ok(());
+        }
+        let missing = candidates.iter().filter(|seat| !counts(seat)).map(|seat| seat.peer);
+        Err(OperatorError::NotRedundant { voters: candidates.len(), missing: missing.collect() })
+    }
+
+    // --- answering -------------------------------------------------------------------------
+
+    pub(super) fn on_check(&mut self, peer: PeerId, id: u64) {
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.responses.push(peer, id);
+        }
+    }
+
+    pub(super) fn on_check_read_index(&mut self, id: u64, index: LogIndex) {
+        if let Some(replica) = self.cluster.replica_mut()
+            && replica.responses.stage() == Some(Stage::ReadIndex(id))
+        {
+            replica.responses.advance(Stage::Commit(index));
+        }
+    }
+
+    /// Responds once a quorum has confirmed what is committed, and a write after that is durable.
+    fn respond_to_checks(&mut self, cx: &mut Cx<'_>) {
+        while let Some(replica) = self.cluster.replica_mut() {
+            match replica.responses.stage() {
+                None if replica.responses.is_due() => {
+                    let id = read_id(cx);
+                    replica.responses.advance(Stage::ReadIndex(id));
+                    self.raft(raft::Event::Read { id }, cx);
+                }
+                Some(Stage::Commit(index)) if replica.raft().commit() >= index => {
+                    self.handle_internal(InternalEvent::RewriteState, cx);
+                    if let Some(replica) = self.cluster.replica_mut() {
+                        replica.responses.advance(Stage::Write(replica.raft().last_write()));
+                    }
+                }
+                // The response waits for these conditions, as the check does for the response.
+                Some(Stage::Write(ticket))
+                    if replica.raft().has_written(ticket)
+                        && self.usable
+                        && self.published.is_online() =>
+                {
+                    for (peer, id) in replica.responses.finish() {
+                        if peer == cx.me {
+                            self.on_checked(peer, id);
+                        } else {
+                            self.bonds.signal(&peer, Signal::Checked(id), cx);
+                        }
+                    }
+                }
+                _ => return,
+            }
+        }
+    }
+}
