@@ -55,11 +55,11 @@ impl Admin {
     /// Returns futures that wait for the group to reach a state.
     #[must_use]
     pub fn when(&self) -> When {
-        When::new(*self.id(), Arc::clone(&self.member.published))
+        When::new(&self.member)
     }
 
-    /// Waits until the group can lose any one voter and keep its quorum, which takes at least three
-    /// voters. A group has only one voter until its first write. Cancel safe.
+    /// Waits until the group can lose any one voter and keep its quorum; see [`When::redundant`].
+    /// A group has only one voter until its first write. Cancel safe.
     pub fn redundant(&self) -> GroupFuture<()> {
         self.when().redundant()
     }
@@ -87,8 +87,8 @@ impl Admin {
     /// Cancel safe: the call changes nothing.
     ///
     /// # Errors
-    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout`, [`SyncError::Busy`]
-    /// if too many reads are waiting, and [`SyncError::Closed`] if the node has left the group.
+    /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout` or this member's cluster
+    /// has lost a split brain, [`SyncError::Busy`] if too many reads are waiting, and [`SyncError::Closed`] if the node has left the group.
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
         let member = Arc::clone(&self.member);
         Box::pin(async move { read_barrier::sync(&member).await })

@@ -16,7 +16,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{Index, Input, OperatorError, Outcome, Rejection},
+    groups::{Fact, Index, Input, OperatorError, Outcome, Rejection},
     ids::RequestId,
     limits,
     time::Instant,
@@ -141,6 +141,13 @@ impl Client {
         }
         self.out.notify();
         answer
+    }
+
+    /// GRP-73: runs one redundancy check.
+    pub(super) async fn check_redundancy(&self) -> Result<(), OperatorError> {
+        let group = self.out.group;
+        let check = |request| Message::Fact(Fact::CheckRedundancy { group, request });
+        self.request(check).until(Option::take).await
     }
 
     /// Delivers the core's result to the caller of an admin request.

@@ -72,7 +72,7 @@ impl<M: StateMachine> Group<M> {
         shared: Arc<Shared>,
         access: Access,
     ) -> Self {
-        let when = When::new(*member.id(), Arc::clone(&member.published));
+        let when = When::new(&member);
         Self { member, machine_lock, shared, when, access }
     }
 

@@ -16,7 +16,7 @@ use mosaik_proto::{
 
 use super::{
     client::command_queue::NextPoll,
-    member::{LocalMember, metrics::group_of, outbox::Message},
+    member::{LocalMember, metrics::group_of, outbox::Message, view::Health},
     persist::store::Store,
     registry::Registry,
 };
@@ -217,6 +217,14 @@ impl<R: Runtime> LoopHandler<R> {
             && let Some(member) = self.groups.get(&group)
         {
             member.store.save_commit(point);
+        } else if let Report::Barrier { group, barrier } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.out.barrier(barrier);
+        } else if let Report::Health { group, usable_voters, lag } = report
+            && let Some(member) = self.groups.get(&group)
+        {
+            member.published.view.change(|view| view.health = Health { usable_voters, lag });
         } else if let Report::Silence { group, peer, silence } = report
             && let Some(member) = self.groups.get(&group)
         {
@@ -293,6 +301,10 @@ fn event(member: &LocalMember, message: Message) -> Option<Event> {
     match message {
         Message::Input(input) => Some(Event::Group { group: *member.id(), input }),
         Message::Fact(fact) => Some(Event::Groups(fact)),
+        Message::Barrier(barrier) => {
+            member.barrier(barrier);
+            None
+        }
         Message::StoreRead => {
             member.report_restore();
             member.published.on_store_read();

@@ -243,6 +243,10 @@ impl LocalMember {
         false
     }
 
+    pub(super) fn barrier(&self, barrier: u64) {
+        self.jobs.push(Job::Barrier(barrier));
+    }
+
     fn work(&self, work: Work) {
         self.jobs.push(Job::Work(work));
     }

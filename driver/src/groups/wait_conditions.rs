@@ -1,14 +1,24 @@
 //! Futures that wait for a group to reach a state.
 
-use std::{fmt, future::Future, pin::Pin, sync::Arc};
+use std::{
+    fmt,
+    future::{Future, pending},
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::Pin,
+    sync::{Arc, Weak},
+};
 
 use mosaik_proto::{
     PeerId,
     groups::{Cursor, Index, Status},
     ids::GroupId,
+    limits,
 };
 
-use super::member::view::{Load, Published, View};
+use super::member::{
+    LocalMember,
+    view::{Load, Published, View},
+};
 use crate::sync::watch::Watched;
 
 /// A boxed future that borrows nothing, so it can be spawned on any runtime.
@@ -27,11 +37,17 @@ pub type GroupFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'static
 pub struct When {
     group: GroupId,
     published: Arc<Published>,
+    member: Weak<LocalMember>,
 }
 
+// The member is used only through locks that ignore poisoning.
+impl UnwindSafe for When {}
+impl RefUnwindSafe for When {}
+
 impl When {
-    pub(crate) const fn new(group: GroupId, published: Arc<Published>) -> Self {
-        Self { group, published }
+    pub(crate) fn new(member: &Arc<LocalMember>) -> Self {
+        let published = Arc::clone(&member.published);
+        Self { group: *member.id(), published, member: Arc::downgrade(member) }
     }
 
     fn until<R>(
@@ -55,7 +71,8 @@ impl When {
         self.until(move |view| if view.closed { None } else { ready(&view.status) })
     }
 
-    /// Resolves when this member can serve writes and linearizable reads.
+    /// Resolves when this member has a leader, its storage works, and it has applied every write
+    /// that was acknowledged before it joined or, with default timing, more than 10 s ago.
     pub fn online(&self) -> GroupFuture<()> {
         self.until(|view| view.is_online().then_some(()))
     }
@@ -67,8 +84,7 @@ impl When {
         self.until(|view| (view.load == Load::Done && !view.closed).then_some(()))
     }
 
-    /// Resolves when this member cannot serve writes or linearizable reads, including after it has
-    /// left.
+    /// Resolves when this member is not [`online`](Self::online), including after it has left.
     pub fn offline(&self) -> GroupFuture<()> {
         self.until(|view| (!view.is_online()).then_some(()))
     }
@@ -107,8 +123,23 @@ impl When {
     /// Resolves when this member is online and the group can lose any one voter and keep its
     /// quorum. That needs at least three voters. In a rolling restart, await it before restarting
     /// the next node.
+    ///
+    /// A voter counts only if, after the future was first polled, it has stored all acknowledged
+    /// writes and completed a write to its disk. That takes a round trip, so the first poll is
+    /// always pending. A voter that runs an older version only has to respond.
     pub fn redundant(&self) -> GroupFuture<()> {
-        self.until(|view| (view.is_online() && view.status.tolerates > 0).then_some(()))
+        let this = self.clone();
+        Box::pin(async move {
+            loop {
+                this.until(|view| view.seems_redundant().then_some(())).await;
+                let Some(member) = this.member.upgrade() else { return pending().await };
+                if member.callers.check_redundancy().await.is_ok() {
+                    return;
+                }
+                // A check fails at once if too many requests are waiting.
+                member.background.sleep(limits::COMMAND_RETRY).await;
+            }
+        })
     }
 
     /// Resolves when a retiring member may leave, or has left.

@@ -75,6 +75,16 @@ impl Background {
     ) {
         self.0.call_at(at, Box::pin(cancel), Box::new(call));
     }
+
+    /// Resolves after `time`, which must be short: the timer runs on if the future is dropped.
+    pub(crate) async fn sleep(&self, time: std::time::Duration) {
+        let over = Arc::new(Watched::new(false));
+        let alarm = Arc::clone(&over);
+        self.call_at(self.now() + time, std::future::pending(), move || {
+            alarm.change(|over| *over = true)
+        });
+        over.until(|over| over.then_some(())).await;
+    }
 }
 
 impl fmt::Debug for Background {

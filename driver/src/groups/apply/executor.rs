@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::time::Instant;
+use mosaik_proto::{groups::Fact, time::Instant};
 
 use super::{
     blocking_limit,
@@ -154,6 +154,10 @@ impl Executor {
             }
             Job::ReadFailed(read) => {
                 callers.reads.answer(read, ReadOutcome::Failed);
+                return WorkResult::Done;
+            }
+            Job::Barrier(barrier) => {
+                env.out.fact(Fact::BarrierReached { group: env.out.group, barrier });
                 return WorkResult::Done;
             }
             Job::End => {

@@ -28,6 +28,8 @@ pub(crate) enum Job {
     ReadReady(u64),
     /// The batch of linearizable reads with this number failed.
     ReadFailed(u64),
+    /// Tells the core that the jobs before the barrier with this id are done.
+    Barrier(u64),
     /// The node has left the group. This is the last job.
     End,
 }
@@ -70,7 +72,11 @@ impl Job {
     pub(crate) const fn may_be_slow(&self) -> bool {
         match self {
             Self::Work(work) => !matches!(work, Work::ReadChunk { .. }),
-            Self::Outcome { .. } | Self::ReadReady(_) | Self::ReadFailed(_) | Self::End => false,
+            Self::Outcome { .. }
+            | Self::ReadReady(_)
+            | Self::ReadFailed(_)
+            | Self::Barrier(_)
+            | Self::End => false,
         }
     }
 }

@@ -46,6 +46,28 @@ impl Client {
         operations: Vec<(GroupId, Operation)>,
         timeout: Duration,
     ) -> io::Result<Response> {
+        self.send(operations, Vec::new(), timeout)
+    }
+
+    /// Checks whether each group can lose any one voter, with a new response from each that it
+    /// counts. A node of an older version returns no results.
+    ///
+    /// # Errors
+    /// Fails if the node stops or does not respond.
+    pub fn check_redundancy(
+        &self,
+        groups: Vec<GroupId>,
+        timeout: Duration,
+    ) -> io::Result<Response> {
+        self.send(Vec::new(), groups, timeout)
+    }
+
+    fn send(
+        &self,
+        operations: Vec<(GroupId, Operation)>,
+        checks: Vec<GroupId>,
+        timeout: Duration,
+    ) -> io::Result<Response> {
         let timeout = timeout.min(limits::CONTROL_TIMEOUT);
         let requests = Mailbox::open(&self.requests, true)?;
         let busy = "another command is using this data directory";
@@ -54,7 +76,7 @@ impl Client {
         let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
         let effect = if reads { unchanged } else { "the operation may have taken effect" };
         let id = *Digest::random().as_bytes();
-        requests.write(&id, &Request { operations, timeout })?;
+        requests.write(&id, &Request { operations, timeout, checks })?;
         let response = || Ok(self.responses.read(|found| *found == id));
         let (_, body) = self.wait(timeout, "the node does not respond", effect, response)?;
         let response: Result<Response, String> =

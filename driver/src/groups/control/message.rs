@@ -11,12 +11,15 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::groups::admin::Admin;
+use crate::groups::{admin::Admin, member::view::View};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Request {
     pub(super) operations: Vec<(GroupId, Operation)>,
     pub(super) timeout: Duration,
+    /// The groups whose redundancy is to be checked. The results follow those of the operations.
+    #[serde(default)]
+    pub(super) checks: Vec<GroupId>,
 }
 
 /// An operation on one group.
@@ -84,7 +87,7 @@ pub struct MemberState {
 /// The health of a group, from which the CLI chooses the operation to suggest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Online, and able to lose any one voter.
+    /// Online, and able to lose any one voter, as far as the member knows without a check.
     Redundant,
     /// The member is online, but the loss of one voter could cost the quorum.
     Online,
@@ -122,7 +125,7 @@ impl GroupState {
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,
-            _ if admin.redundant().now_or_never().is_some() => Condition::Redundant,
+            _ if admin.member.published.view.read(View::seems_redundant) => Condition::Redundant,
             _ if admin.when().online().now_or_never().is_some() => Condition::Online,
             _ => Condition::Offline,
         };

@@ -15,6 +15,8 @@ use crate::{
     shared::Lifecycle,
 };
 
+const NOT_OPEN: &str = "the group is not open on this node";
+
 /// Serves the control channel until the node shuts down. Does nothing without a data directory, or on
 /// systems other than Unix, where file locks block reads.
 pub(in crate::groups) fn spawn<R: Runtime>(runtime: &Arc<R>, registry: &Arc<Registry>) {
@@ -72,7 +74,7 @@ impl<R: Runtime> Server<R> {
         None
     }
 
-    async fn respond(&self, Request { operations, timeout }: Request) -> Response {
+    async fn respond(&self, Request { operations, timeout, checks }: Request) -> Response {
         let results = operations.into_iter().map(|(group, operation)| async move {
             let late = match operation {
                 Operation::Sync => "no quorum responded in time",
@@ -84,14 +86,20 @@ impl<R: Runtime> Server<R> {
                 Either::Right(_) => Err(late.to_owned()),
             }
         });
-        let results = join_all(results).await;
+        let mut results = join_all(results).await;
+        results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
         let groups =
             self.registry.members().into_iter().map(|member| GroupState::of(&Admin { member }));
         Response { results, groups: groups.collect() }
     }
 
+    async fn check(&self, group: GroupId) -> Result<(), String> {
+        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
+        member.callers.check_redundancy().await.map_err(|error| error.to_string())
+    }
+
     async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
-        let member = self.registry.find(&group).ok_or("the group is not open on this node")?;
+        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
         let admin = Admin { member };
         if operation != Operation::Sync {
             tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
@@ -100,7 +108,7 @@ impl<R: Runtime> Server<R> {
             Operation::Sync => {
                 let synced = !admin.member.settings.durable || admin.member.flush().await;
                 return synced.then_some(()).ok_or_else(|| {
-                    "cannot sync the log: no quorum, or the disk has failed".into()
+                    "cannot sync the log: no quorum, a lost split brain, or a failed disk".into()
                 });
             }
             Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
@@ -150,7 +158,8 @@ impl Files {
             return Some((id, Err("the sender of the request has exited; nothing was changed")));
         }
         let request = ciborium::from_reader::<Request, _>(&body[..]).ok();
-        let request = request.filter(|request| request.operations.len() <= limits::GROUPS);
+        let request = request
+            .filter(|request| request.operations.len() + request.checks.len() <= limits::GROUPS);
         let unknown = "the node does not understand the request, and changed nothing; use the CLI of its version";
         Some((id, request.ok_or(unknown)))
     }
@@ -171,7 +180,8 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let accepted = |last| files.receive(&[last; 32]).map(|(_, request)| request.is_ok());
         let client = Mailbox::open(&path, true).unwrap();
-        let request = Request { operations: Vec::new(), timeout: Duration::ZERO };
+        let request =
+            Request { operations: Vec::new(), timeout: Duration::ZERO, checks: Vec::new() };
         client.write(&[1; 32], &request).unwrap();
         assert_eq!(accepted(0), Some(false), "abandoned");
         assert!(client.try_lock().unwrap());

@@ -62,6 +62,7 @@ impl HandleCounts {
     pub(crate) fn next_options(&mut self, retires_on_leave: bool) -> Option<MemberOptions> {
         let mut options = self.options;
         options.retires_on_leave = retires_on_leave;
+        options.confirms_barriers = true;
         // A retiring voter writes until it has left or has its vote back.
         let retiring = self.demotions > 0 || options.writes_without_vote && !self.can_vote;
         options.writes_without_vote =

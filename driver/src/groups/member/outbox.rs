@@ -39,6 +39,9 @@ pub(crate) enum Message {
     Fact(Fact),
     /// Marks the point at which the core has been given everything that the store holds.
     StoreRead,
+    /// A barrier for the executor. It passes through this queue, because the core reports it before
+    /// the outputs that it has to follow.
+    Barrier(u64),
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +88,11 @@ impl Outbox {
     /// Queues an optional input ([`Fact`]) for the core, in order with the reports.
     pub(crate) fn fact(&self, fact: Fact) {
         lock(&self.pending).reports.push_back(Message::Fact(fact));
+        self.notify();
+    }
+
+    pub(crate) fn barrier(&self, barrier: u64) {
+        lock(&self.pending).reports.push_back(Message::Barrier(barrier));
         self.notify();
     }
 

@@ -127,6 +127,14 @@ pub(crate) struct View {
     pub(crate) load: Load,
     /// True if this member may submit writes although it is not a voter.
     pub(crate) writes_without_vote: bool,
+    pub(crate) health: Health,
+}
+
+/// The figures of [`Report::Health`](mosaik_proto::groups::Report::Health).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Health {
+    pub(crate) usable_voters: usize,
+    pub(crate) lag: u64,
 }
 
 /// The state machine's progress towards a state that the group has committed.
@@ -167,6 +175,7 @@ impl View {
             closed: false,
             load: Load::Unknown,
             writes_without_vote: false,
+            health: Health::default(),
         }
     }
 
@@ -187,7 +196,9 @@ impl View {
 
     /// Returns true if this node is the leader and, as far as it knows, has a quorum.
     pub(crate) fn leads(&self) -> bool {
-        self.status.role == Role::Leader && self.status.online && !self.closed
+        // A slow state machine must not end the duties of a leader, because no other takes over.
+        let has_quorum = self.status.online || self.status.blocked == Some(Blocked::Lagging);
+        self.status.role == Role::Leader && has_quorum && !self.closed
     }
 
     /// Returns true if a retiring member may leave: it is no longer a voter, cannot participate, or
@@ -199,6 +210,11 @@ impl View {
         let idle = matches!(status.blocked, Some(Blocked::StoreFailed(_) | Blocked::Timing(_)));
         let known = status.seat.is_some() && !status.can_vote;
         self.closed || idle || known && (!listed || alone)
+    }
+
+    /// Returns true if the group can lose a voter, as far as this member knows without a check.
+    pub(crate) fn seems_redundant(&self) -> bool {
+        self.is_online() && self.status.tolerates > 0
     }
 
     /// Returns true if this member can serve writes and linearizable reads.
