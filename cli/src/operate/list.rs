@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use mosaik::{
     PeerId,
-    groups::control::{Condition, GroupState, MemberState},
+    groups::control::{Client, Condition, GroupState, MemberState, Response},
 };
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     format,
-    process::Outcome,
+    process::{Fallible, Outcome},
     table::{self, Column},
 };
 
@@ -42,27 +42,23 @@ pub(crate) struct Members {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Goal {
-    /// Accepting writes
+    /// Up to date and accepting writes
     Online,
-    /// Accepting writes, and able to lose any one voter
+    /// Online, and able to lose any one voter: each that counts has just stored a write
     Redundant,
 }
 
 impl Groups {
     pub(super) fn run(&self) -> Outcome {
-        let reached = |group: &GroupState| match self.wait {
-            None => true,
-            Some(Goal::Online) => group.is_online(),
-            // Members become voters with the first write, and until then there is nothing to lose.
-            Some(Goal::Redundant) if group.last == 0 => {
-                group.is_online() && group.members.len() >= 3
+        let (groups, late) = match self.wait {
+            None => (self.target.all()?, Vec::new()),
+            Some(Goal::Online) => {
+                let groups =
+                    self.target.wait("the groups to come online", GroupState::is_online)?;
+                let late = groups.iter().filter(|group| !group.is_online()).map(title).collect();
+                (groups, late)
             }
-            Some(Goal::Redundant) => group.condition == Condition::Redundant,
-        };
-        let groups = match self.wait {
-            None => self.target.all()?,
-            Some(Goal::Online) => self.target.wait("the groups to come online", reached)?,
-            Some(Goal::Redundant) => self.target.wait("redundancy", reached)?,
+            Some(Goal::Redundant) => self.wait_for_redundancy()?,
         };
         if self.json {
             print_json(self.target.peer(), &groups);
@@ -71,13 +67,49 @@ impl Groups {
             print_table(head, groups.iter().map(row));
             groups.iter().for_each(print_problems);
         }
-        let late: Vec<_> = groups.iter().filter(|group| !reached(group)).map(title).collect();
         if late.is_empty() {
             return Ok(ExitCode::SUCCESS);
         }
         errln!("Timed out waiting for {}.", format::list(late));
         Ok(ExitCode::FAILURE)
     }
+
+    /// Returns the last state of the groups, and the titles of those that are not redundant.
+    fn wait_for_redundancy(&self) -> Fallible<(Vec<GroupState>, Vec<String>)> {
+        let check = |client: &Client| check_redundancy(&self.target, client);
+        let passed = |checked: &Vec<Checked>| checked.iter().all(|(_, result)| result.is_ok());
+        let (mut groups, mut late) = (Vec::new(), Vec::new());
+        for (mut group, result) in self.target.poll("redundancy", check, passed)? {
+            if let Err(why) = result {
+                if group.is_online() {
+                    group.condition = Condition::Online;
+                    errln!("{}: {}", title(&group), format::clean(&why));
+                }
+                late.push(title(&group));
+            }
+            groups.push(group);
+        }
+        Ok((groups, late))
+    }
+}
+
+/// A group, with the reason if it is not redundant.
+type Checked = (GroupState, Result<(), String>);
+
+fn check_redundancy(target: &Target, client: &Client) -> Fallible<Vec<Checked>> {
+    let ids: Vec<_> = target.open(client)?.iter().map(|group| group.id).collect();
+    let Response { results, groups } = client.check_redundancy(ids.clone(), target.timeout.0)?;
+    let result = |group: &GroupState| {
+        // An older node cannot check. Before the first write, its members are not voters yet.
+        let known = group.condition == Condition::Redundant
+            || group.last == 0 && group.is_online() && group.members.len() >= 3;
+        match ids.iter().position(|id| *id == group.id) {
+            Some(at) if at < results.len() => results[at].clone(),
+            Some(_) if known => Ok(()),
+            _ => Err("not redundant".into()),
+        }
+    };
+    Ok(target.select(groups)?.into_iter().map(|group| (group.clone(), result(&group))).collect())
 }
 
 impl Members {

@@ -128,13 +128,23 @@ impl Target {
         what: &str,
         ready: impl Fn(&GroupState) -> bool,
     ) -> Fallible<Vec<GroupState>> {
+        self.poll(what, |client| self.open(client), |groups| groups.iter().all(&ready))
+    }
+
+    /// Asks the node until its response is `ready` or the timeout expires, and returns the last one.
+    pub(super) fn poll<T>(
+        &self,
+        what: &str,
+        ask: impl Fn(&Client) -> Fallible<T>,
+        ready: impl Fn(&T) -> bool,
+    ) -> Fallible<T> {
         let begun = Instant::now();
         console::waiting(what, || {
             loop {
                 let late = begun.elapsed() >= self.timeout.0;
-                let groups = self.running().and_then(|client| self.open(&client));
-                if late || groups.as_ref().is_ok_and(|groups| groups.iter().all(&ready)) {
-                    return groups;
+                let response = self.running().and_then(|client| ask(&client));
+                if late || response.as_ref().is_ok_and(&ready) {
+                    return response;
                 }
                 thread::sleep(POLL);
             }
