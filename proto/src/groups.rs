@@ -76,6 +76,7 @@ mod index;
 mod leader_probes;
 mod operator_notices;
 mod optional_events;
+mod precedence;
 mod redundancy;
 mod removals;
 mod restore;

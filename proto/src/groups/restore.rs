@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{
     commands::{control::Control, without_split_brain},
+    precedence::Beginning,
     snapshots::header,
 };
 use crate::{
@@ -34,6 +35,7 @@ impl Restore {
     #[must_use]
     pub fn new(old: &Snapshot, seat: Seat, lineage: Lineage) -> Self {
         let Snapshot { last, commands, .. } = *old;
+        let lineage = Beginning::Restore.mark(lineage);
         let base = Snapshot { lineage, last, membership: sole(seat), commands };
         Self { old: old.lineage, succeeds: false, base, last, commands }
     }
@@ -43,7 +45,7 @@ impl Restore {
     #[must_use]
     pub fn into_successor(mut self) -> Self {
         let older = UnixMillis(self.old.created().0.saturating_sub(1));
-        self.base.lineage = Lineage::new(self.base.lineage.0, older);
+        self.base.lineage = Beginning::Recovery.mark(Lineage::new(self.base.lineage.0, older));
         Self { succeeds: true, ..self }
     }
 

@@ -39,6 +39,15 @@ impl Weight {
         let standing = voters as u64 * (Lineage::LATEST.0 + 1) + seniority;
         Self { said, several: voters > 1, standing, lineage: Reverse(lineage) }
     }
+
+    /// Returns this weight, raised just above `other` unless an operator chose between them.
+    pub(in crate::groups) fn outbid(self, other: Self) -> Self {
+        if self.said != other.said {
+            return self;
+        }
+        let standing = other.standing.saturating_add(1);
+        self.max(Self { several: other.several, standing, ..self })
+    }
 }
 
 /// A log entry that records the outcome of a split brain.

@@ -15,6 +15,7 @@ use crate::{
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
+        precedence::wins_by_age,
         split_brain::{Negotiation, SplitBrainState, Weight},
     },
     ids::PeerId,
@@ -24,8 +25,8 @@ use crate::{
 /// A leader's negotiation state with conflicting lineages. It is reset on every leader change.
 #[derive(Debug)]
 pub(super) struct Conflicts {
-    /// This lineage's weight against each other lineage, fixed when their leaders first exchange
-    /// messages.
+    /// This lineage's weight against each other lineage, set when their leaders first exchange
+    /// messages. It never decreases.
     weighs: BTreeMap<Lineage, Weight>,
     /// The last message sent to each conflicting leader.
     sent: BTreeMap<PeerId, Negotiation>,
@@ -139,9 +140,16 @@ impl ClusterState {
     ) -> Option<Control> {
         let SplitBrainStates { applied, logged } = states;
         let weight = self.weight_against((peer, lineage), applied, bonds, cx);
-        let weight = *self.conflicts.weighs.entry(lineage).or_insert(weight);
-        let weight = applied.claimed.map_or(weight, |claimed| claimed.max(weight));
         let theirs = self.conflicts.received.get(&peer).copied();
+        let senior = self
+            .raft()
+            .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage));
+        let weight = self.conflicts.weighs.entry(lineage).or_insert(weight);
+        // GRP-92: the other leader may not know that it has to give way, or is bound by a claim.
+        if let Some(theirs) = theirs.filter(|_| senior) {
+            *weight = weight.outbid(theirs.weight);
+        }
+        let weight = applied.claimed.map_or(*weight, |claimed| claimed.max(*weight));
         let SplitBrainState { claimed, stopped } = applied;
         let takes_over = stopped.is_none() && theirs.is_some_and(|theirs| theirs.yields);
         let word = Negotiation { weight, claimed, stopped, yields, takes_over };
@@ -182,6 +190,9 @@ impl ClusterState {
         cx: &Cx<'_>,
     ) -> Weight {
         let weight = self.weight(applied);
+        if wins_by_age(rival, 0, weight.lineage.0) {
+            return Weight { several: false, standing: 0, ..weight };
+        }
         // A leader running an older version sends its number of commands, which any standing
         // exceeds. Give way unless this side is clearly larger.
         let theirs = bonds

@@ -10,7 +10,7 @@ use super::{
     replica::{Phase, Replica},
 };
 use crate::{
-    groups::{Index, commands::control::Control, config::GroupConfig},
+    groups::{Index, commands::control::Control, config::GroupConfig, precedence::Beginning},
     ids::PeerId,
     raft::{self, Lineage, Membership, Raft, Run, Seat, SeatId, Snapshot, Stored, sole},
     rng::Rng,
@@ -42,23 +42,25 @@ impl ClusterState {
         Some(Replica::new(raft, Membership::default(), 0))
     }
 
-    /// Returns the log base for a new lineage that inherits this member's whole log.
-    pub(in crate::groups) fn fork_base(&mut self) -> Option<Snapshot> {
+    /// Returns the log base for a new lineage that inherits this member's whole log. `forced` is true
+    /// for an operator's recovery.
+    pub(in crate::groups) fn fork_base(&mut self, forced: bool) -> Option<Snapshot> {
         let (raft, seat) = (self.raft()?, self.store.seat?);
         let log = raft.log();
         let behind = log.runs().map(Run::commands).sum::<u64>();
         let (last, commands) = (log.base(), log.commands() - behind);
         let lineage = self.successor_lineage()?;
+        let lineage = if forced { Beginning::Recovery.mark(lineage) } else { lineage };
         Some(Snapshot { lineage, last, membership: sole(seat), commands })
     }
 
-    /// Returns the log base for a new lineage that starts from a snapshot at log index `dispatched`.
+    /// Returns the log base for a recovery that starts from a snapshot at log index `dispatched`.
     pub(in crate::groups) fn frozen_base(
         &mut self,
         dispatched: raft::LogIndex,
         commands: Index,
     ) -> Option<Snapshot> {
-        let lineage = self.successor_lineage()?;
+        let lineage = Beginning::Recovery.mark(self.successor_lineage()?);
         let (raft, seat) = (self.raft()?, self.store.seat?);
         let last = raft::Position { term: raft.log().term_at(dispatched)?, index: dispatched };
         Some(Snapshot { lineage, last, membership: sole(seat), commands: commands.0 })

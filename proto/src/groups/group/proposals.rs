@@ -315,7 +315,7 @@ impl Group {
         let stored = self.config.durable && self.config.snapshots;
         if result.is_err() || !stored || self.commands.dispatched() == LogIndex(0) {
             if result.is_ok() {
-                self.fork(cx);
+                self.fork(true, cx);
             }
             return self.reply(request, result, cx);
         }

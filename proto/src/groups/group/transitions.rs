@@ -39,7 +39,7 @@ impl Group {
         let verdict = self.cluster.decide(says, &self.config, &self.bonds, cx);
         match verdict {
             Verdict::Found => self.found(cx),
-            Verdict::Fork => self.fork(cx),
+            Verdict::Fork => self.fork(false, cx),
             Verdict::Drop => self.leave_lineage(0, cx),
             Verdict::Follow(lineage) => self.follow(lineage, cx),
             Verdict::Stay | Verdict::Wait | Verdict::Conflict(..) => {}
@@ -110,9 +110,10 @@ impl Group {
         }
     }
 
-    /// GRP-16, GRP-17: starts a new lineage from this member's log.
-    pub(super) fn fork(&mut self, cx: &mut Cx<'_>) {
-        if let Some(base) = self.cluster.fork_base() {
+    /// GRP-16, GRP-17: starts a new lineage from this member's log. `forced` is true for an operator's
+    /// recovery.
+    pub(super) fn fork(&mut self, forced: bool, cx: &mut Cx<'_>) {
+        if let Some(base) = self.cluster.fork_base(forced) {
             self.fork_after(base, cx);
         }
     }

@@ -1,0 +1,94 @@
+//! The split brains that age decides, whatever the number of voters (GRP-92).
+//!
+//! A lineage's id records how the lineage began, in bytes that older versions treat as random.
+
+use core::ops::Range;
+
+use crate::{limits, raft::Lineage};
+
+/// The bytes of a lineage id that hold its [`Beginning`].
+const TAG: Range<usize> = 4..7;
+
+/// How a lineage began, unless that was an ordinary bootstrap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Beginning {
+    /// It was bootstrapped although a peer had the group on its disk.
+    DespiteStore,
+    /// It was restored from a backup, at its creation time.
+    Restore,
+    /// An operator forced it from another lineage, whose creation time it keeps.
+    Recovery,
+}
+
+impl Beginning {
+    pub(super) fn of(lineage: Lineage) -> Option<Self> {
+        let all = [Self::DespiteStore, Self::Restore, Self::Recovery];
+        all.into_iter().find(|beginning| lineage.0[TAG] == beginning.tag())
+    }
+
+    /// Returns `lineage` with this beginning recorded in it.
+    pub(super) fn mark(self, mut lineage: Lineage) -> Lineage {
+        lineage.0[TAG].copy_from_slice(&self.tag());
+        lineage
+    }
+
+    const fn tag(self) -> [u8; 3] {
+        match self {
+            Self::DespiteStore => *b"new",
+            Self::Restore => *b"rst",
+            Self::Recovery => *b"rec",
+        }
+    }
+}
+
+/// Returns true if `older` continues against `younger` even with fewer voters. `commands` is the
+/// last command index of `older`, or zero if that is unknown.
+///
+/// This never holds in both directions, so two leaders cannot keep outbidding each other.
+pub(super) fn wins_by_age(older: Lineage, commands: u64, younger: Lineage) -> bool {
+    if older.created() >= younger.created() {
+        return false;
+    }
+    match Beginning::of(older) {
+        Some(Beginning::Restore) => true,
+        // The indexes continued at the time of the recovery, in microseconds (STORE-27). Lineages
+        // from before that time, such as the parent, are ranked as usual.
+        Some(Beginning::Recovery) => {
+            commands >= limits::RESTORE_GAP && younger.created().0 >= commands / 1_000
+        }
+        Some(Beginning::DespiteStore) | None => Beginning::of(younger).is_some(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Beginning::*, *};
+    use crate::time::UnixMillis;
+
+    const START: u64 = 1_800_000_000_000;
+
+    fn lineage(beginning: Option<Beginning>, ms: u64) -> Lineage {
+        let plain = Lineage::new([7; 16], UnixMillis(START + ms));
+        beginning.map_or(plain, |beginning| beginning.mark(plain))
+    }
+
+    #[test]
+    fn grp_92_only_an_older_lineage_wins_by_age() {
+        let wins = |a, b| wins_by_age(lineage(a, 1), 9, lineage(b, 2));
+        assert!(!wins(None, None) && !wins(Some(DespiteStore), None));
+        assert!(wins(Some(Restore), None));
+        for beginning in [DespiteStore, Restore, Recovery].map(Some) {
+            assert!(wins(None, beginning));
+            assert!(!wins_by_age(lineage(beginning, 2), u64::MAX, lineage(None, 1)));
+        }
+    }
+
+    #[test]
+    fn grp_92_a_recovery_counts_from_its_own_time() {
+        let (recovered, index) = (lineage(Some(Recovery), 0), (START + 50) * 1_000 + 7);
+        assert!(wins_by_age(recovered, index, lineage(None, 51)));
+        assert!(!wins_by_age(recovered, index, lineage(None, 49)));
+        assert!(!wins_by_age(recovered, index, lineage(Some(Restore), 1)), "its parent");
+        assert!(!wins_by_age(recovered, 7, lineage(None, 51)), "the time is unknown");
+    }
+}
