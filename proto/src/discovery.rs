@@ -99,6 +99,7 @@ mod requests;
 mod roles;
 mod seeds;
 mod send_queue;
+mod stored_group;
 mod sync;
 mod timer;
 mod tombstone;
@@ -127,6 +128,7 @@ pub use self::{
     peer_search::SearchEvent,
     rejection::Refused,
     seeds::{NamedSeed, SeedAnswer},
+    stored_group::StoredGroup,
     tombstone::Tombstone,
     validate::{EntryRules, Verifier},
     zones::Presence,

@@ -353,6 +353,15 @@ impl Groups {
         for id in concerned {
             self.with_group(env, id, out, |group, cx| group.bonds.consider(&peer, cx));
         }
+        if let Some(entry) = env.catalog.get(&peer).filter(|entry| entry.has_stores()) {
+            let own = env.catalog.local().map(|own| own.entry());
+            let waits =
+                |group: &Group| group.cluster.is_blank() && group.bonds.is_new_store(entry, own);
+            let blank = self.groups.iter().filter(|(_, group)| waits(group)).map(|(id, _)| *id);
+            for id in blank.collect::<Vec<_>>() {
+                self.with_group(env, id, out, |group, _| group.on_search());
+            }
+        }
     }
 
     fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {

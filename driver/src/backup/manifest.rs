@@ -58,7 +58,7 @@ impl GroupInfo {
         let eventual = header.is_eventual();
         Self {
             id: *id,
-            name: about.name.clone(),
+            name: about.name().map(str::to_owned),
             network: about.network,
             lineage: Some(base.lineage).filter(|it| *it != Lineage::default() && !eventual),
             term: *term,

@@ -170,7 +170,7 @@ pub fn start<R: Runtime, T: Transport>(
     count_refused(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();
-    let groups = groups::registry::Registry::new(Arc::clone(&shared), seed);
+    let groups = groups::registry::Registry::new(Arc::clone(&shared), seed, config.identity.stored);
     #[cfg(feature = "conformance")]
     let groups = groups.with_stores(config.stores);
     let groups = Arc::new(groups);

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     groups::{
         self, Versioned,
-        persist::store_label::{About, Label},
+        persist::store_label::{About, Label, StoreKind},
     },
     shared::{
         Lifecycle, Shared,
@@ -128,7 +128,7 @@ impl Registry {
             let store_dir = StoreDir {
                 data_dir: data_dir.dir().to_owned(),
                 label: Label::eventual(id, &key, types.family()),
-                about: About { network: Some(shared.network), name: name.clone() },
+                about: About::new(shared.network, name.as_deref(), Some(StoreKind::Eventual)),
                 labels: Arc::clone(&self.groups.labels),
                 types: Arc::clone(&types),
             };

@@ -46,7 +46,7 @@ impl Owner for StoreDir {
             let (label, path) = (self.labels.of(&self.data_dir, &entry.file_name()), entry.path());
             if label.is_some_and(|label| label.has_key_of(&self.label)) && has_commands(&path) {
                 tracing::warn!(
-                    collection = self.about.name.as_deref(),
+                    collection = self.about.name(),
                     opened = self.types.name(),
                     stored = Record::read(&path).map(|record| record.name),
                     ?path,

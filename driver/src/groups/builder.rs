@@ -26,7 +26,11 @@ use super::{
     group::Group,
     member::{Start, handle_counts::Access},
     noop::NoOp,
-    persist::{legacy_id::LegacyId, store_dir::StoreDir, store_label::Label},
+    persist::{
+        legacy_id::LegacyId,
+        store_dir::StoreDir,
+        store_label::{About, Label, StoreKind},
+    },
     registry::Registry,
     state_machine::{LeadershipPreference, StateMachine, StateSync},
 };
@@ -349,7 +353,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
             let store_dir = StoreDir::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
-            Box::new(store_dir.described(shared.network, self.name.as_deref()).into_store())
+            let kind = self.zone.as_ref().map(|_| StoreKind::Zoned);
+            let about = About::new(shared.network, self.name.as_deref(), kind);
+            Box::new(store_dir.described(about).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
             StorageChoice::NodeDataDir => shared.data_dir.as_ref().map(|it| in_directory(it.dir())),

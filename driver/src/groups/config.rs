@@ -57,6 +57,10 @@ impl GroupConfig {
         self.schema.as_ref().map(|_| self.former)
     }
 
+    pub(crate) const fn is_zoned(&self) -> bool {
+        self.reported.is_none()
+    }
+
     /// True for the same collection with another version of its types.
     pub(crate) fn is_other_version(&self, other: &Self) -> bool {
         self.former == other.former && self.id != other.id

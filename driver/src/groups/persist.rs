@@ -7,3 +7,4 @@ pub(super) mod store;
 pub(crate) mod store_dir;
 pub(crate) mod store_label;
 pub(super) mod store_reports;
+pub(crate) mod stored_groups;

@@ -21,7 +21,7 @@ use mosaik_proto::{
 use super::{
     apply::machine_lock::MachineLock,
     member::{LocalMember, Start, handle_counts::Access, problem::Problem},
-    persist::store_label::Labels,
+    persist::{store_label::Labels, stored_groups::StoredGroups},
     state_machine::StateMachine,
 };
 use crate::{
@@ -34,6 +34,7 @@ use crate::{
 pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
     groups: Mutex<BTreeMap<GroupId, Arc<LocalMember>>>,
+    stored: Mutex<StoredGroups>,
     /// The cached labels of the stores in this node's data directories.
     pub(crate) labels: Arc<Labels>,
     /// The seed and counter from which [`draw`](Self::draw) derives random values.
@@ -45,8 +46,10 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn new(shared: Arc<Shared>, seed: [u8; 32]) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, seed: [u8; 32], stored: StoredGroups) -> Self {
+        advertise_stored(&stored, &shared);
         Self {
+            stored: Mutex::new(stored),
             shared,
             groups: Mutex::default(),
             labels: Arc::default(),
@@ -63,6 +66,12 @@ impl Registry {
         self,
         stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
     ) -> Self {
+        if let Some(stores) = &stores {
+            self.change_stored(|stored| {
+                *stored = StoredGroups::of(stores.stored());
+                true
+            });
+        }
         Self { stores, ..self }
     }
 
@@ -111,6 +120,9 @@ impl Registry {
             for id in [id].into_iter().chain(member.settings.family()) {
                 zone.as_ref().inspect(|zone| shared.enter_zone(zone, ZoneResource::Group(id)));
             }
+            self.change_stored(|stored| {
+                member.settings.durable && stored.on_opened(&member.settings)
+            });
         } else {
             member.shut_down();
         }
@@ -124,13 +136,23 @@ impl Registry {
         if groups.get(member.id()).is_some_and(|known| Arc::ptr_eq(known, member)) {
             groups.remove(member.id());
             shared.metrics.groups.set(groups.len() as f64);
+            self.change_stored(|stored| stored.set_listed(&member.settings, keeps_data(member)));
             unlist(&groups, member, shared);
         }
     }
 
     /// Stops advertising a member that cannot participate, so that the others do not wait for it.
     pub(super) fn withdraw(&self, member: &LocalMember) {
+        self.change_stored(|stored| stored.set_listed(&member.settings, false));
         unlist(&lock(&self.groups), member, &self.shared);
+    }
+
+    /// Updates the list of stored groups, and advertises it if `change` returns true.
+    fn change_stored(&self, change: impl FnOnce(&mut StoredGroups) -> bool) {
+        let stored = &mut *lock(&self.stored);
+        if change(stored) {
+            advertise_stored(stored, &self.shared);
+        }
     }
 
     /// Returns a unique random value. It derives from the runtime's entropy, so simulations are
@@ -206,6 +228,21 @@ fn advertise(
         );
         Ok(())
     })
+}
+
+/// GRP-90: lists this node's stores in its discovery record. A full record keeps its earlier list.
+fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
+    if let Err(error) = shared.edit(|entry| entry.set_stored_groups(stored.advertised())) {
+        tracing::warn!(%error, "cannot advertise the groups on this node's disk");
+    }
+}
+
+/// Returns true if a member that has left is still a voter with commands on its disk.
+fn keeps_data(member: &LocalMember) -> bool {
+    let status = member.published.view.read(|view| Arc::clone(&view.status));
+    let votes = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+    let written = !member.published.log.read(|log| log.index().is_zero());
+    member.settings.durable && !member.settings.retires_on_leave && votes && written
 }
 
 /// Removes a group from this node's discovery record or its zone. The id that versions of a

@@ -19,6 +19,7 @@ use crate::{
         seed::{Name, ParseSeedError, Seed},
     },
     discovery::ConfigBuilder,
+    groups::persist::stored_groups::StoredGroups,
     network::error::Error,
     quic::{CongestionControl, wait_until_free},
     shared::data_dir::DataDirectory,
@@ -75,6 +76,8 @@ pub(crate) struct Identity {
     pub(super) data_dir: Option<PathBuf>,
     /// The data directory, once the node has locked it or is waiting for the lock.
     pub(crate) opened_dir: Option<Arc<DataDirectory>>,
+    /// The groups that the data directory holds.
+    pub(crate) stored: StoredGroups,
     /// The peers that may inspect the node; `None` if the program did not choose.
     pub(crate) inspection: Option<Inspection>,
 }
@@ -99,6 +102,7 @@ impl Config {
                 given: false,
                 data_dir: None,
                 opened_dir: None,
+                stored: StoredGroups::default(),
                 inspection: None,
             },
             addrs: BTreeSet::new(),
@@ -186,6 +190,7 @@ impl Config {
             let given = identity.given.then(|| identity.key.clone());
             let (opened_dir, key) =
                 DataDirectory::open(dir, given).await.map_err(Error::from_data_dir)?;
+            identity.stored = StoredGroups::find(opened_dir.dir().to_owned()).await;
             (identity.opened_dir, identity.key) = (Some(opened_dir), key);
             self.discovery.search_at_start();
         }

@@ -12,6 +12,11 @@ pub trait Stores: fmt::Debug + Send + Sync {
     /// Opens the log store of a group. It must be the same store after every restart.
     fn store(&self, group: &GroupId) -> Box<dyn LogStore>;
 
+    /// Returns the groups whose stores have commands when the node starts (GRP-90).
+    fn stored(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
+
     /// Returns the log size that triggers a snapshot and the size retained after one, in bytes.
     fn log_bytes(&self) -> (u64, u64);
 }

@@ -181,6 +181,16 @@ impl PeerEntry {
         !self.0.functions.further_groups.is_empty()
     }
 
+    /// GRP-90: returns true if the peer advertises a store under this id.
+    pub(crate) fn stores(&self, id: &GroupId) -> bool {
+        self.0.functions.stored_groups.contains(id)
+    }
+
+    /// Returns true if the peer advertises any store.
+    pub(crate) fn has_stores(&self) -> bool {
+        !self.0.functions.stored_groups.is_empty()
+    }
+
     /// Returns true if the peer produces more streams than [`streams`](Self::streams) can list.
     #[must_use]
     pub fn has_further_streams(&self) -> bool {

@@ -35,6 +35,8 @@ const FURTHER: u8 = 4;
 const ACCESS: u8 = 5;
 /// The extension kind that lists the groups that overflow the record's group list.
 const FURTHER_GROUPS: u8 = 6;
+/// The extension kind that lists the groups that the node has on its disk.
+const STORED_GROUPS: u8 = 7;
 /// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
 /// groups fit in its record.
 const GROUP_PREFIX: usize = 5;
@@ -157,6 +159,8 @@ pub(super) struct Functions {
     pub(super) further_streams: Prefixes<FURTHER, STREAM_PREFIX>,
     /// The groups that overflow the record's group list.
     pub(super) further_groups: Prefixes<FURTHER_GROUPS, GROUP_PREFIX>,
+    /// The groups that the node has on its disk, whether or not it has joined them (GRP-90).
+    pub(super) stored_groups: Prefixes<STORED_GROUPS, GROUP_PREFIX>,
 }
 
 impl Functions {
@@ -170,7 +174,7 @@ impl Functions {
     /// Returns the number of ids on the wire, counting both functions and extensions.
     pub(super) fn len(&self) -> usize {
         let further = self.further_streams.note_count() + self.further_groups.note_count();
-        self.served.len() + self.notes.len() + further
+        self.served.len() + self.notes.len() + further + self.stored_groups.note_count()
     }
 
     /// Returns the protocol features listed in the extensions.
@@ -264,6 +268,7 @@ impl Functions {
     fn all_notes(&self) -> BTreeSet<Digest> {
         let mut all = self.notes.clone();
         all.extend(self.further_streams.notes().chain(self.further_groups.notes()));
+        all.extend(self.stored_groups.notes());
         all
     }
 
@@ -351,7 +356,8 @@ impl From<BTreeSet<Digest>> for Functions {
         let (mut notes, served): (BTreeSet<_>, _) = ids.into_iter().partition(is_note);
         let further_streams = Prefixes::take_from(&mut notes);
         let further_groups = Prefixes::take_from(&mut notes);
-        Self { served, notes, further_streams, further_groups }
+        let stored_groups = Prefixes::take_from(&mut notes);
+        Self { served, notes, further_streams, further_groups, stored_groups }
     }
 }
 

@@ -4,8 +4,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::SocketAddr;
 
 use super::{
-    Abilities, Access, EndpointAddr, PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
-    entry::Fields, extensions::Functions,
+    Abilities, Access, EndpointAddr, PeerEntry, PeerEntryVersion, SignedPeerEntry, StoredGroup,
+    Tombstone, entry::Fields, extensions::Functions,
 };
 use crate::{
     crypto::SecretKey,
@@ -126,6 +126,14 @@ impl Draft<'_> {
         self.0.groups.remove(group);
         self.0.functions.further_groups.remove(group);
         self.0.functions.set_group_key(group, None);
+    }
+
+    /// Replaces the list of groups that this node has on its disk. Peers wait for this node before
+    /// they bootstrap one of them (GRP-90).
+    pub fn set_stored_groups(&mut self, groups: impl IntoIterator<Item = StoredGroup>) {
+        let stored = &mut self.0.functions.stored_groups;
+        *stored = Default::default();
+        groups.into_iter().for_each(|group| stored.insert(&group.id()));
     }
 
     /// Removes the key fingerprints of all groups, to make room in the record.

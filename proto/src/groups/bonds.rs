@@ -11,6 +11,7 @@ mod proof;
 mod request_channels;
 mod retry;
 pub(super) mod schemas;
+mod stored;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -29,6 +30,7 @@ use self::{
     proof::{seal, verify},
     retry::Retry,
     schemas::Versioned,
+    stored::StoredPeers,
 };
 use super::{
     Counter, GroupConfig,
@@ -88,6 +90,7 @@ pub(super) struct Bonds {
     pinned: BTreeSet<PeerId>,
     /// Peers that the bootstrap waits for, with the time at which each wait began.
     awaited: BTreeMap<PeerId, Instant>,
+    stored: StoredPeers,
     /// Writers that are being probed.
     probed: BTreeMap<PeerId, ProbeSeries>,
     /// The number of bonds that are up.
@@ -111,6 +114,7 @@ impl Bonds {
             peers: BTreeMap::new(),
             pinned: BTreeSet::new(),
             awaited: BTreeMap::new(),
+            stored: StoredPeers::new(config),
             probed: BTreeMap::new(),
             up: 0,
             events: VecDeque::new(),
@@ -361,6 +365,7 @@ impl Bonds {
             bond.since = cx.now();
             self.up += 1;
             self.awaited.remove(&peer);
+            self.stored.on_bonded(&peer);
             self.send_heartbeat(&peer, cx);
             cx.set_timer(Timer::Bond(self.group, peer), None);
             cx.count(Counter::Bonds(self.group, self.up));

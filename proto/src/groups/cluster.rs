@@ -300,7 +300,8 @@ impl ClusterState {
         let mut claim = self.claim(votes);
         // GRP-55: a member that must not lead does not count as a voter, so it follows any leader.
         claim.holds &= !leadership_blocked;
-        let looking = !released && (cx.shared.is_searching() || bonds.awaited().len() > 0);
+        let awaits = bonds.awaited().len() > 0 || bonds.awaits_store();
+        let looking = !released && (cx.shared.is_searching() || awaits);
         let own = LocalState {
             claim,
             orphaned: self.is_orphaned(bonds),
@@ -319,7 +320,7 @@ impl ClusterState {
         }
         match verdict {
             Verdict::Wait => self.wait(&config.timing, cx),
-            Verdict::Stay if bonds.awaited().len() > 0 && !claim.holds && !claim.follows => {
+            Verdict::Stay if awaits && !claim.holds && !claim.follows || bonds.awaits_store() => {
                 self.bootstrap_timer = BootstrapTimer::Delayed(cx.now() + limits::MEETING);
             }
             Verdict::Found => {}

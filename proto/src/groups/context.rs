@@ -80,6 +80,8 @@ pub(super) struct Shared {
     pub(super) concerned: ByPeer<GroupId>,
     /// Reports that the host has not taken yet.
     pub(super) reports: VecDeque<Report>,
+    /// When a group first waited for a store that this peer does not name.
+    unnamed_stores: BTreeMap<PeerId, Instant>,
     next_serial: u64,
 }
 
@@ -99,6 +101,7 @@ impl Shared {
             scratch: Vec::new(),
             concerned: ByPeer::new(),
             reports: VecDeque::new(),
+            unnamed_stores: BTreeMap::new(),
             next_serial: 0,
         }
     }
@@ -106,6 +109,14 @@ impl Shared {
     /// GRP-56: true while the node may still find a cluster through its address sources or seeds.
     pub(super) fn is_searching(&self) -> bool {
         self.search == Search::Running || self.seeds.is_some()
+    }
+
+    /// GRP-91: returns when this node began to wait for the stores that a peer does not name.
+    pub(super) fn unnamed_store(&mut self, peer: PeerId, now: Instant) -> Instant {
+        if self.unnamed_stores.len() >= limits::BONDS && !self.unnamed_stores.contains_key(&peer) {
+            self.unnamed_stores.pop_first();
+        }
+        *self.unnamed_stores.entry(peer).or_insert(now)
     }
 
     /// Records that this node or the peer refused the other as a member, and logs it once.

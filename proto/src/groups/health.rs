@@ -204,6 +204,19 @@ pub enum Blocked {
         list(.0)
     )]
     AwaitingMembers(Vec<PeerId>),
+    /// The group accepts no first write while peers that may have it on their disks have not opened it.
+    #[error(
+        "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
+         open it there, or the group then starts empty, and becomes read-only if that data returns",
+        list(peers)
+    )]
+    #[non_exhaustive]
+    AwaitingStores {
+        /// The peers that advertise a store.
+        peers: Vec<PeerId>,
+        /// How long each of them is awaited: `dead_voter_timeout`.
+        timeout: core::time::Duration,
+    },
 }
 
 fn list(peers: &[PeerId]) -> String {

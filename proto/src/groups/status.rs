@@ -251,7 +251,7 @@ impl View<'_> {
             }
             // A member that is just connecting does not take an online leader offline.
             if self.unconfirmed
-                && (self.seeds.is_some() || !self.was_online)
+                && (self.seeds.is_some() || !self.was_online || self.bonds.awaits_store())
                 && let Some(awaited) = self.awaited()
             {
                 return Some(awaited);
@@ -284,7 +284,13 @@ impl View<'_> {
             (self.bonds.awaited().len() > 0)
                 .then(|| Blocked::AwaitingMembers(self.bonds.awaited().collect()))
         };
-        self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(members)
+        let stores = || {
+            self.bonds.awaits_store().then(|| Blocked::AwaitingStores {
+                peers: self.bonds.awaited_stores().collect(),
+                timeout: self.config.timing.dead_voter_timeout,
+            })
+        };
+        self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(stores).or_else(members)
     }
 
     fn without_leader(&self, raft: &Raft) -> Blocked {

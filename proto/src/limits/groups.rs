@@ -100,6 +100,11 @@ pub const SCHEMA_PREDECESSORS: usize = 128;
 
 /// The maximum groups that one node may join.
 pub const GROUPS: usize = 4_096;
+/// The maximum stored groups that a peer record names. They take 2 KiB.
+pub const STORED_GROUPS: usize = 256;
+/// How long a bootstrap still waits for a peer that stopped advertising its store: time for the
+/// advertisement within a zone to arrive.
+pub const STORED_GRACE: Duration = Duration::from_secs(2);
 /// The maximum members of one group that a node connects to.
 pub const BONDS: usize = 1_024;
 /// Time for the handshake of a bond, and for the first frame of a channel.

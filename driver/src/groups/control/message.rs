@@ -122,6 +122,7 @@ impl GroupState {
             Some(
                 Blocked::HistoryAway { .. }
                 | Blocked::AwaitingSeeds(_)
+                | Blocked::AwaitingStores { .. }
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,

@@ -23,7 +23,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_proto::{NetworkId, Short, ids::GroupId};
+use mosaik_proto::{Short, ids::GroupId};
 
 use super::{
     legacy_id::LegacyId,
@@ -73,10 +73,9 @@ impl StoreDir {
         Self { types, ..self }
     }
 
-    /// Sets the network and the declared name to record in the store. The name must not be a secret.
-    pub(crate) fn described(self, network: NetworkId, name: Option<&str>) -> Self {
-        let name = name.map(str::to_owned);
-        Self { about: About { network: Some(network), name }, ..self }
+    /// Sets the description to record in the store. Its name must not be a secret.
+    pub(crate) fn described(self, about: About) -> Self {
+        Self { about, ..self }
     }
 
     /// Returns the group's write-ahead log, which need not exist on disk yet.
@@ -174,7 +173,7 @@ impl StoreDir {
         }
         for (stored, path) in others.iter().filter(|(_, path)| has_commands(path)) {
             tracing::warn!(
-                collection = self.about.name.as_deref(),
+                collection = self.about.name(),
                 opened = types.name(),
                 stored,
                 ?path,

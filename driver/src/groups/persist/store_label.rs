@@ -123,6 +123,11 @@ impl Label {
         self.machine
     }
 
+    /// The id that all groups with this label's key share.
+    pub(crate) const fn key(&self) -> UniqueId {
+        self.key
+    }
+
     /// Returns true if both labels belong to groups with the same key.
     pub(crate) fn has_key_of(&self, other: &Self) -> bool {
         self.key == other.key
@@ -187,10 +192,43 @@ impl Label {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct About {
     pub(crate) network: Option<NetworkId>,
-    pub(crate) name: Option<String>,
+    /// The name, followed by the suffix of a [`StoreKind`]. Backup files have no field for the kind.
+    name: Option<String>,
+}
+
+/// The stores that a node must not advertise by their ids (GRP-90).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreKind {
+    Zoned,
+    Eventual,
+}
+
+impl StoreKind {
+    const fn suffix(self) -> &'static str {
+        match self {
+            Self::Zoned => "\nkind: zoned",
+            Self::Eventual => "\nkind: eventual",
+        }
+    }
 }
 
 impl About {
+    pub(crate) fn new(network: NetworkId, name: Option<&str>, kind: Option<StoreKind>) -> Self {
+        let suffixed = kind.map(|kind| [name.unwrap_or_default(), kind.suffix()].concat());
+        Self { network: Some(network), name: suffixed.or_else(|| name.map(str::to_owned)) }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        let name = self.name.as_deref()?;
+        let Some(kind) = self.kind() else { return Some(name) };
+        name.strip_suffix(kind.suffix()).filter(|name| !name.is_empty())
+    }
+
+    pub(crate) fn kind(&self) -> Option<StoreKind> {
+        let name = self.name.as_deref()?;
+        [StoreKind::Zoned, StoreKind::Eventual].into_iter().find(|it| name.ends_with(it.suffix()))
+    }
+
     pub(crate) fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path.join(ABOUT)).unwrap_or_default();
         let (network, rest) = text.split_once('\n').unwrap_or_default();

@@ -130,6 +130,7 @@ impl Bonds {
 
     /// GRP-60: stops waiting for peers that left, and for those whose timeout applies and has passed.
     pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &Cx<'_>) {
+        self.expire_stores(cx);
         let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
         let (outnumbered, catalog) = (writers > self.awaited.len(), cx.env.catalog);
         self.awaited.retain(|peer, since| {
@@ -142,6 +143,7 @@ impl Bonds {
     /// Stops waiting for any peer.
     pub(in crate::groups) fn clear_awaited(&mut self) {
         self.awaited.clear();
+        self.stored.clear();
     }
 
     /// Makes the bootstrap wait for a disconnected member that has writes or could commit some on

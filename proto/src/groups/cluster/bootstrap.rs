@@ -2,12 +2,13 @@
 
 use core::time::Duration;
 
-use super::ClusterState;
+use super::{ClusterState, Replica};
 use crate::{
     groups::{
         ConsensusConfig,
         bonds::Bonds,
         context::{Cx, Search},
+        precedence::Beginning,
     },
     limits,
     raft::Seat,
@@ -75,7 +76,23 @@ impl ClusterState {
         let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
         let ready = 1 + raft.caught_up().filter(votes).count();
         let searching = cx.shared.is_searching() && ready == 1 && !self.forced;
-        searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
+        let stored = bonds.awaits_store() || self.must_bootstrap_again(bonds);
+        stored || searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
+    }
+
+    /// True if this member is known to have no commands.
+    pub(in crate::groups) fn is_blank(&self) -> bool {
+        self.last_stored_index().is_some_and(|index| index.is_zero())
+    }
+
+    /// GRP-91: true if this member leads an empty lineage that began before it learned of a store
+    /// which never joined. Only a new lineage id can record that the store takes precedence.
+    pub(in crate::groups) fn must_bootstrap_again(&self, bonds: &Bonds) -> bool {
+        let unmarked = |it: &Replica| !it.is_established() && Beginning::of(it.lineage()).is_none();
+        self.is_blank()
+            && self.leads()
+            && bonds.gave_up_on_store()
+            && self.replica().is_some_and(unmarked)
     }
 
     /// GRP-65: true if no command of this lineage was committed, and half of its voters have started over.

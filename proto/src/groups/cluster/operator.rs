@@ -217,6 +217,7 @@ impl ClusterState {
         let waits = self.must_wait_for_voter(config)
             || cx.shared.seeds.is_some()
             || bonds.awaited().len() > 0
+            || bonds.awaits_store()
             || !self.reaches_half()
             || self.must_not_lead(bonds);
         if !(stuck && empty && waits && config.can_vote) {

@@ -10,7 +10,9 @@ use super::{
     replica::{Phase, Replica},
 };
 use crate::{
-    groups::{Index, commands::control::Control, config::GroupConfig, precedence::Beginning},
+    groups::{
+        Index, bonds::Bonds, commands::control::Control, config::GroupConfig, precedence::Beginning,
+    },
     ids::PeerId,
     raft::{self, Lineage, Membership, Raft, Run, Seat, SeatId, Snapshot, Stored, sole},
     rng::Rng,
@@ -20,10 +22,18 @@ use crate::{
 impl ClusterState {
     /// GRP-10: creates the replica for the only voter of a new lineage. Returns `None` unless this
     /// member is empty.
-    pub(in crate::groups) fn found(&mut self, config: &GroupConfig, now: Now) -> Option<Replica> {
+    pub(in crate::groups) fn found(
+        &mut self,
+        config: &GroupConfig,
+        bonds: &Bonds,
+        now: Now,
+    ) -> Option<Replica> {
         let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
         self.bootstrap_timer = BootstrapTimer::Idle;
-        let lineage = Lineage::new(half(&mut self.rng), now.wall);
+        let mut lineage = Lineage::new(half(&mut self.rng), now.wall);
+        if bonds.gave_up_on_store() {
+            lineage = Beginning::DespiteStore.mark(lineage);
+        }
         let raft = Raft::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
         self.known_members.forget_unreachable();
         Some(Replica::new(raft, sole(seat), 0).founded())

@@ -20,9 +20,15 @@ impl Group {
     /// Decides from all announcements whether to bootstrap, fork, join or stay, and acts on that.
     pub(super) fn decide(&mut self, cx: &mut Cx<'_>) {
         self.cluster.look(&self.config, &self.bonds);
+        if self.cluster.is_blank() {
+            self.bonds.note_stores(cx);
+        }
         self.bonds.expire_awaited(&self.config, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             return self.cluster.stop_waiting();
+        }
+        if self.cluster.must_bootstrap_again(&self.bonds) && !self.bonds.awaits_store() {
+            return self.found(cx);
         }
         let (votes, stopped) = (self.votes(), self.commands.split_brain().is_stopped());
         let deferral = self.cluster.defer_restore(votes, stopped, &self.bonds, cx);
@@ -87,7 +93,7 @@ impl Group {
     /// GRP-10: bootstraps a new lineage with this member as its only voter.
     pub(super) fn found(&mut self, cx: &mut Cx<'_>) {
         self.leave_lineage(0, cx);
-        if let Some(replica) = self.cluster.found(&self.config, cx.env.now) {
+        if let Some(replica) = self.cluster.found(&self.config, &self.bonds, cx.env.now) {
             self.enter(replica, cx);
             self.raft(raft::Event::Timeout, cx);
         }

@@ -1,0 +1,142 @@
+//! Tracks the peers that have the group on their disk but have not joined it yet (GRP-91).
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use super::Bonds;
+use crate::{
+    discovery::{PeerEntry, StoredGroup},
+    groups::{GroupConfig, GroupKey, context::Cx},
+    ids::{GroupId, PeerId, UniqueId},
+    limits,
+    time::Instant,
+};
+
+/// The peers that advertise a store of the group.
+#[derive(Debug)]
+pub(super) struct StoredPeers {
+    /// The id that all groups of this key share. A node knows it for a store that it has not
+    /// opened, whichever version of a collection's types wrote that store.
+    key: GroupId,
+    timeout: Duration,
+    waits: BTreeMap<PeerId, Wait>,
+}
+
+/// The wait for one peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    Until(Instant),
+    /// The peer did not join in time.
+    Expired,
+    /// The peer has joined, or an operator chose to continue without it.
+    Over,
+}
+
+impl StoredPeers {
+    pub(super) fn new(config: &GroupConfig) -> Self {
+        Self {
+            key: GroupKey::new(config.secret).group_of(&UniqueId::zero()),
+            timeout: config.timing.dead_voter_timeout,
+            waits: BTreeMap::new(),
+        }
+    }
+
+    /// Ends the wait for a peer whose announcement is known.
+    pub(super) fn on_bonded(&mut self, peer: &PeerId) {
+        self.waits.entry(*peer).and_modify(|wait| *wait = Wait::Over);
+    }
+
+    /// Ends all waits.
+    pub(super) fn clear(&mut self) {
+        self.waits.values_mut().for_each(|wait| *wait = Wait::Over);
+    }
+}
+
+impl Bonds {
+    /// Returns the peers that a bootstrap and the first command wait for.
+    pub(in crate::groups) fn awaited_stores(&self) -> impl Iterator<Item = PeerId> + '_ {
+        let waits = self.stored.waits.iter();
+        waits.filter(|(_, wait)| matches!(wait, Wait::Until(_))).map(|(peer, _)| *peer)
+    }
+
+    pub(in crate::groups) fn awaits_store(&self) -> bool {
+        self.awaited_stores().next().is_some()
+    }
+
+    /// Returns true if a peer with a store did not join in time.
+    pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
+        self.stored.waits.values().any(|wait| *wait == Wait::Expired)
+    }
+
+    /// Returns true if this peer is not tracked yet, and may have a store of the group.
+    pub(in crate::groups) fn is_new_store(
+        &self,
+        entry: &PeerEntry,
+        own: Option<&PeerEntry>,
+    ) -> bool {
+        !self.stored.waits.contains_key(&entry.id()) && self.may_store(entry, own)
+    }
+
+    /// Starts to wait for a peer if it may have a store of the group and would be admitted.
+    fn note_store(&mut self, entry: &PeerEntry, cx: &mut Cx<'_>) {
+        let (peer, now) = (entry.id(), cx.now());
+        if peer == cx.me
+            || self.stored.waits.len() >= limits::BONDS
+            || !self.is_new_store(entry, own_record(cx))
+            || self.admission.check(entry, cx).is_err()
+        {
+            return;
+        }
+        // A store without a name may belong to any group. It delays this node once, and not
+        // every group that the node ever creates.
+        let since = if self.names_store(entry) { now } else { cx.shared.unnamed_store(peer, now) };
+        let bonded = self.get(&peer).is_some();
+        let wait = if bonded { Wait::Over } else { Wait::Until(since + self.stored.timeout) };
+        self.stored.waits.insert(peer, wait);
+    }
+
+    /// Starts to wait for the peers in the catalog that advertise a store of the group.
+    pub(in crate::groups) fn note_stores(&mut self, cx: &mut Cx<'_>) {
+        let catalog = cx.env.catalog;
+        for entry in catalog.peers().filter(|entry| entry.has_stores()) {
+            self.note_store(entry, cx);
+        }
+    }
+
+    /// Ends the waits that are due. A peer that is down is still awaited, as it may be restarting.
+    pub(super) fn expire_stores(&mut self, cx: &Cx<'_>) {
+        let now = cx.now();
+        for (peer, wait) in self.stored.waits.clone() {
+            let withdrawn = cx.env.catalog.get(&peer).is_some_and(|entry| {
+                !self.may_store(entry, own_record(cx)) && self.common(entry).is_none()
+            });
+            let next = match wait {
+                Wait::Until(at) if at <= now => (!withdrawn).then_some(Wait::Expired),
+                Wait::Until(at) if withdrawn => {
+                    Some(Wait::Until(at.min(now + limits::STORED_GRACE)))
+                }
+                Wait::Expired if withdrawn => None,
+                _ => continue,
+            };
+            match next {
+                Some(next) => self.stored.waits.insert(peer, next),
+                None => self.stored.waits.remove(&peer),
+            };
+        }
+    }
+
+    fn may_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+        let zoned = own.is_some_and(|own| own.hides_group(&self.group));
+        self.names_store(entry)
+            || entry.stores(&StoredGroup::Unlisted.id())
+            || zoned && entry.stores(&StoredGroup::InZone.id())
+    }
+
+    fn names_store(&self, entry: &PeerEntry) -> bool {
+        entry.stores(&self.stored.key) || self.provers.iter().any(|it| entry.stores(&it.group))
+    }
+}
+
+fn own_record<'a>(cx: &Cx<'a>) -> Option<&'a PeerEntry> {
+    cx.env.catalog.local().map(|own| own.entry())
+}
