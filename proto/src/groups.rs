@@ -280,6 +280,9 @@ impl Groups {
             Fact::SetAside { group, store } => {
                 self.with_group(env, group, out, |group, _| group.on_set_aside(store));
             }
+            Fact::Copied { group } => {
+                self.with_group(env, group, out, |group, _| group.cluster.on_copied());
+            }
             Fact::FormerId { group, former } if group != former => {
                 self.former.insert(former, group);
             }

@@ -146,6 +146,8 @@ pub struct Raft {
     min_leader_timeout: Duration,
     /// True while the host does not let this member lead (GRP-57).
     leadership_blocked: bool,
+    /// The position that a log must reach to get this member's vote (GRP-93).
+    vote_floor: Position,
     /// True if entries for voters outside the fastest quorum are batched (RAFT-22).
     thrifty: bool,
     /// The initial send allowance in bytes for each follower, until its channel reports free room.
@@ -197,6 +199,7 @@ impl Raft {
             election_at: now,
             min_leader_timeout: Duration::ZERO,
             leadership_blocked: false,
+            vote_floor: Position::default(),
             thrifty: false,
             first_channel_room: usize::MAX,
             peers: BTreeMap::new(),

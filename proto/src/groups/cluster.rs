@@ -16,6 +16,7 @@ mod boot_numbers;
 mod bootstrap;
 mod bootstrap_guard;
 mod conflicts;
+mod copy_guard;
 mod known_members;
 mod leaving;
 mod operator;
@@ -30,6 +31,7 @@ pub(super) use self::{
     backup_restore::Deferral,
     boot_numbers::BootCheck,
     conflicts::{SplitBrainStates, outdated_member},
+    copy_guard::COPIED_STORE,
     leaving::{Departure, Leaving, Vote},
     operator::Operator,
     replica::{Phase, Replica},
@@ -75,6 +77,8 @@ struct StorageId {
     /// The replica id, or `None` until storage is loaded.
     seat: Option<Seat>,
     life: BootId,
+    /// True while the storage is a copy that may lack acknowledged entries (GRP-93).
+    copied: bool,
 }
 
 /// A member's Raft instance and the state that decides which lineage it belongs to. See the module
@@ -110,7 +114,7 @@ impl ClusterState {
         Self {
             me,
             rng,
-            store: StorageId { seat, life: BootId { boot: 0, start } },
+            store: StorageId { seat, life: BootId { boot: 0, start }, copied: false },
             phase,
             boots: BootNumbers::new(),
             guard: BootstrapGuard::new(),

@@ -518,6 +518,7 @@ impl Group {
             }
             self.sync_members(cx);
             self.request_removals(cx);
+            self.limit_votes(cx);
             self.append_markers(cx);
             self.dispatch_committed(cx);
             while self.submit(cx) {

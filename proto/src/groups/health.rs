@@ -204,6 +204,19 @@ pub enum Blocked {
         list(.0)
     )]
     AwaitingMembers(Vec<PeerId>),
+    /// This member was started from a copy of its storage, which may lack acknowledged writes. It
+    /// votes only once it has caught up with a leader, or all voters are connected.
+    #[error(
+        "this member was started from a copy of its data directory, and does not vote until it has \
+         caught up with a leader or these voters are connected: {}; start them or, if they are \
+         permanently lost, run `mosaik recover`, which loses the writes that only they have",
+        list(missing)
+    )]
+    #[non_exhaustive]
+    Copied {
+        /// The voters that are not connected.
+        missing: Vec<PeerId>,
+    },
     /// The group accepts no first write while peers that may have it on their disks have not opened it.
     #[error(
         "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \

@@ -94,6 +94,13 @@ pub enum Fact {
         /// The location and last known index of the quarantined storage.
         store: SetAside,
     },
+    /// This member's storage is a copy of a directory that may have received more writes. Report
+    /// this before [`Input::Loaded`](super::Input::Loaded), at the copy's first start. The member
+    /// then votes only once it has caught up or all voters are connected (GRP-93).
+    Copied {
+        /// The id of the group.
+        group: GroupId,
+    },
     /// Registers the legacy id ([`GroupKey::group_id`](super::GroupKey::group_id)) under which
     /// older versions know a group, and which our peer record also lists (GRP-01). Report this
     /// before joining. It is forgotten when the group is left.

@@ -307,7 +307,12 @@ impl View<'_> {
         }
         let (membership, seats) = (raft.membership(), self.cluster.seats(self.bonds));
         if can_elect(membership, |seat| seats.is_linked(seat), |seat| seats.is_superseded(seat)) {
-            return Blocked::NoLeader;
+            let missing = self.cluster.copy_awaits(self.bonds);
+            return if missing.is_empty() {
+                Blocked::NoLeader
+            } else {
+                Blocked::Copied { missing }
+            };
         }
         let hopeless = !can_elect(
             membership,

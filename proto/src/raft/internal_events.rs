@@ -19,6 +19,8 @@ pub(crate) enum InternalEvent {
     Committed(Position),
     /// Write the term and vote again, to test the storage (GRP-73).
     RewriteState,
+    /// Vote only for a log that reaches this position, be it this member's own (GRP-93).
+    VoteFloor(Position),
     /// The channel to this peer has drained and has `room` for this many bytes. `rtt` is the
     /// minimum round-trip time on a high-latency path (WIN-11, WIN-12).
     Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
@@ -56,6 +58,7 @@ impl Raft {
                     (member.channel_room, member.rtt) = (room, rtt);
                 }
             }
+            (InternalEvent::VoteFloor(floor), _) => self.vote_floor = floor,
             _ => {}
         }
         self.settle(now, out);

@@ -123,6 +123,7 @@ impl GroupState {
                 Blocked::HistoryAway { .. }
                 | Blocked::AwaitingSeeds(_)
                 | Blocked::AwaitingStores { .. }
+                | Blocked::Copied { .. }
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,

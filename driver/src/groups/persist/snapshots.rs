@@ -18,7 +18,9 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     Digest,
-    groups::{FrozenHead, Input, InstallFault, Loaded, SnapshotDigest, StoreFault, head_length},
+    groups::{
+        Fact, FrozenHead, Input, InstallFault, Loaded, SnapshotDigest, StoreFault, head_length,
+    },
     limits,
     raft::{LogIndex, Position, Snapshot},
 };
@@ -382,5 +384,8 @@ pub(crate) fn report_loaded(loaded: storage::Loaded, whole: Option<&FullSnapshot
         digest: whole.digest,
     });
     let storage::Loaded { seat, boot, boots, stored, .. } = loaded;
+    if to.store.is_new_copy() {
+        to.out.fact(Fact::Copied { group: to.out.group });
+    }
     to.out.loaded(Loaded { seat, boot, boots, stored, snapshot }, to.store.saved_commit());
 }

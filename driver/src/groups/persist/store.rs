@@ -163,6 +163,11 @@ impl Store {
         (state.gap_end, state.hints.copied.map(|copied| copied.through))
     }
 
+    /// Returns true at the first start of a store that was copied from another directory.
+    pub(crate) fn is_new_copy(&self) -> bool {
+        lock(&self.state).hints.copied.is_some_and(|copied| copied.first_start)
+    }
+
     pub(crate) fn set_gap_end(&self, index: Index) {
         lock(&self.state).gap_end = index;
     }

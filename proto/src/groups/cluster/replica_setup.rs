@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    ClusterState, LOST_STORE,
+    COPIED_STORE, ClusterState, LOST_STORE,
     boot_numbers::BootNumbers,
     bootstrap::BootstrapTimer,
     replica::{Phase, Replica},
@@ -124,6 +124,8 @@ impl ClusterState {
         self.store.life.boot = boot;
         let mark = boots.iter().find(|(seat, _)| *seat == LOST_STORE).map(|(_, mark)| *mark);
         self.guard.on_mark(mark);
+        self.store.copied |=
+            boots.iter().any(|(seat, mark)| *seat == COPIED_STORE && mark % 2 == 1);
         self.boots = BootNumbers::stored(boots);
         self.phase = Phase::Empty;
     }
@@ -132,6 +134,7 @@ impl ClusterState {
     /// storage to be recreated.
     pub(in crate::groups) fn reset_replica(&mut self, durable: bool) {
         self.tenure += 1;
+        self.store.copied = false;
         if durable {
             let given_up = matches!(self.phase, Phase::Loading { given_up: true, .. });
             self.phase = Phase::Loading { anew: true, given_up };

@@ -1,18 +1,41 @@
-//! Members that restart from an older copy of their storage (GRP-18).
+//! Members that restart from an older copy of their storage (GRP-18, GRP-93).
 
 use super::Group;
 use crate::{
     groups::{
-        Notice,
+        Notice, Output,
         bonds::frames::{Frame, Told},
+        cluster::COPIED_STORE,
         context::Cx,
+        dirty_flags::Changes,
     },
     ids::PeerId,
-    raft::{Fault, Raft},
+    raft::{Fault, InternalEvent, Raft},
     wire::CloseCode,
 };
 
 impl Group {
+    /// GRP-93: tells Raft which candidates a copy may vote for, and lifts that limit once the copy
+    /// has caught up.
+    pub(super) fn limit_votes(&mut self, cx: &mut Cx<'_>) {
+        if !self.cluster.is_copy() {
+            return;
+        }
+        if self.cluster.confirm_copy() {
+            self.store_copy_mark(cx);
+            self.changes |= Changes::STATUS;
+        }
+        self.handle_internal(InternalEvent::VoteFloor(self.cluster.vote_floor(&self.bonds)), cx);
+    }
+
+    /// Stores whether this member is a copy, because the driver detects that only once.
+    pub(super) fn store_copy_mark(&self, cx: &mut Cx<'_>) {
+        self.output(
+            Output::RememberBoot { seat: COPIED_STORE, boot: self.cluster.copy_mark() },
+            cx,
+        );
+    }
+
     /// Handles a member whose boot number shows an older copy. Only a voter rejects it; any other member
     /// accepts a restored cluster, and drops its own replica.
     pub(super) fn on_older_boot(&mut self, peer: PeerId, cx: &mut Cx<'_>) {

@@ -220,6 +220,9 @@ impl Group {
                 return self.on_store_failed(StoreFault::Damaged(what.into()), cx);
             }
         }
+        if self.cluster.is_copy() {
+            self.store_copy_mark(cx);
+        }
         if self.cluster.is_refilling() {
             // Write the marker again even if it exists, because storage evicts the least recently
             // updated boot record first.
