@@ -41,6 +41,9 @@ pub const BACKUP_ATTEMPTS: usize = 8;
 pub const BACKUP_BARRIER: Duration = Duration::from_secs(10);
 /// Command indexes that a restore skips if the clock is implausible.
 pub const RESTORE_GAP: u64 = 1 << 40;
+/// The fewest command indexes that a recovery or a yield skips: room for the writes that the other
+/// history accepts in the meantime.
+pub const GAP_MIN: u64 = 1 << 20;
 /// The highest command index that a restore derives from the clock. Leaves room below 2^53, up to which
 /// JSON numbers are exact.
 pub const RESTORE_INDEX: u64 = 1 << 52;

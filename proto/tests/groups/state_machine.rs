@@ -202,6 +202,10 @@ impl Machine {
     }
 
     fn applied(&mut self, applying: &Applying) -> LogIndex {
+        // A recovery or a yield skips indexes, which arrives as one void command.
+        if applying.void && applying.count == 1 && applying.first.0 >= self.last + limits::GAP_MIN {
+            self.last = applying.first.0 - 1;
+        }
         assert_eq!(
             applying.first,
             Index(self.last + 1),

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use mosaik_proto::{
     groups::{Applying, Index, Status},
+    limits,
     raft::{Lineage, LogIndex, Seat, Snapshot, Stored, Term},
 };
 
@@ -80,6 +81,10 @@ impl Member {
     pub(super) fn apply(&mut self, applying: &Applying) -> Result<Lineage, String> {
         self.turn(self.present());
         let (index, entry) = self.handed;
+        // GRP-94: a gap arrives as one void command at its end.
+        let gap =
+            applying.void && applying.count == 1 && applying.first.0 >= index.0 + limits::GAP_MIN;
+        let index = if gap { Index(applying.first.0 - 1) } else { index };
         if applying.first != index.next() || applying.entry <= entry {
             return Err(format!(
                 "{:?} at {:?} was applied out of order, after {index} at {entry:?}",

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mosaik_proto::{Digest, groups::Index, wire};
+use mosaik_proto::{Digest, groups::Index, limits, wire};
 
 /// An operation of a client on a register, besides reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +87,10 @@ impl Machine {
     /// # Errors
     /// Fails if `at` is not the next index.
     pub(crate) fn skip(&mut self, at: Index) -> Result<(), String> {
+        // GRP-94: a gap arrives as one void command at its end.
+        if at.0 >= self.applied + limits::GAP_MIN {
+            self.applied = at.0 - 1;
+        }
         self.step(at, b"void")
     }
 
