@@ -13,7 +13,7 @@ use futures_util::{
     future::{self, Either, select},
     stream,
 };
-use mosaik_driver::groups::Index;
+use mosaik_driver::groups::{Blocked, Index};
 
 use crate::{
     Undecodable, Version,
@@ -67,8 +67,8 @@ pub enum Change<K, V> {
         /// The version of the expiry.
         version: Version,
     },
-    /// The watcher missed changes, or the collection was restored from a backup or a copy. This is the
-    /// whole content; it replaces everything seen before.
+    /// The watcher missed changes, or writes were discarded by a restore, `recover` or `yield_to`. This
+    /// is the whole content; it replaces everything seen before.
     Reset {
         /// All entries of the collection, in order.
         entries: Vec<(K, V)>,
@@ -255,10 +255,12 @@ impl<C: Content> Watcher<C> {
     fn check(&mut self, caught_up: bool) -> Found<impl Iterator<Item = (C::At, C::Raw)> + use<C>> {
         let Self { collection, seen, generation, resumed, next } = self;
         let admin = collection.admin();
+        // A replica that is catching up may not have reached the gap that invalidates the version.
+        let unsure = *resumed && admin.status().blocked == Some(Blocked::CatchingUp);
         collection.read_at(|replica, at| {
             let same = *generation == replica.generation();
             // A replica that starts over is empty at first; the reset waits until it has caught up.
-            if (!same || at < *seen) && !caught_up {
+            if (!same || unsure || at < *seen) && !caught_up {
                 return Found::Ahead;
             }
             let (restored, copied) = admin.restore_marks();

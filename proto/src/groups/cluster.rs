@@ -96,9 +96,13 @@ pub(super) struct ClusterState {
     bootstrap_timer: BootstrapTimer,
     /// True if an operator asked for a bootstrap without waiting for seeds.
     forced: bool,
+    /// True if that bootstrap replaces a cluster which is known to have had commands.
+    replaces_history: bool,
     /// The leader and id of a conflicting established lineage.
     conflict: Option<(PeerId, Lineage)>,
     conflicts: Conflicts,
+    /// True if a member cannot replay a gap in the log, and so needs a snapshot (STORE-30).
+    pub(super) gap_excludes_member: bool,
     /// Incremented whenever this member enters or leaves a lineage.
     tenure: u64,
 }
@@ -121,8 +125,10 @@ impl ClusterState {
             known_members: KnownMembers::new(),
             bootstrap_timer: BootstrapTimer::Idle,
             forced: false,
+            replaces_history: false,
             conflict: None,
             conflicts: Conflicts::new(),
+            gap_excludes_member: false,
             tenure: 0,
         }
     }
@@ -332,6 +338,7 @@ impl ClusterState {
         }
         if follows {
             self.guard.follow();
+            self.replaces_history = false;
         }
         verdict
     }

@@ -14,6 +14,7 @@
 
 mod failover;
 mod in_memory_writers;
+mod index_gaps;
 mod members;
 mod pacing;
 mod proposals;
@@ -460,7 +461,10 @@ impl Group {
         let (commands, _, mut step) = self.parts(cx);
         // The index gap left by a restore reaches the state machine as one skipped command.
         if run.commands() > 0 {
-            return commands.dispatch(run, &mut step);
+            let gap = run.gap() > 0;
+            commands.dispatch(run, &mut step);
+            self.changes |= Changes::BONDS.when(gap);
+            return;
         }
         let control = commands.pass(&run);
         if run.kind == Kind::Membership {

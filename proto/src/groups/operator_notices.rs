@@ -52,6 +52,9 @@ pub enum Notice {
         /// The index of the last write in the backup or copy.
         through: Index,
     },
+    /// A recovery or a yield could not skip the indexes of the discarded writes, because this member
+    /// runs an older version.
+    IndexesReused(PeerId),
 }
 
 impl fmt::Display for Notice {
@@ -100,6 +103,13 @@ impl fmt::Display for Notice {
                 f,
                 "storage was restored from a backup or copy that ends at index {through}; later writes are \
                  lost unless another member has them"
+            ),
+            Self::IndexesReused(peer) => write!(
+                f,
+                "member {} runs an older version, so the versions and fencing tokens of the discarded \
+                 writes may be issued again; restart watches without a stored version, and reset \
+                 whatever checks these tokens",
+                Short(peer)
             ),
             Self::RolledBack(peer) => {
                 write!(f, "member {} was started from an older copy of its storage", Short(peer))

@@ -85,13 +85,12 @@ impl Restore {
     #[must_use]
     pub fn finish(&self, term: Term, now: UnixMillis) -> Write {
         let term = term.max(self.last.term).max(Term(1));
-        let skipping = |number| Origin { session: Origin::RESTORE, number };
         let gap = next_index(self.commands, now) - self.commands;
         // The origin identifies a restore from a file (STORE-29).
-        let fork = if self.succeeds { Origin::default() } else { skipping(0) };
+        let fork = if self.succeeds { Origin::default() } else { Origin::gap(0) };
         let entries = [
             (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
-            (Kind::Control, skipping(gap), Bytes::new()),
+            (Kind::Control, Origin::gap(gap), Bytes::new()),
             // Older versions do not understand the index gap, so they have to join from a later
             // snapshot.
             (Kind::Control, Origin::default(), Control::Mark.encode()),
@@ -120,7 +119,7 @@ impl Restore {
 
 /// Returns the command index at which a restored log continues. It is derived from the time in
 /// microseconds, so that it also exceeds the indexes of earlier restores.
-fn next_index(last: u64, now: UnixMillis) -> u64 {
+pub(super) fn next_index(last: u64, now: UnixMillis) -> u64 {
     let clock = now.0.saturating_mul(1_000);
     let plausible = last < clock && (limits::RESTORE_GAP..limits::RESTORE_INDEX).contains(&clock);
     if plausible { clock } else { last.saturating_add(limits::RESTORE_GAP) }

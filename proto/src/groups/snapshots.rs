@@ -152,11 +152,12 @@ impl Snapshots {
 
     // --- markers and snapshots -------------------------------------------------------------
 
-    /// GRP-40: returns `true` if this leader should append a snapshot marker to the log.
-    pub(super) fn wants_marker(&self, raft: &Raft) -> bool {
+    /// GRP-40: returns `true` if this leader should append a snapshot marker to the log. `urgent`
+    /// asks for one whatever the size of the log.
+    pub(super) fn wants_marker(&self, raft: &Raft, urgent: bool) -> bool {
         let (log, base) = (raft.log(), raft.log().base().index);
         let fetched = || raft.lags().any(|lag| lag.linked && lag.received < base);
-        self.local.wants_marker(log, fetched)
+        urgent && self.local.is_ready() || self.local.wants_marker(log, fetched)
     }
 
     /// The log size at which proposals are refused.

@@ -84,6 +84,14 @@ pub(in crate::groups) struct Negotiation {
     pub(super) takes_over: bool,
 }
 
+impl Negotiation {
+    /// The message of a member that discards its lineage without waiting for a response.
+    pub(in crate::groups) const fn yielding(weight: Weight, state: SplitBrainState) -> Self {
+        let SplitBrainState { claimed, stopped } = state;
+        Self { weight, claimed, stopped, yields: true, takes_over: false }
+    }
+}
+
 impl SplitBrainState {
     /// Applies a decision from the log.
     pub(in crate::groups) fn apply(&mut self, decision: Decision) {

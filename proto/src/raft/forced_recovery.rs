@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Config, HardState, Kind, Raft, Run, Snapshot, Stored, sole, vocabulary};
+use super::{Config, HardState, Kind, Origin, Raft, Run, Snapshot, Stored, sole, vocabulary};
 use crate::{rng::Rng, time::Instant};
 
 impl Raft {
@@ -29,6 +29,19 @@ impl Raft {
         rng: Rng,
         now: Instant,
     ) -> Self {
+        Self::fork_with_gap(config, old, base, mark, 0, rng, now)
+    }
+
+    /// Like [`fork`](Self::fork), but `gap` command indexes are skipped after `mark` (GRP-94).
+    pub(crate) fn fork_with_gap(
+        config: Config,
+        old: &Self,
+        base: Snapshot,
+        mark: Bytes,
+        gap: u64,
+        rng: Rng,
+        now: Instant,
+    ) -> Self {
         assert!(
             base.last.index >= old.log.base().index,
             "the fork's base must not precede the start of the log"
@@ -46,6 +59,10 @@ impl Raft {
         let first = last.index.next();
         runs.push(Run { data, ..Run::empty(last.term, first, Kind::Membership) });
         runs.push(Run { data: mark, ..Run::empty(last.term, first.next(), Kind::Control) });
+        if gap > 0 {
+            let entry = Run::empty(last.term, first.next().next(), Kind::Control);
+            runs.push(Run { origin: Origin::gap(gap), ..entry });
+        }
         let hard = HardState { term: old.hard.term.max(last.term), vote: None };
         let durable = config.durable;
         let stored = Stored { hard, base: base.clone(), runs: runs.clone() };

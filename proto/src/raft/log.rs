@@ -218,6 +218,11 @@ impl Origin {
     /// command indexes (STORE-27).
     pub(crate) const RESTORE: u64 = 1 << 61;
 
+    /// Returns the origin of a control entry that skips `count` command indexes.
+    pub(crate) const fn gap(count: u64) -> Self {
+        Self { session: Self::RESTORE, number: count }
+    }
+
     /// Returns the origin of the command that comes `count` commands later in the same session.
     #[must_use]
     pub const fn behind(self, count: u32) -> Self {

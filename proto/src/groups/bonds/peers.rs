@@ -12,6 +12,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
+    raft::Lineage,
     time::Instant,
     wire::CloseCode,
 };
@@ -121,6 +122,11 @@ impl Bonds {
             cx.unwant(*peer, self.group);
         }
         self.pinned = voters;
+    }
+
+    /// Returns the connected leader of a lineage, and its announcement.
+    pub(in crate::groups) fn leader_of(&self, lineage: Lineage) -> Option<(PeerId, &Announcement)> {
+        self.peers().find(|(_, announced)| announced.leads && announced.lineage == Some(lineage))
     }
 
     /// GRP-60: returns the unconnected peers that may have the group's data.

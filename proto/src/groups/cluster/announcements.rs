@@ -1,7 +1,7 @@
 //! Builds this member's announcement, and converts announcements into inputs for the bootstrap
 //! rules.
 
-use super::{ClusterState, rules::MemberState};
+use super::{ClusterState, Replica, rules::MemberState};
 use crate::{
     groups::{bonds::frames::Announcement, config::GroupConfig},
     ids::PeerId,
@@ -11,10 +11,12 @@ use crate::{
 impl ClusterState {
     /// Builds this member's announcement, or returns `None` until it has a replica id. `before` is
     /// the previous one. A lineage that `stopped` after a split brain (GRP-14) is announced as
-    /// empty, so that new members join the other one.
+    /// empty, so that new members join the other one. While it `yields`, its exact length is
+    /// announced instead, for the other one to skip (GRP-95).
     pub(in crate::groups) fn announcement(
         &mut self,
         (votes, left, stopped): (bool, bool, bool),
+        yields: bool,
         config: &GroupConfig,
         before: Option<&Announcement>,
     ) -> Option<Announcement> {
@@ -47,7 +49,16 @@ impl ClusterState {
                 // announcement per command.
                 (announced.commands, announced.end) = (before.commands.max(1), before.end);
             }
-            if mine.holds && stopped {
+            // The gap after a fork must not hide from the parent's members what it inherited.
+            if let Some((_, inherited)) =
+                self.replica().and_then(Replica::parent).filter(|_| mine.leads && mine.established)
+            {
+                announced.commands = inherited.0.max(1);
+            }
+            announced.commands = announced.commands.max(self.conflicts.last_gap());
+            if yields {
+                announced.commands = mine.commands;
+            } else if mine.holds && stopped {
                 announced.commands = 0;
             }
         }

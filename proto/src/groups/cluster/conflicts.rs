@@ -8,6 +8,7 @@ use super::{ClusterState, replica::Replica};
 use crate::{
     discovery::Abilities,
     groups::{
+        Index,
         bonds::{
             Bonds,
             frames::{Announcement, Frame},
@@ -19,6 +20,7 @@ use crate::{
         split_brain::{Negotiation, SplitBrainState, Weight},
     },
     ids::PeerId,
+    limits,
     raft::{Lineage, Role},
 };
 
@@ -32,6 +34,9 @@ pub(super) struct Conflicts {
     sent: BTreeMap<PeerId, Negotiation>,
     /// The last message received from each conflicting leader.
     received: BTreeMap<PeerId, Negotiation>,
+    /// The lineages that were discarded in favour of this one, each with the index at which this
+    /// one continued, or `None` if it could not skip any (GRP-95).
+    skipped: BTreeMap<Lineage, Option<Index>>,
     /// True if Raft refused a decision, which has to be retried.
     again: bool,
     /// A member too old to decode decisions. No decision is made while it is connected.
@@ -48,6 +53,8 @@ pub(in crate::groups) struct SplitBrainStates {
     pub(in crate::groups) applied: SplitBrainState,
     /// The state according to the leader's whole log.
     pub(in crate::groups) logged: SplitBrainState,
+    /// The index of the last applied command.
+    pub(in crate::groups) index: Index,
 }
 
 impl Conflicts {
@@ -57,6 +64,7 @@ impl Conflicts {
             weighs: BTreeMap::new(),
             sent: BTreeMap::new(),
             received: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             again: false,
             blocked_by: None,
         }
@@ -76,6 +84,11 @@ impl Conflicts {
     /// Returns true if a refused or blocked decision should be retried.
     pub(super) const fn should_retry(&self) -> bool {
         self.again || self.blocked_by.is_some()
+    }
+
+    /// Returns the index after the last gap that this leader appended for a discarded lineage.
+    pub(super) fn last_gap(&self) -> u64 {
+        self.skipped.values().flatten().max().map_or(0, |index| index.0)
     }
 
     /// Drops the state of all conflicting lineages except those in `met`.
@@ -100,6 +113,30 @@ impl ClusterState {
     /// Records that Raft refused a split-brain decision, so that it is retried.
     pub(in crate::groups) const fn decide_again(&mut self) {
         self.conflicts.again = true;
+    }
+
+    /// GRP-95: returns the lineages whose indexes this leader has to skip, each with its last known
+    /// index.
+    pub(in crate::groups) fn discarded_rivals(&self, bonds: &Bonds) -> BTreeMap<Lineage, u64> {
+        let discarded = |(peer, word): (&PeerId, &Negotiation)| {
+            let (rival, announced) = (word.weight.lineage.0, bonds.get(peer)?);
+            let stays = announced.lineage == Some(rival);
+            let last = if stays { announced.commands } else { 0 };
+            // A stopped leader of an older version yields without saying so.
+            let goes = word.yields || word.stopped.is_some() && !stays;
+            let skipped = self.conflicts.skipped.get(&rival);
+            let done = skipped.is_some_and(|end| end.is_none_or(|end| end.0 > last));
+            (goes && !done && self.leads()).then_some((rival, last))
+        };
+        self.conflicts.received.iter().filter_map(discarded).collect()
+    }
+
+    /// Records the index at which this lineage continues after `rival` was discarded.
+    pub(in crate::groups) fn on_skipped(&mut self, rival: Lineage, end: Option<Index>) {
+        if self.conflicts.skipped.len() >= limits::BONDS {
+            self.conflicts.skipped.pop_first();
+        }
+        self.conflicts.skipped.insert(rival, end);
     }
 
     /// Returns the conflicting leaders to negotiate with, if this member leads an established
@@ -138,7 +175,7 @@ impl ClusterState {
         bonds: &mut Bonds,
         cx: &mut Cx<'_>,
     ) -> Option<Control> {
-        let SplitBrainStates { applied, logged } = states;
+        let SplitBrainStates { applied, logged, index } = states;
         let weight = self.weight_against((peer, lineage), applied, bonds, cx);
         let theirs = self.conflicts.received.get(&peer).copied();
         let senior = self
@@ -151,7 +188,8 @@ impl ClusterState {
         }
         let weight = applied.claimed.map_or(*weight, |claimed| claimed.max(*weight));
         let SplitBrainState { claimed, stopped } = applied;
-        let takes_over = stopped.is_none() && theirs.is_some_and(|theirs| theirs.yields);
+        let skipped = self.conflicts.skipped.get(&lineage).is_some_and(|end| *end <= Some(index));
+        let takes_over = stopped.is_none() && skipped && theirs.is_some_and(|theirs| theirs.yields);
         let word = Negotiation { weight, claimed, stopped, yields, takes_over };
         if self.conflicts.sent.insert(peer, word) != Some(word) {
             bonds.send(&peer, &Frame::Negotiation(word), cx);

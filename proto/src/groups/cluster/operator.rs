@@ -5,7 +5,7 @@ use alloc::collections::BTreeSet;
 use super::ClusterState;
 use crate::{
     groups::{
-        OperatorError,
+        Index, OperatorError,
         bonds::{Bonds, frames::Announcement},
         config::GroupConfig,
         context::Cx,
@@ -136,6 +136,11 @@ impl Operator {
         self.yielding.is_some_and(|yielding| yielding.to == lineage && !yielding.logged)
     }
 
+    /// Returns true while a request to discard this lineage is pending.
+    pub(in crate::groups) const fn is_yielding(&self) -> bool {
+        self.yielding.is_some()
+    }
+
     /// Records whether the `Yield` entry was appended.
     pub(in crate::groups) const fn logged(&mut self, taken: bool) {
         if let Some(yielding) = &mut self.yielding {
@@ -204,6 +209,13 @@ impl ClusterState {
         }
     }
 
+    /// GRP-94: returns the last known index of the history that an operator gave up to start this
+    /// lineage, if the first command is about to be accepted.
+    pub(in crate::groups) fn replaced_history(&self) -> Option<Index> {
+        let first = self.replaces_history && self.is_blank() && self.raft()?.founders_are_here();
+        first.then(|| self.guard.aside().reached.unwrap_or_default())
+    }
+
     /// GRP-55, GRP-60: lets a member without data bootstrap although it waits for others. `None` if it
     /// does not wait, or has data to recover from.
     pub(in crate::groups) fn release(
@@ -229,6 +241,7 @@ impl ClusterState {
         if let Some(peer) = bonds.peers().find_map(knows) {
             return Some(Err(OperatorError::BehindAnother(peer)));
         }
+        self.replaces_history = self.must_wait_for_voter(config) || bonds.awaits_store();
         self.guard.release();
         self.forced = true;
         Some(Ok(()))

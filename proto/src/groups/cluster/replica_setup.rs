@@ -77,10 +77,11 @@ impl ClusterState {
     }
 
     /// GRP-16, GRP-17: creates the replica for a new lineage that inherits this member's log after
-    /// `base`.
+    /// `base`, and then skips `gap` command indexes.
     pub(in crate::groups) fn fork(
         &mut self,
         base: Snapshot,
+        gap: u64,
         config: &GroupConfig,
         now: Instant,
     ) -> Option<Replica> {
@@ -89,7 +90,7 @@ impl ClusterState {
             self.replica().map(|it| (it.lineage(), it.raft().log().commands()))?;
         let mark = Control::Fork { from: parent }.encode();
         let (config, rng) = (raft_config(config, seat, base.lineage), self.fresh_rng());
-        let raft = Raft::fork(config, self.raft()?, base.clone(), mark, rng, now);
+        let raft = Raft::fork_with_gap(config, self.raft()?, base.clone(), mark, gap, rng, now);
         self.known_members.forget_unreachable();
         Some(
             Replica::new(raft, base.membership, base.commands).with_parent(parent, Index(commands)),

@@ -38,6 +38,8 @@ impl Group {
                 && !ineligible_writers.contains(peer)
         };
         let gap = self.cluster.has_gap();
+        self.cluster.gap_excludes_member =
+            gap && self.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
         let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
         let admits = |peer: &PeerId| admits(peer) && !(self.upgraded_only && cx.is_outdated(peer));
         let members =

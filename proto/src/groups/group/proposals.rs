@@ -37,6 +37,11 @@ impl Group {
         if self.is_stalled() || kind == Kind::Commands && self.delays_first_command(cx) {
             return Err(RefusalReason::NotLeader);
         }
+        if let Some(last) = self.cluster.replaced_history().filter(|_| kind == Kind::Commands)
+            && !self.append_gap(last.0, cx)
+        {
+            return Err(RefusalReason::NotLeader);
+        }
         let asker = self.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
         match self.raft(raft::Event::Propose { kind, count, origin, data, asker }, cx) {
             Some(taken) => taken.map_err(RefusalReason::from),
@@ -71,7 +76,7 @@ impl Group {
         if self.faults.is_fenced() {
             return;
         }
-        if self.snapshots.wants_marker(raft) {
+        if self.snapshots.wants_marker(raft, self.cluster.gap_excludes_member) {
             // A full log must not refuse the entry that compacts it.
             self.limit_log(u64::MAX);
             if let Some(at) = self.append_control(&Control::Mark, cx) {
@@ -350,7 +355,7 @@ impl Group {
         let unchanged = leaderless && self.commands.dispatched() == at;
         let head = header::encode(snapshot, &self.commands.encoded_sessions(at));
         let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
-        self.fork_after(snapshot.clone(), cx);
+        self.fork_after(snapshot.clone(), true, cx);
         self.snapshots.begin_with(snapshot.clone(), &FrozenHead { head, bytes, digest });
         Ok(())
     }
@@ -360,6 +365,7 @@ impl Group {
     /// Negotiates with the leaders of other established lineages which side of a split brain
     /// continues.
     pub(super) fn negotiate_conflicts(&mut self, cx: &mut Cx<'_>) {
+        self.skip_discarded(cx);
         let (met, changes) = self.cluster.negotiate_conflicts(&self.bonds, cx);
         self.changes |= changes;
         for rival in met {
@@ -370,6 +376,7 @@ impl Group {
             let states = SplitBrainStates {
                 applied: self.commands.split_brain(),
                 logged: self.commands.logged_split_brain(),
+                index: self.commands.index(),
             };
             match self.cluster.negotiate(rival, states, yields, &mut self.bonds, cx) {
                 Some(Control::Yield { to }) => self.log_yield(to, cx),
@@ -415,7 +422,9 @@ impl Group {
         }
         let weight = self.cluster.weight(self.commands.split_brain());
         let decision = self.commands.logged_split_brain().override_stop(weight);
-        if !self.log_decision(decision, cx) {
+        let winner = self.commands.split_brain().stopped.map(|winner| winner.lineage.0);
+        let last = winner.and_then(|it| self.bonds.leader_of(it)).map_or(0, |(_, it)| it.commands);
+        if !self.append_gap(last, cx) || !self.log_decision(decision, cx) {
             return self.reply(request, Err(OperatorError::TimedOut), cx);
         }
         if let Some(earlier) = self.operator.resume(request, self.until(cx)) {
@@ -425,11 +434,11 @@ impl Group {
 
     /// GRP-14: discards this lineage in favour of `to`, at an operator's request.
     pub(super) fn yield_to(&mut self, request: RequestId, to: Lineage, cx: &mut Cx<'_>) {
-        let met = self
-            .bonds
-            .peers()
-            .any(|(_, announced)| announced.leads && announced.lineage == Some(to));
-        let Some(raft) = self.cluster.raft().filter(|raft| met && raft.lineage() != to) else {
+        // A lineage that is provisional or has stopped confirms nothing.
+        let confirms = self.bonds.leader_of(to).map(|(_, it)| it.established && it.commands > 0);
+        let Some(raft) =
+            self.cluster.raft().filter(|raft| confirms.is_some() && raft.lineage() != to)
+        else {
             return self.reply(request, Err(OperatorError::NoConflict), cx);
         };
         match raft.leader() {
@@ -438,23 +447,26 @@ impl Group {
             }
             // Without a leader the decision cannot be logged, so only this member leaves.
             None => {
+                self.report_lone_yield(to, cx);
                 self.give_up(cx);
                 self.reply(request, Ok(()), cx);
             }
             Some(_) => {
                 self.operator.give_up(request, self.until(cx), to);
                 let stopped = self.commands.split_brain().is_stopped();
-                if stopped || outdated_member(&self.bonds, cx).is_some() {
+                if stopped && confirms == Some(false) || outdated_member(&self.bonds, cx).is_some()
+                {
                     self.log_yield(to, cx);
                 }
                 // Otherwise wait until the other lineage confirms that it continues, so that one
-                // survives.
+                // survives, and that it has skipped this one's indexes.
                 self.changes |= Changes::CLUSTER;
             }
         }
     }
 
     fn log_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
+        self.check_skipped(to, cx);
         let taken = self.append_control(&Control::Yield { to }, cx).is_some();
         self.operator.logged(taken);
     }

@@ -82,7 +82,12 @@ impl Group {
     /// Announces this member's state to the others if it changed.
     pub(super) fn announce(&mut self, cx: &mut Cx<'_>) {
         let says = (self.votes(), self.is_closed(), self.commands.split_brain().is_stopped());
-        let announced = self.cluster.announcement(says, &self.config, self.bonds.mine());
+        let announced = self.cluster.announcement(
+            says,
+            self.operator.is_yielding(),
+            &self.config,
+            self.bonds.mine(),
+        );
         if let Some(announced) = announced.filter(|_| !self.withdrawn) {
             self.bonds.announce(announced, cx);
         }
@@ -120,13 +125,14 @@ impl Group {
     /// recovery.
     pub(super) fn fork(&mut self, forced: bool, cx: &mut Cx<'_>) {
         if let Some(base) = self.cluster.fork_base(forced) {
-            self.fork_after(base, cx);
+            self.fork_after(base, forced, cx);
         }
     }
 
     /// Starts a new lineage from the snapshot `base` and the log entries after it.
-    pub(super) fn fork_after(&mut self, base: Snapshot, cx: &mut Cx<'_>) {
-        if let Some(replica) = self.cluster.fork(base, &self.config, cx.now()) {
+    pub(super) fn fork_after(&mut self, base: Snapshot, forced: bool, cx: &mut Cx<'_>) {
+        let gap = if forced { self.gap_after(0, cx) } else { 0 };
+        if let Some(replica) = self.cluster.fork(base, gap, &self.config, cx.now()) {
             self.commands.on_fork();
             self.enter(replica, cx);
             self.raft(raft::Event::Timeout, cx);

@@ -97,6 +97,11 @@ impl LocalSnapshots {
         more(self.due()) && (more(self.max_log_while_serving()) || !fetched())
     }
 
+    /// Returns true if a marker would start a snapshot now, and the last one did not fail.
+    pub(super) const fn is_ready(&self) -> bool {
+        self.enabled && self.marked.is_none() && self.in_progress.is_none() && self.failures == 0
+    }
+
     /// Returns the log size in bytes that triggers a snapshot. It balances a joining member's
     /// restore time against its replay time, and limits write amplification.
     fn due(&self) -> u64 {

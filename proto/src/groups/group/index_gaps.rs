@@ -1,0 +1,74 @@
+//! Skips command indexes when an operator discards a history (GRP-94, GRP-95), so that no version or
+//! fencing token is issued twice and watchers get a reset.
+
+use bytes::Bytes;
+
+use super::Group;
+use crate::{
+    groups::{
+        Notice, bonds::frames::Frame, context::Cx, restore::next_index, split_brain::Negotiation,
+    },
+    limits,
+    raft::{self, Kind, Lineage, Origin},
+};
+
+impl Group {
+    /// Returns how many indexes to skip to pass both this log and `other`, the last known index of
+    /// the discarded history. Returns zero, and warns, if a member could not follow the gap.
+    pub(super) fn gap_after(&self, other: u64, cx: &mut Cx<'_>) -> u64 {
+        let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|peer| cx.is_outdated(peer));
+        if let Some(peer) = outdated {
+            self.notice(Notice::IndexesReused(peer), cx);
+            return 0;
+        }
+        let own = self.cluster.last_stored_index().unwrap_or_default().0;
+        let last = own.max(other.min(limits::RESTORE_INDEX));
+        next_index(last, cx.env.now.wall).max(last + limits::GAP_MIN) - own
+    }
+
+    /// Appends a gap as the leader; see [`gap_after`](Self::gap_after). Returns false if Raft
+    /// refuses it.
+    pub(super) fn append_gap(&mut self, other: u64, cx: &mut Cx<'_>) -> bool {
+        let gap = self.gap_after(other, cx);
+        let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
+        let event = raft::Event::Propose { kind, count: 1, origin, data, asker: None };
+        gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
+    }
+
+    /// Skips the indexes of the lineages that are being discarded in favour of this one.
+    pub(super) fn skip_discarded(&mut self, cx: &mut Cx<'_>) {
+        for (lineage, last) in self.cluster.discarded_rivals(&self.bonds) {
+            if self.operator.yields_to(lineage) {
+                continue;
+            }
+            let before = self.cluster.last_stored_index();
+            if self.append_gap(last, cx) {
+                let end = self.cluster.last_stored_index().filter(|end| Some(*end) != before);
+                self.cluster.on_skipped(lineage, end);
+            } else {
+                self.cluster.decide_again();
+            }
+        }
+    }
+
+    /// Tells the leader of `to` that this member, which has no leader, discards its history.
+    pub(super) fn report_lone_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
+        let Some((leader, _)) = self.bonds.leader_of(to) else { return };
+        if cx.supports_split_brain_decisions(&leader) {
+            let state = self.commands.split_brain();
+            let word = Negotiation::yielding(self.cluster.weight(state), state);
+            self.bonds.send(&leader, &Frame::Negotiation(word), cx);
+        }
+    }
+
+    /// Warns if the lineage `to` has not skipped the indexes that this one is about to discard.
+    pub(super) fn check_skipped(&self, to: Lineage, cx: &mut Cx<'_>) {
+        let own = self.cluster.last_stored_index().unwrap_or_default().0;
+        let Some((leader, announced)) = self.bonds.leader_of(to) else { return };
+        // A stopped lineage announces no commands, and issues no indexes.
+        if own > 0 && (1..=own.max(limits::RESTORE_GAP)).contains(&announced.commands) {
+            let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|it| cx.is_outdated(it));
+            self.notice(Notice::IndexesReused(outdated.unwrap_or(leader)), cx);
+        }
+    }
+}
