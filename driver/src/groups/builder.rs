@@ -339,23 +339,27 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         }
     }
 
+    /// Returns the description to record in the group's store.
+    fn about(&self) -> About {
+        let kind = self.zone.as_ref().map(|_| StoreKind::Zoned);
+        About::new(self.groups.registry.shared.network, self.name.as_deref(), kind)
+    }
+
     fn start(
         self,
         id: GroupId,
         sync: M::StateSync,
         preference: LeadershipPreference,
     ) -> (Start, Arc<MachineLock<M>>) {
-        let former = self.former(&sync);
+        let (former, about) = (self.former(&sync), self.about());
         let types = self.machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
         let former_id =
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let Registry { shared, labels, .. } = &*self.groups.registry;
         let in_directory = |path: &Path| -> Box<dyn LogStore> {
-            let store_dir = StoreDir::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
-            let kind = self.zone.as_ref().map(|_| StoreKind::Zoned);
-            let about = About::new(shared.network, self.name.as_deref(), kind);
-            Box::new(store_dir.described(about).into_store())
+            let dir = StoreDir::new(path.to_owned(), former, Arc::clone(labels)).typed(types);
+            Box::new(dir.described(about).into_store())
         };
         let store: Option<Box<dyn LogStore>> = match self.store {
             StorageChoice::NodeDataDir => shared.data_dir.as_ref().map(|it| in_directory(it.dir())),

@@ -48,14 +48,20 @@ impl Raft {
 
     /// §5.4.1: returns `true` if the candidate's log is at least as up to date as this member's.
     fn is_up_to_date(&self, last: Position) -> bool {
-        last >= self.log.last() && last >= self.vote_floor
+        if last < self.vote_floor {
+            return false;
+        }
+        last >= self.log.last()
     }
 
     /// RAFT-07: returns `true` if this member is a voter in the last committed membership or a
     /// later one. A leaving member campaigns too, because no other can win if its log is the
     /// longest.
     fn may_campaign(&self) -> bool {
-        self.log.last() >= self.vote_floor && !self.leadership_blocked && self.holds()
+        if self.log.last() < self.vote_floor {
+            return false;
+        }
+        !self.leadership_blocked && self.holds()
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {

@@ -76,8 +76,10 @@ impl ClusterState {
         let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
         let ready = 1 + raft.caught_up().filter(votes).count();
         let searching = cx.shared.is_searching() && ready == 1 && !self.forced;
-        let stored = bonds.awaits_store() || self.must_bootstrap_again(bonds);
-        stored || searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
+        if bonds.awaits_store() || self.must_bootstrap_again(bonds) {
+            return true;
+        }
+        searching || ready * 2 <= self.known_members.size_with(bonds.awaited())
     }
 
     /// True if this member is known to have no commands.
