@@ -4,4 +4,5 @@ mod cluster_merge;
 mod files;
 mod restoring;
 mod saving;
+mod stored_data;
 mod test_hosts;

@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use futures::StreamExt;
 use mosaik::{
-    collections::{RetireError, SyncError},
+    collections::{Change, RetireError, SyncError, Version},
     groups::{Blocked, Role},
 };
 
 use crate::{
-    collections::cluster::{Cluster, voters_are},
+    collections::cluster::{Cluster, Host, voters_are},
     common::{discover_all, eventually, soon},
 };
 
@@ -91,4 +92,49 @@ async fn the_smaller_of_two_clusters_stops_and_keeps_its_files_when_it_yields() 
         let files = fs::read_dir(host.dir.join(host.map.group_id().to_string())).expect("a store");
         assert!(files.flatten().any(|it| it.file_name().to_string_lossy().contains(".before-")));
     }
+}
+
+/// Checks that a watch from a discarded version starts with a reset, even once the surviving history
+/// has more writes than the discarded one had.
+async fn resets(writer: &Host, hosts: &[&Host], discarded: Version) {
+    let first = soon(writer.map.insert(20, 20)).await.expect("committed");
+    for key in 21..40 {
+        writer.put(key).await;
+    }
+    for host in hosts {
+        let keys = host.keys().await;
+        let change = soon(host.map.changes_since(discarded).next()).await;
+        let Some(Change::Reset { entries, .. }) = change else { panic!("{change:?}") };
+        assert!(entries.iter().map(|(key, _)| key).eq(&keys));
+    }
+    assert!(first > discarded, "{first:?} after {discarded:?}");
+}
+
+#[tokio::test]
+async fn grp_94_a_watch_is_reset_after_a_recovery() {
+    let (cluster, [a, b, c]) = Cluster::with_hosts(["a", "b", "c"]).await;
+    a.stop().await;
+    b.put(10).await;
+    let (discarded, gone) = (b.map.version(), [b.kill(), c.kill()]);
+    let a = cluster.start("a", &[]).await;
+    soon(a.map.when().loaded()).await;
+    soon(a.map.admin().recover(gone)).await.expect("recovered");
+    let d = cluster.start("d", &[&a]).await;
+    resets(&a, &[&a, &d], discarded).await;
+}
+
+#[tokio::test]
+async fn grp_95_a_watch_is_reset_after_a_yield() {
+    let (cluster, [a]) = Cluster::with_hosts(["a"]).await;
+    let [b] = cluster.bootstrap(["b"]).await;
+    for key in 10..15 {
+        b.put(key).await;
+    }
+    let (discarded, mut running) = (b.map.version(), a.map.changes());
+    let lineage = a.map.admin().status().lineage.expect("bootstrapped");
+    discover_all([&a.node, &b.node]).await;
+    b.until(|status| status.blocked == Some(Blocked::Stopped(lineage))).await;
+    soon(b.map.admin().yield_to(lineage)).await.expect("yielded");
+    resets(&a, &[&a, &b], discarded).await;
+    assert!(matches!(soon(running.next()).await, Some(Change::Reset { .. })));
 }
