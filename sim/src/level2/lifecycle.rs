@@ -6,6 +6,7 @@ mod membership;
 mod node;
 mod outages;
 mod recovery;
+mod stored_data;
 mod write_history;
 
 use std::{fmt, time::Duration};
@@ -49,6 +50,12 @@ pub enum Step {
     Restore,
     /// A backup of a running voter is restored on new hosts while a reader keeps running.
     Backup,
+    /// One host grows to three, which open the map late and in any order.
+    Grow,
+    /// A backup is restored beside two empty hosts, and the restored host opens the map late.
+    RestoreLate,
+    /// A restored host is unreachable while two empty hosts bootstrap and write. They have to yield.
+    RestoreApart,
     /// One voter restarts without a quorum and serves local reads.
     RestartAlone,
     /// Two voters are lost, and the survivor calls `recover`.
@@ -127,6 +134,9 @@ impl Step {
         Self::IsolateLeader,
         Self::RestartAll,
         Self::PacketLoss(Duration::from_secs(60)),
+        Self::Grow,
+        Self::RestoreLate,
+        Self::RestoreApart,
     ];
 
     fn run(self, cluster: &mut Cluster) -> Result<Option<Duration>, Failure> {
@@ -142,6 +152,9 @@ impl Step {
             Self::HotCopy => recovery::hot_copy(cluster)?,
             Self::Restore => recovery::restore(cluster)?,
             Self::Backup => recovery::backup(cluster)?,
+            Self::Grow => stored_data::grow(cluster)?,
+            Self::RestoreLate => stored_data::restore_late(cluster)?,
+            Self::RestoreApart => stored_data::restore_apart(cluster)?,
             Self::RestartAlone => recovery::restart_alone(cluster)?,
             Self::Recover => recovery::recover(cluster)?,
             Self::LongPartition => outage = Some(outages::long_partition(cluster)?),
@@ -153,6 +166,7 @@ impl Step {
         }
         cluster.resize(3)?;
         cluster.verify()?;
+        cluster.resume_watches()?;
         Ok(outage)
     }
 }

@@ -2,7 +2,8 @@
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, future::try_join_all};
+use mosaik_collections::{Change, Version};
 use mosaik_proto::{PeerId, groups::Status, rng::Rng};
 
 use super::node::{Node, Role, Shared};
@@ -24,6 +25,8 @@ pub(super) struct Cluster {
     /// The hosts that are meant to vote.
     pub(super) voters: Vec<HostId>,
     pub(super) readers: Vec<HostId>,
+    /// The last version of a history that the present step has discarded.
+    pub(super) discarded: Option<Version>,
     /// True if seeds are given with their peer ids, and not only as addresses.
     pinned: bool,
 }
@@ -37,7 +40,15 @@ impl Cluster {
         shared.lock().multicast = rng.chance(500_000);
         shared.lock().snapshots = rng.fork("snapshots").chance(500_000);
         let pinned = rng.chance(500_000);
-        Self { world, rng, shared, voters: Vec::new(), readers: Vec::new(), pinned }
+        Self {
+            world,
+            rng,
+            shared,
+            voters: Vec::new(),
+            readers: Vec::new(),
+            discarded: None,
+            pinned,
+        }
     }
 
     /// Adds a host. Its node starts as soon as the world runs.
@@ -188,6 +199,23 @@ impl Cluster {
             ledger.check(host, &self.node(host).keys())?;
         }
         Ok(ledger.acknowledged())
+    }
+
+    /// Checks that versions continue above the discarded one, and that a watch which resumes from
+    /// it starts with a reset on every node.
+    pub(super) fn resume_watches(&mut self) -> Result<(), Failure> {
+        let Some(discarded) = self.discarded.take() else { return Ok(()) };
+        for host in [&self.voters[..], &self.readers].concat() {
+            let mut changes = self.node(host).changes_since(discarded);
+            let first =
+                self.call("a watch", async move { changes.next().await.ok_or("it ended") })?;
+            if !matches!(first, Change::Reset { version, .. } if version > discarded) {
+                let (reset, at) = (matches!(first, Change::Reset { .. }), first.version());
+                let what = format!("{host} resumed {discarded:?} at {at:?}, reset: {reset}");
+                return Err(Failure::Safety(what));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn until(

@@ -3,11 +3,17 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use mosaik_collections::{CollectionConfig, Map, MapReader};
-use mosaik_driver::{book::Books, groups::Admin};
-use mosaik_proto::limits;
+use mosaik_collections::{Changes, CollectionConfig, Map, MapReader, Version};
+use mosaik_driver::{
+    book::Books,
+    conformance::Stores,
+    groups::Admin,
+    storage::{LogStore, disk::Disk},
+};
+use mosaik_proto::{ids::GroupId, limits};
 
 use super::write_history::Ledger;
 use crate::{
@@ -57,7 +63,41 @@ pub(super) struct State {
     pub(super) slow: bool,
     /// True if snapshots are frequent. With the default size there are none.
     pub(super) snapshots: bool,
+    /// How hosts open the map at their next start, unless at once and with default settings.
+    pub(super) openings: BTreeMap<HostId, Opening>,
+    /// The id of the map's group, once a node has opened it.
+    group: Option<GroupId>,
     last_key: u64,
+}
+
+/// When and how a program opens the map.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Opening {
+    /// The time from the node's start.
+    pub(super) delay: Duration,
+    pub(super) founders: Option<usize>,
+}
+
+/// The disks of a host, which list the map's store as a data directory does.
+#[derive(Debug)]
+struct DataDir {
+    disks: Disks,
+    group: Option<GroupId>,
+}
+
+impl Stores for DataDir {
+    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
+        self.disks.store(group)
+    }
+
+    fn stored(&self) -> Vec<GroupId> {
+        let files = |group: &GroupId| self.disks.host.disk(&group.to_string()).list();
+        self.group.into_iter().filter(|it| files(it).is_ok_and(|files| !files.is_empty())).collect()
+    }
+
+    fn log_bytes(&self) -> (u64, u64) {
+        self.disks.log_bytes()
+    }
 }
 
 impl Node {
@@ -70,10 +110,16 @@ impl Node {
         if durable {
             let default = (limits::SNAPSHOT_AFTER_BYTES, limits::LOG_TAIL_BYTES);
             let log_bytes = if shared.lock().snapshots { LOG } else { default };
-            builder = builder.with_stores(Arc::new(Disks { host: host.clone(), log_bytes }));
+            let (disks, group) = (Disks { host: host.clone(), log_bytes }, shared.lock().group);
+            builder = builder.with_stores(Arc::new(DataDir { disks, group }));
         }
         let network = builder.build().await.expect("nothing else runs on this host");
-        let node = Arc::new(Self::open(network, role));
+        let opening = shared.lock().openings.remove(&host.id());
+        if let Some(opening) = opening {
+            host.sleep(opening.delay).await;
+        }
+        let node = Arc::new(Self::open(network, role, opening.unwrap_or_default().founders));
+        shared.lock().group = Some(*node.admin.id());
         let previous = shared.lock().nodes.insert(host.id(), Arc::clone(&node));
         drop(previous);
         if matches!(role, Role::Voter | Role::NonVoting) {
@@ -104,6 +150,13 @@ impl Node {
         }
     }
 
+    pub(super) fn changes_since(&self, version: Version) -> Changes<u64, u64> {
+        match &self.replica {
+            Replica::Writer(map) => map.changes_since(version),
+            Replica::Reader(map) => map.changes_since(version),
+        }
+    }
+
     /// Waits until the local replica has every committed write.
     pub(super) async fn sync(&self) -> Result<(), String> {
         let synced = match &self.replica {
@@ -113,12 +166,13 @@ impl Node {
         synced.map(drop).map_err(|error| error.to_string())
     }
 
-    fn open(network: Network, role: Role) -> Self {
+    fn open(network: Network, role: Role, founders: Option<usize>) -> Self {
         if role == Role::Reader {
             let map = Map::<u64, u64>::reader(&network, "map");
             return Self { network, admin: map.admin(), replica: Replica::Reader(map) };
         }
-        let config = CollectionConfig::default();
+        let config =
+            founders.into_iter().fold(CollectionConfig::default(), CollectionConfig::with_founders);
         let config = if role == Role::NonVoting { config.non_voting() } else { config };
         let map = Map::<u64, u64>::writer_with_config(&network, "map", config);
         Self { network, admin: map.admin(), replica: Replica::Writer(map) }

@@ -36,6 +36,7 @@ pub(super) fn newcomers(cluster: &mut Cluster) -> Result<(), Failure> {
         return others.into_iter().try_for_each(|host| cluster.stop(host));
     }
     let node = cluster.node(cluster.roles(&others)?.0);
+    cluster.discarded = Some(node.writer().version());
     cluster.call("yield_to", async move { node.admin.yield_to(lineage).await })?;
     others.into_iter().for_each(|host| cluster.add_voter(host));
     Ok(())
@@ -80,12 +81,23 @@ pub(super) fn backup(cluster: &mut Cluster) -> Result<(), Failure> {
     if cluster.readers.is_empty() {
         cluster.add_reader();
     }
+    let target = restore_backup(cluster)?;
+    cluster.start(&[target])?;
+    cluster.write(&[target])?;
+    if Some(cluster.node(target).writer().version()) <= cluster.discarded {
+        return Err(Failure::safety("versions went backwards"));
+    }
+    redirect_readers(cluster, target)
+}
+
+/// Takes a backup, loses all voters, and restores the backup on a new host, which it returns.
+pub(super) fn restore_backup(cluster: &mut Cluster) -> Result<HostId, Failure> {
     let (source, saved) = (cluster.voters[0], cluster.shared.ledger());
     cluster.idle(1_000, 1_000)?;
     let copy = cluster.world.copy_disks(source);
     cluster.idle(0, 5_000)?;
-    let (group, version) =
-        (cluster.node(source).admin.id().to_string(), cluster.node(source).writer().version());
+    let group = cluster.node(source).admin.id().to_string();
+    cluster.discarded = Some(cluster.node(source).writer().version());
     std::mem::take(&mut cluster.voters).into_iter().try_for_each(|host| cluster.stop(host))?;
     cluster.idle(0, 8_000)?;
 
@@ -96,14 +108,17 @@ pub(super) fn backup(cluster: &mut Cluster) -> Result<(), Failure> {
         .map_err(Failure::safety)?;
     cluster.shared.lock().ledger = saved;
     cluster.add_voter(target);
-    cluster.start(&[target])?;
-    cluster.write(&[target])?;
-    if cluster.node(target).writer().version() <= version {
-        return Err(Failure::safety("versions went backwards"));
+    Ok(target)
+}
+
+/// Introduces `target` to the readers, whose seeds are gone.
+pub(super) fn redirect_readers(cluster: &mut Cluster, target: HostId) -> Result<(), Failure> {
+    for reader in cluster.readers.clone() {
+        let (reader, endpoint) = (cluster.node(reader), cluster.world.host(target).endpoint());
+        cluster
+            .call("a dial", async move { reader.network.discovery().sync_with(endpoint).await })?;
     }
-    // The reader's seeds are gone.
-    let (reader, endpoint) = (cluster.node(cluster.readers[0]), to.endpoint());
-    cluster.call("a dial", async move { reader.network.discovery().sync_with(endpoint).await })
+    Ok(())
 }
 
 pub(super) fn restart_alone(cluster: &mut Cluster) -> Result<(), Failure> {
@@ -123,7 +138,13 @@ pub(super) fn recover(cluster: &mut Cluster) -> Result<(), Failure> {
     let replicated = cluster.shared.ledger();
     cluster.verify()?;
     let lost = [cluster.take_voter(), cluster.take_voter()];
+    // In half of the runs, the lost voters have writes that the survivor lacks.
+    let side = [&cluster.voters[..], &cluster.readers].concat();
+    let heal = cluster.rng.chance(500_000).then(|| cluster.partition(&side));
+    cluster.write(&lost)?;
+    cluster.discarded = Some(cluster.node(lost[0]).writer().version());
     lost.into_iter().for_each(|host| cluster.kill(host));
+    heal.into_iter().for_each(|heal| cluster.world.inject(heal));
     cluster.idle(8_000, 15_000)?;
     let survivor = cluster.voters[0];
     let keys = cluster.node(survivor).keys();
