@@ -22,7 +22,8 @@
 //! unrelated to the original and does not replace one that is still running.
 //!
 //! Empty hosts that were started first, and hosts restored from the same file, also merge into one
-//! cluster, unless they accept writes before they meet.
+//! cluster, unless they accept writes before they meet. In that case the cluster that was created
+//! or restored later becomes read-only, whatever its size.
 //!
 //! An eventual collection is restored as it was, and then merges with the members that are still
 //! running. That undoes no write or removal which one of them has seen.
