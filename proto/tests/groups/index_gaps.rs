@@ -45,6 +45,7 @@ fn meet(cluster: &mut Cluster) {
 
 fn yield_to(cluster: &mut Cluster, from: usize, to: usize) {
     let to = cluster.hosts[to].lineage().unwrap();
+    cluster.hosts[from].replies.clear();
     cluster.input(from, Input::Yield { request: REQUEST, to });
     cluster.until("a yield", SECOND, |c| c.replies(from).last() == Some(&(REQUEST, Ok(()))));
 }

@@ -90,7 +90,7 @@ fn grp_91_a_store_that_opens_after_the_timeout_still_wins() {
             |c: &Cluster| matches!(c.hosts[1].status().blocked, Some(Blocked::Stopped(_)));
         cluster.until("the new cluster stops", 5 * SECOND, stopped);
         let next = cluster.commit(0);
-        assert_eq!(cluster.hosts[0].machine.commands(), [old, next]);
+        cluster.until("it is applied", SECOND, |c| c.hosts[0].machine.commands() == [old, next]);
     }
 }
 

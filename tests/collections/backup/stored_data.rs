@@ -1,9 +1,15 @@
 //! Data on a disk wins over hosts that start empty (GRP-90 to GRP-93).
 
-use mosaik::{Network, backup, collections::Map, groups::Blocked};
+use mosaik::{
+    Network, backup,
+    collections::{CollectionConfig, Map},
+    groups::Blocked,
+    tickets::Zone,
+};
+use mosaik_proto::discovery::StoredGroup;
 
 use super::test_hosts::{Deployment, Host};
-use crate::common::{discover_all, eventually, no_auto_bootstrap, soon};
+use crate::common::{Pass, discover_all, eventually, no_auto_bootstrap, soon};
 
 /// Starts a node that finds no peers by itself, and opens nothing.
 async fn node(site: &Deployment, name: &str) -> Network {
@@ -55,6 +61,31 @@ async fn grp_90_a_map_that_was_closed_is_awaited() {
     drop(host);
     eventually(|| !a.discovery().me().is_in(&id)).await;
     grow(&site, &a).await;
+}
+
+#[tokio::test]
+async fn grp_90_a_restored_map_in_a_zone_is_awaited_without_being_named() {
+    let (site, pass) = (Deployment::new(), Pass::new("stored.zone"));
+    let open = |node: &Network| {
+        pass.grant([node]);
+        let config = CollectionConfig::default().in_zone(&Zone::new("research", pass));
+        Host { map: Map::new_with_config(node, "config", config), node: node.clone() }
+    };
+    let old = open(&node(&site, "old").await);
+    old.insert(0..2).await;
+    old.stop().await;
+    backup::save(site.path("old"), site.path("file"), |_| {}).expect("a backup");
+    site.restore("a");
+
+    let (a, b) = (node(&site, "a").await, node(&site, "b").await);
+    pass.grant([&a]);
+    let record = a.discovery().me().into_unsigned();
+    assert_eq!(record.edited(|it| it.set_stored_groups([StoredGroup::InZone])), record);
+    discover_all([&a, &b]).await;
+    let b = open(&b);
+    blocked(&b, |it| matches!(it, Blocked::AwaitingStores { .. })).await;
+    let _a = open(&a);
+    assert_eq!(b.sync().await, [0, 1]);
 }
 
 /// Bootstraps or continues a cluster of these hosts, and writes `key`.
