@@ -22,10 +22,7 @@ use mosaik_proto::{
 
 use crate::{
     runtime::clock::Clock,
-    sync::{
-        broadcast::Broadcast,
-        watch::{Watched, lock},
-    },
+    sync::{broadcast::Broadcast, watch::Watched},
     telemetry::{metrics::StreamMetrics, trace::Tracer},
 };
 
@@ -424,59 +421,6 @@ impl Subscriptions {
                 let _ = channel.live.ended.set(EndReason::Cancelled);
             }
         });
-    }
-
-    /// Reports that our application cannot decode items of a peer as this type.
-    pub(crate) fn report_local_decode_error(
-        &self,
-        peer: PeerId,
-        items: u64,
-        last: u64,
-        datum: &str,
-    ) {
-        let stream = &self.stream;
-        if self.is_first(peer) {
-            tracing::warn!(
-                %stream, %peer, item = last,
-                "cannot decode an item as `{datum}`: the producer uses a different version of \
-                 the type; use `Cbor` to keep versions compatible \
-                 (docs/guides/changing-types.md)"
-            );
-        }
-        self.losses.missed.fetch_add(items, Ordering::Relaxed);
-        self.events.send(StreamEvent::Undecodable { peer, items, last });
-    }
-
-    /// Reports that the application of one of our consumers cannot decode items.
-    pub(crate) fn report_remote_decode_error(
-        &self,
-        subscription: SubscriptionId,
-        items: u64,
-        last: u64,
-    ) {
-        self.losses.missed.fetch_add(items, Ordering::Relaxed);
-        let peer = self.status.read(|status| {
-            let channel = status.subscriptions.get(&subscription)?;
-            channel.stats.counters.gaps.fetch_add(items, Ordering::Relaxed);
-            Some(channel.peer.id())
-        });
-        let Some(peer) = peer else { return };
-        let stream = &self.stream;
-        if self.is_first(peer) {
-            tracing::warn!(
-                %stream, %peer, item = last,
-                "a consumer cannot decode our items: it uses a different version of the type; \
-                 use `Cbor` to keep versions compatible (docs/guides/changing-types.md)"
-            );
-        }
-        self.events.send(StreamEvent::Undecodable { peer, items, last });
-    }
-
-    /// Returns `true` the first time that a peer's decoding failure is seen, for a bounded number
-    /// of peers.
-    fn is_first(&self, peer: PeerId) -> bool {
-        let mut undecodable_peers = lock(&self.undecodable_peers);
-        undecodable_peers.len() < EVENTS && undecodable_peers.insert(peer)
     }
 
     /// Updates the running totals of a subscription.

@@ -1,5 +1,6 @@
 //! A local consumer: its subscriptions to producers, and delivery to the application.
 
+mod listing;
 mod migration;
 mod window;
 mod worker;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 
 use self::worker::first_frame;
 use super::{
-    Action, Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Owner, State,
+    Action, Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Owner,
     context::{Cx, Direction, Route, Timer},
     frames::{self, Accept, Credit, Position, Undecodable, Violation},
     incoming_subscription::{Arrival, Incoming, Phase},
@@ -525,37 +526,6 @@ impl Consumer {
         cx.set_timer(Timer::Attempt(self.id, *peer), Some(at));
         self.hide(peer, reason, cx);
         self.update_online(cx);
-    }
-
-    /// Publishes the current state of a subscription to the application.
-    fn list(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let owner = self.owner();
-        let Some(incoming) = self.producers.get_mut(peer).filter(|it| !it.migrating) else {
-            return;
-        };
-        let subscription = incoming.subscription;
-        let active = incoming.is_active();
-        let state = if active { State::Connected } else { State::Connecting };
-        let (peer, terms) = (incoming.entry.clone(), incoming.terms.filter(|_| active));
-        cx.publish(Change::Channel { owner, subscription, peer, state, terms });
-        let fresh = !core::mem::replace(&mut incoming.listed, true);
-        // A subscription that is listed again keeps its previous counts.
-        let Credit { items, bytes } = incoming.delivered;
-        if let Some(position) = incoming.position().filter(|_| fresh && items > 0) {
-            let next = position.next;
-            cx.publish(Change::Progress { owner, subscription, items, bytes, next, before: 0 });
-        }
-    }
-
-    /// Removes a subscription from the application's view, with the reason (STR-21).
-    fn hide(&mut self, peer: &PeerId, reason: EndReason, cx: &mut Cx<'_>) {
-        let owner = self.owner();
-        let Some(incoming) = self.producers.get_mut(peer) else { return };
-        let subscription = incoming.subscription;
-        incoming.migrating = false;
-        if core::mem::replace(&mut incoming.listed, false) {
-            cx.publish(Change::ChannelGone { owner, subscription, reason });
-        }
     }
 
     fn report(&self, peer: &PeerId, arrival: Arrival, cx: &mut Cx<'_>) {

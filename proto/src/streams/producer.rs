@@ -2,6 +2,7 @@
 
 mod closing;
 mod consumer_groups;
+mod flush;
 mod inspect;
 mod migration;
 mod window;
@@ -289,37 +290,6 @@ impl Producer {
                 }
             }
             _ => self.on_violation(subscription, cx),
-        }
-    }
-
-    /// STR-24: starts a flush, which completes when every consumer has received the items before
-    /// `upto`.
-    pub(super) const fn wait_for(&mut self, upto: u64) {
-        self.awaited = Some(upto);
-    }
-
-    /// Sends `ASK` frames for a pending flush, and reports to the host once every consumer has all
-    /// items.
-    pub(super) fn ask(&mut self, cx: &mut Cx<'_>) {
-        let Some(upto) = self.awaited.filter(|upto| *upto <= self.log.next()) else { return };
-        let mut arrived = self.disconnected.have(upto)
-            && upto <= self.undone_from
-            && self
-                .groups
-                .values()
-                .all(|group| !group.applies_backpressure || group.has_done(upto));
-        let consumers = self.consumers.values_mut().filter(|consumer| consumer.group.is_none());
-        for consumer in consumers.filter(|consumer| !consumer.has_all(upto)) {
-            arrived = false;
-            if consumer.may_ask(upto) {
-                let (head, body) = frames::bare(frames::ASK);
-                consumer.add_undrained(head.len());
-                cx.write(consumer.channel, head, body);
-            }
-        }
-        if arrived {
-            self.awaited = None;
-            cx.shared.reports.push(Report::Arrived { producer: self.id, upto });
         }
     }
 

@@ -1,10 +1,12 @@
-//! Reports of items that consumers miss because the producer closes or dead-letters them.
+//! Reports of items that consumers miss because the producer closes or dead-letters them, or because
+//! they cannot be decoded.
 
 use std::sync::atomic::Ordering;
 
-use mosaik_proto::{PeerId, streams::DeadJob};
+use mosaik_proto::{PeerId, ids::SubscriptionId, streams::DeadJob};
 
-use super::{ChannelInfo, StreamEvent, Subscriptions};
+use super::{ChannelInfo, EVENTS, StreamEvent, Subscriptions};
+use crate::sync::watch::lock;
 
 impl Subscriptions {
     /// Reports that a consumer will miss the items from its position up to `accepted`, because the
@@ -56,5 +58,58 @@ impl Subscriptions {
         );
         self.losses.missed.fetch_add(items, Ordering::Relaxed);
         self.events.send(StreamEvent::Undone { items });
+    }
+
+    /// Reports that our application cannot decode items of a peer as this type.
+    pub(crate) fn report_local_decode_error(
+        &self,
+        peer: PeerId,
+        items: u64,
+        last: u64,
+        datum: &str,
+    ) {
+        let stream = &self.stream;
+        if self.is_first(peer) {
+            tracing::warn!(
+                %stream, %peer, item = last,
+                "cannot decode an item as `{datum}`: the producer uses a different version of \
+                 the type; use `Cbor` to keep versions compatible \
+                 (docs/guides/changing-types.md)"
+            );
+        }
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        self.events.send(StreamEvent::Undecodable { peer, items, last });
+    }
+
+    /// Reports that the application of one of our consumers cannot decode items.
+    pub(crate) fn report_remote_decode_error(
+        &self,
+        subscription: SubscriptionId,
+        items: u64,
+        last: u64,
+    ) {
+        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        let peer = self.status.read(|status| {
+            let channel = status.subscriptions.get(&subscription)?;
+            channel.stats.counters.gaps.fetch_add(items, Ordering::Relaxed);
+            Some(channel.peer.id())
+        });
+        let Some(peer) = peer else { return };
+        let stream = &self.stream;
+        if self.is_first(peer) {
+            tracing::warn!(
+                %stream, %peer, item = last,
+                "a consumer cannot decode our items: it uses a different version of the type; \
+                 use `Cbor` to keep versions compatible (docs/guides/changing-types.md)"
+            );
+        }
+        self.events.send(StreamEvent::Undecodable { peer, items, last });
+    }
+
+    /// Returns `true` the first time that a peer's decoding failure is seen, for a bounded number
+    /// of peers.
+    fn is_first(&self, peer: PeerId) -> bool {
+        let mut undecodable_peers = lock(&self.undecodable_peers);
+        undecodable_peers.len() < EVENTS && undecodable_peers.insert(peer)
     }
 }

@@ -1,0 +1,37 @@
+//! Flushing a producer: asks the consumers whether they have all items (STR-24).
+
+use super::Producer;
+use crate::streams::{context::Cx, frames, reports::Report};
+
+impl Producer {
+    /// STR-24: starts a flush, which completes when every consumer has received the items before
+    /// `upto`.
+    pub(in crate::streams) const fn wait_for(&mut self, upto: u64) {
+        self.awaited = Some(upto);
+    }
+
+    /// Sends `ASK` frames for a pending flush, and reports to the host once every consumer has all
+    /// items.
+    pub(in crate::streams) fn ask(&mut self, cx: &mut Cx<'_>) {
+        let Some(upto) = self.awaited.filter(|upto| *upto <= self.log.next()) else { return };
+        let mut arrived = self.disconnected.have(upto)
+            && upto <= self.undone_from
+            && self
+                .groups
+                .values()
+                .all(|group| !group.applies_backpressure || group.has_done(upto));
+        let consumers = self.consumers.values_mut().filter(|consumer| consumer.group.is_none());
+        for consumer in consumers.filter(|consumer| !consumer.has_all(upto)) {
+            arrived = false;
+            if consumer.may_ask(upto) {
+                let (head, body) = frames::bare(frames::ASK);
+                consumer.add_undrained(head.len());
+                cx.write(consumer.channel, head, body);
+            }
+        }
+        if arrived {
+            self.awaited = None;
+            cx.shared.reports.push(Report::Arrived { producer: self.id, upto });
+        }
+    }
+}
