@@ -28,6 +28,10 @@
 //! consumer names the next item that it expects. It either continues there, or is told the exact
 //! gap, or is told that the producer restarted. Duplicates are refused.
 //!
+//! **The end** (STR-41, STR-42). A producer that stops accepting items tells its consumers the
+//! total at once, so that they can count what never arrives. A consumer that loses a producer
+//! without that number reports a gap of unknown size, and withdraws it if it resumes.
+//!
 //! **Slow consumers** (STR-08). A consumer that accepts nothing for the producer's lag timeout is
 //! disconnected with `STREAM_TOO_SLOW`, so that it cannot block the others.
 //!
@@ -77,6 +81,7 @@ mod loopback;
 mod memory_pressure;
 mod outgoing_subscription;
 mod producer;
+mod remainder;
 mod reports;
 mod requests;
 mod spans;
@@ -487,7 +492,10 @@ impl Streams {
             self.close_producer(env, id, out);
             self.with_producer(env, id, out, Producer::end_all);
         }
+        // Local consumers are about to close, so they learn now what they will not get.
+        self.deliver_loopback(env, out);
         for id in self.consumers.keys().copied().collect::<Vec<_>>() {
+            self.with_consumer(env, id, out, Consumer::report_at_shutdown);
             self.close_consumer(env, id, out);
         }
     }
@@ -516,7 +524,10 @@ impl Core for Streams {
             Event::OpenProducer { producer, config } => {
                 self.open_producer(env, producer, config, out);
             }
-            Event::CloseProducer(producer) => self.close_producer(env, producer, out),
+            Event::CloseProducer(producer) => {
+                self.with_producer(env, producer, out, Producer::seal_offered);
+                self.close_producer(env, producer, out);
+            }
             Event::OpenConsumer { consumer, config } => {
                 self.open_consumer(env, consumer, config, out);
             }

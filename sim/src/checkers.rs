@@ -259,6 +259,7 @@ impl Checkers {
             Change::Restarted { owner, subscription } => {
                 if let Some(place) = place(owner, subscription) {
                     self.order.restarted(place);
+                    self.ends.restarted(place);
                 }
             }
             Change::ChannelGone { .. } | Change::Online { .. } | Change::Progress { .. } => {}

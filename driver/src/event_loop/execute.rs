@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use mosaik_proto::{
     PeerId, discovery,
     node::{Action, Event, Output},
-    streams::Change,
+    streams::{Change, Report},
 };
 
 use super::EventLoop;
@@ -127,6 +127,9 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
 const fn is_visible(output: &Output) -> bool {
     match output {
         Output::Action(Action::Streams(change)) => !matches!(change, Change::Progress { .. }),
+        // A program that sees a subscription end must find its losses counted. An unknown gap is
+        // withdrawn only afterwards, when the exact one has been counted.
+        Output::Streams(report) => matches!(report, Report::Gap { .. } | Report::UnknownGap { .. }),
         _ => false,
     }
 }

@@ -170,13 +170,32 @@ impl<D: Datum> Consumer<D> {
         self.state.subscriptions.events.subscribe()
     }
 
-    /// Number of items that were missed, over all producers so far.
+    /// Returns the number of items that producers accepted after this consumer had subscribed and
+    /// that it will not get, plus one for each [gap of unknown size](Self::unknown_gaps).
+    ///
+    /// Items are counted before any later item of their producer is returned. Zero therefore means
+    /// that nothing is missing, except from a producer that was lost in the last few seconds. The
+    /// count falls by one when an unknown gap turns out to be empty.
+    ///
+    /// A worker counts the items that its whole consumer group missed just before one of its jobs,
+    /// so they may be counted again if that job is redelivered.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.state.subscriptions.missed()
     }
 
-    /// Returns how many producer restarts this consumer has detected.
+    /// Returns how many times this consumer has lost a producer without learning how many items it
+    /// missed. While this is zero, [`missed`](Self::missed) is exact.
+    ///
+    /// Each is reported as [`StreamEvent::UnknownGap`]. It is no longer counted once the
+    /// subscription resumes with the same run of the producer.
+    #[must_use]
+    pub fn unknown_gaps(&self) -> u64 {
+        self.state.subscriptions.unknown_gaps()
+    }
+
+    /// Returns how many times this consumer has subscribed to a new run of a producer that it had
+    /// subscribed to before.
     #[must_use]
     pub fn restarts(&self) -> u64 {
         self.state.subscriptions.restarts()

@@ -33,8 +33,9 @@ pub enum StreamEvent {
         /// Why the subscription was refused.
         reason: EndReason,
     },
-    /// Items were missed, because they were evicted from the producer's replay buffer before they
-    /// could be sent. Sequence numbers count from the producer's start.
+    /// Items were missed: they were evicted from the producer's replay buffer before they could be
+    /// sent, the producer ended before it sent them, or a restarted producer sent them before this
+    /// consumer had resubscribed. Sequence numbers count from the producer's start.
     ///
     /// A consumer reports each item once. A producer reports a gap again, possibly as part of a
     /// larger one, if the connection was lost before the consumer had learned of it.
@@ -45,6 +46,15 @@ pub enum StreamEvent {
         first: u64,
         /// The last item that is missing.
         last: u64,
+    },
+    /// The consumer has lost a producer and cannot tell how many of its items are missing, which may
+    /// be none. The producer crashed, is unreachable, or one end no longer allows the other.
+    ///
+    /// If the subscription resumes without a [restart](Self::Restarted), a [`Gap`](Self::Gap)
+    /// reports any items that are missing.
+    UnknownGap {
+        /// The producer that was lost.
+        peer: PeerId,
     },
     /// The consumer could not decode items: it uses a different version of the type than the
     /// producer, or the type cannot decode its own encoding.
@@ -78,7 +88,7 @@ pub enum StreamEvent {
         /// The reason why the job's last delivery failed.
         reason: DeadLetterReason,
     },
-    /// This producer restarted. Its sequence numbers start again, and items that it had not sent
-    /// are lost.
+    /// This producer restarted. Its sequence numbers start again. Items that its previous run had
+    /// not sent are reported as a [`Gap`](Self::Gap) or an [`UnknownGap`](Self::UnknownGap).
     Restarted(PeerId),
 }

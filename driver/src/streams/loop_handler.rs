@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_proto::{
+    PeerId,
     ids::{ConsumerId, ProducerId, StreamId},
     limits::BATCH_BYTES,
     node::Event,
@@ -18,7 +19,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    consumer::shared_state::ConsumerState, producer::shared_state::ProducerState,
+    StreamEvent, consumer::shared_state::ConsumerState, producer::shared_state::ProducerState,
     registry::Registry, stall_log::StallMonitor, subscriptions::Subscriptions,
 };
 use crate::{sync::send_queue::Dequeued, telemetry::trace};
@@ -44,6 +45,8 @@ pub(crate) struct LoopHandler {
     report_at: Option<Instant>,
     /// Subscription changes from the current event, which are published to handles together.
     changes: BTreeMap<Owner, Vec<Change>>,
+    /// Unknown gaps from the current event, whose events follow those of the changes.
+    unknown_gaps: Vec<(ConsumerId, PeerId)>,
     stalls: StallMonitor,
 }
 
@@ -76,6 +79,7 @@ impl LoopHandler {
             events: VecDeque::new(),
             report_at: None,
             changes: BTreeMap::new(),
+            unknown_gaps: Vec::new(),
             stalls: StallMonitor::default(),
         }
     }
@@ -116,6 +120,9 @@ impl LoopHandler {
                 return Some(Event::Streams(Request::Spans { producer: turn.state.id, spans }));
             }
             return Some(event);
+        }
+        if let Some(seal) = turn.state.take_seal() {
+            return Some(Event::Streams(seal));
         }
         if std::mem::replace(&mut turn.checked_waiters, true) {
             return None;
@@ -307,6 +314,11 @@ impl LoopHandler {
                 }
             }
         }
+        for (consumer, peer) in std::mem::take(&mut self.unknown_gaps) {
+            self.with_consumer(consumer, |it| {
+                it.subscriptions.events.send(StreamEvent::UnknownGap { peer });
+            });
+        }
     }
 
     fn subscriptions_of(&self, owner: Owner) -> Option<&Subscriptions> {
@@ -317,66 +329,70 @@ impl LoopHandler {
     }
 
     /// Passes a report of the streams core to the producer or consumer that it concerns.
-    pub(crate) fn report(&self, report: Report) {
+    pub(crate) fn report(&mut self, report: Report) {
         match report {
-            Report::Jobs(jobs) => {
-                if let Some(state) = self.consumers.get(&jobs.consumer) {
-                    state.deliver_jobs(&jobs);
-                }
-            }
+            Report::Jobs(jobs) => self.with_consumer(jobs.consumer, |it| it.deliver_jobs(&jobs)),
             Report::Window { consumer, bytes } => {
-                if let Some(state) = self.consumers.get(&consumer) {
-                    state.set_window(bytes);
-                }
+                self.with_consumer(consumer, |it| it.set_window(bytes));
             }
             Report::Recall { consumer, subscription } => {
-                if let Some(state) = self.consumers.get(&consumer) {
-                    state.recall(subscription);
-                }
+                self.with_consumer(consumer, |it| it.recall(subscription));
             }
             Report::Job { consumer, claim, status } => {
-                if let Some(state) = self.consumers.get(&consumer) {
-                    state.set_job_status(claim, status);
-                }
+                self.with_consumer(consumer, |it| it.set_job_status(claim, status));
             }
-            Report::DeadLetter(job) => {
-                if let Some(state) = self.producers.get(&job.producer) {
-                    state.dead_letter(job);
-                }
+            Report::Gap { consumer, subscription, peer, first, last } => {
+                self.with_consumer(consumer, |it| {
+                    it.subscriptions.report_gap(subscription, peer, first, last);
+                });
+            }
+            Report::UnknownGap { consumer, peer } => {
+                self.with_consumer(consumer, |it| it.subscriptions.count_unknown_gap(peer));
+                self.unknown_gaps.push((consumer, peer));
+            }
+            Report::GapResolved { consumer } => {
+                self.with_consumer(consumer, |it| it.subscriptions.resolve_unknown_gap());
             }
             Report::Spans { consumer, subscription, spans } => {
-                if let Some(state) = self.consumers.get(&consumer) {
-                    state.subscriptions.tracer.arrived(subscription.0, spans);
-                }
+                self.with_consumer(consumer, |it| {
+                    it.subscriptions.tracer.arrived(subscription.0, spans);
+                });
             }
+            Report::DeadLetter(job) => self.with_producer(job.producer, |it| it.dead_letter(job)),
             Report::Work { producer, work } => {
-                if let Some(state) = self.producers.get(&producer) {
-                    state.record_work(work);
-                }
+                self.with_producer(producer, |it| it.record_work(work));
             }
             Report::Undone { producer, items } => {
-                if let Some(state) = self.producers.get(&producer) {
-                    state.subscriptions.undone(items);
-                }
+                self.with_producer(producer, |it| it.subscriptions.undone(items));
             }
-            Report::Arrived { producer, upto } => {
-                if let Some(state) = self.producers.get(&producer)
-                    && state.receipts.arrived(upto)
-                {
-                    state.notify_loop();
+            Report::Arrived { producer, upto } => self.with_producer(producer, |it| {
+                if it.receipts.arrived(upto) {
+                    it.notify_loop();
                 }
-            }
+            }),
             Report::Undecodable { producer, subscription, items, last } => {
-                if let Some(state) = self.producers.get(&producer) {
-                    state.subscriptions.report_remote_decode_error(subscription, items, last);
-                }
+                self.with_producer(producer, |it| {
+                    it.subscriptions.report_remote_decode_error(subscription, items, last);
+                });
             }
             Report::Missed { producer, peer, first, last } => {
-                if let Some(state) = self.producers.get(&producer) {
-                    state.subscriptions.report_disconnected(peer, first, last);
-                }
+                self.with_producer(producer, |it| {
+                    it.subscriptions.report_disconnected(peer, first, last);
+                });
             }
             _ => {}
+        }
+    }
+
+    fn with_consumer(&self, id: ConsumerId, act: impl FnOnce(&ConsumerState)) {
+        if let Some(state) = self.consumers.get(&id) {
+            act(state);
+        }
+    }
+
+    fn with_producer(&self, id: ProducerId, act: impl FnOnce(&ProducerState)) {
+        if let Some(state) = self.producers.get(&id) {
+            act(state);
         }
     }
 

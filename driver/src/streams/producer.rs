@@ -278,6 +278,7 @@ impl<D: Datum> Drop for Producer<D> {
             self.state.queue.release();
         }
         if self.state.queue.leave() {
+            self.state.seal();
             self.registry.forget_producer(&self.state);
             self.state.notify_loop();
         }

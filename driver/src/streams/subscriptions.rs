@@ -347,7 +347,9 @@ pub(crate) struct Subscriptions {
 /// The totals of missed items and producer restarts over all subscriptions.
 #[derive(Debug, Default)]
 struct Losses {
+    /// The items that are known to be missing, plus one for each gap of unknown size.
     missed: AtomicU64,
+    unknown_gaps: AtomicU64,
     restarts: AtomicU64,
 }
 
@@ -400,6 +402,10 @@ impl Subscriptions {
 
     pub(crate) fn missed(&self) -> u64 {
         self.losses.missed.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn unknown_gaps(&self) -> u64 {
+        self.losses.unknown_gaps.load(Ordering::Relaxed)
     }
 
     pub(crate) fn restarts(&self) -> u64 {
@@ -485,7 +491,7 @@ impl Subscriptions {
             Change::Gap { subscription, first, last, .. } => {
                 tracing::warn!(stream = %self.stream, first, last, "stream items were missed");
                 let missed = last - first + 1;
-                self.losses.missed.fetch_add(missed, Ordering::Relaxed);
+                self.count_missed(missed);
                 if let Some(channel) = status.subscriptions.get(&subscription) {
                     channel.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
                     let peer = channel.peer.id();

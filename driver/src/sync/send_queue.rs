@@ -114,6 +114,13 @@ impl SendQueue {
         (state.taken.0 + state.load.items as u64, state.taken.1 + full + state.open.payload)
     }
 
+    /// Returns the total number of items accepted, once no more can be.
+    pub(crate) fn final_count(&self) -> Option<u64> {
+        let state = lock(&self.state);
+        let closed = state.closing || state.handles == 0 && state.open_reported;
+        closed.then(|| state.taken.0 + state.load.items as u64)
+    }
+
     // --- called by the event loop ----------------------------------------------------------
 
     /// Takes the next entry for the core; call until [`Dequeued::Nothing`].

@@ -93,6 +93,8 @@ abilities! {
     GOSSIP = 14,
     /// Says on bonds whether it is usable as a voter, and answers redundancy checks (GRP-72, GRP-73).
     HEALTH = 15,
+    /// Sends and reads the frames that tell a consumer which items it will not get (STR-41, STR-44).
+    STREAM_ENDS = 17,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

@@ -91,6 +91,8 @@ pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const REMEMBERED_PRODUCERS: usize = 256;
 /// How long a closing or flushing producer waits for a disconnected consumer to reconnect.
 pub const RETURN: Duration = Duration::from_secs(10);
+/// How long a subscription may be interrupted before its consumer reports that items may be missing.
+pub const RESUME_GRACE: Duration = Duration::from_secs(2);
 /// The maximum disconnected consumers that one producer waits for.
 pub const ABSENT_CONSUMERS: usize = LINKS;
 /// The maximum tickets whose expiry is tracked on the monotonic clock.

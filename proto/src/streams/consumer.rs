@@ -1,6 +1,7 @@
 //! A local consumer: its subscriptions to producers, and delivery to the application.
 
 mod listing;
+mod losses;
 mod migration;
 mod window;
 mod worker;
@@ -20,6 +21,7 @@ use super::{
     frames::{self, Accept, Credit, Position, Undecodable, Violation},
     incoming_subscription::{Arrival, Incoming, Phase},
     item,
+    remainder::Remainder,
     reports::Report,
     unacked_jobs::UnackedJobs,
 };
@@ -42,7 +44,7 @@ pub(super) struct Consumer {
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: BTreeMap<SubscriptionId, PeerId>,
     /// The resume positions for producers that left the catalog, oldest first.
-    left: VecDeque<(PeerId, Position)>,
+    left: VecDeque<(PeerId, Position, Remainder)>,
     online: bool,
     /// True if the consumer also subscribes to this node's producer (STR-26).
     own: bool,
@@ -167,10 +169,12 @@ impl Consumer {
     fn follow(&mut self, entry: &PeerEntry, stream: StreamId, cx: &mut Cx<'_>) {
         let peer = entry.id();
         let window = Credit { items: self.config.window_items, bytes: self.config.window_bytes };
-        let known = self.left.iter().position(|(left, _)| *left == peer);
-        let position = known.and_then(|at| self.left.remove(at)).map(|(_, position)| position);
+        let known = self.left.iter().position(|(left, ..)| *left == peer);
+        let known = known.and_then(|at| self.left.remove(at));
+        let position = known.map(|(_, position, _)| position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
+        incoming.remainder = known.map(|(.., remainder)| remainder).unwrap_or_default();
         incoming.unacked = self.group.is_some().then(|| UnackedJobs::new(window));
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
@@ -253,6 +257,9 @@ impl Consumer {
         if let DownReason::Closed(code) = reason {
             cx.refused((Direction::In, self.config.stream, *peer), By::Them, code);
         }
+        if reason == DownReason::Finished {
+            self.on_finished(peer, cx);
+        }
         self.interrupted(peer, reason.into(), cx);
     }
 
@@ -274,6 +281,8 @@ impl Consumer {
             frames::ORDER => self.on_order(peer, &payload, cx),
             frames::SPANS => self.on_spans(peer, &payload, cx),
             frames::RESIZED => self.on_resized(peer),
+            frames::END => self.on_end(peer, &payload),
+            frames::SKIPPED => self.on_skipped(peer, &payload, cx),
             frames::ASK => self.on_ask(peer, cx),
             _ => Err(Violation),
         };
@@ -311,6 +320,12 @@ impl Consumer {
             return Err(Violation);
         }
         let accept = frames::read::<Accept>(payload).map_err(|_| Violation)?;
+        let Position { incarnation, next } = accept.start;
+        if incoming.position().is_some_and(|at| at.incarnation == incarnation && next < at.next) {
+            return Err(Violation);
+        }
+        self.on_resumed(peer, incarnation, cx);
+        let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         let arrival = incoming.accepted(accept)?;
         if let Some(unacked) = incoming.unacked.as_mut().filter(|_| arrival.restarted) {
             unacked.clear();
@@ -435,6 +450,7 @@ impl Consumer {
         }
         self.regrant(&peer, cx);
         if again {
+            self.extend_resume_timer(&peer, cx);
             self.attempt(&peer, cx);
         }
     }
@@ -470,6 +486,7 @@ impl Consumer {
         if let Some(channel) = self.producers.get(peer).and_then(Incoming::channel) {
             cx.close(channel, code);
         }
+        self.report_remainder(peer, cx);
         self.hide(peer, reason, cx);
         if let Some(incoming) = self.producers.remove(peer) {
             self.subscriptions.remove(&incoming.subscription);
@@ -479,7 +496,7 @@ impl Consumer {
                 if self.left.len() >= limits::REMEMBERED_PRODUCERS {
                     self.left.pop_front();
                 }
-                self.left.push_back((*peer, position));
+                self.left.push_back((*peer, position, incoming.remainder));
             }
             cx.set_timer(Timer::Leave(self.id, *peer), None);
             cx.set_timer(Timer::Attempt(self.id, *peer), None);
@@ -494,6 +511,10 @@ impl Consumer {
     /// Ends all subscriptions, because the handle was dropped or the node is shutting down.
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         for peer in self.peers().collect::<Vec<_>>() {
+            // A consumer that leaves does not want further items, so it misses none.
+            if let Some(incoming) = self.producers.get_mut(&peer) {
+                incoming.remainder.end = incoming.position().map(|at| at.next);
+            }
             self.unsubscribe_gracefully(&peer, cx);
         }
     }
@@ -524,6 +545,7 @@ impl Consumer {
         incoming.phase = Phase::Waiting;
         incoming.account();
         cx.set_timer(Timer::Attempt(self.id, *peer), Some(at));
+        self.account_for_interruption(peer, reason, cx);
         self.hide(peer, reason, cx);
         self.update_online(cx);
     }

@@ -87,6 +87,8 @@ struct Job {
     worker: SubscriptionId,
     /// True while the worker must still notify the producer before it starts the job.
     gated: bool,
+    /// The number of items that were evicted right before this one (STR-44).
+    skipped: u64,
     history: History,
 }
 
@@ -135,7 +137,10 @@ pub(super) struct Assignment {
     /// The delivery count of these jobs, including this delivery.
     pub(super) deliveries: u32,
     pub(super) items: Slice,
-    /// The range of preceding items that were evicted while the group had no workers.
+    /// True if the items come from the log. A released job is not fresh, but has one delivery.
+    pub(super) fresh: bool,
+    /// The range of preceding items that were evicted while the group had no workers. It is
+    /// repeated with every delivery, because the worker may not have learned of it.
     pub(super) gap: Option<(u64, u64)>,
 }
 
@@ -299,7 +304,10 @@ impl ConsumerGroup {
         };
         let items = log.take(&mut self.cursor, each.clamp(1, room.items), room.bytes, true)?;
         self.store_jobs(first, &items, now);
-        Some(Assignment { to: first, deliveries: 1, items, gap })
+        if let Some(job) = gap.and_then(|_| self.jobs.get_mut(&items.first)) {
+            job.skipped = items.first - asked;
+        }
+        Some(Assignment { to: first, deliveries: 1, items, gap, fresh: true })
     }
 
     /// Redelivers a job to a worker.
@@ -312,9 +320,10 @@ impl ConsumerGroup {
         let (deliveries, payload, data) =
             (job.deliveries, u64::from(job.payload), job.item.clone());
         let items = Slice { first: number, items: 1, payload, data };
+        let gap = (job.skipped > 0).then(|| (number - job.skipped, number - 1));
         self.assign_to(to, &items, now);
         self.begin_isolation(to, number, now);
-        Assignment { to, deliveries, items, gap: None }
+        Assignment { to, deliveries, items, gap, fresh: false }
     }
 
     /// Stores newly assigned items as unconfirmed jobs.
@@ -331,7 +340,8 @@ impl ConsumerGroup {
                 Bytes::copy_from_slice(&data[whole])
             };
             let (payload, history) = (length as u32, History::default());
-            let job = Job { item, payload, deliveries: 1, worker: to, gated: false, history };
+            let job =
+                Job { item, payload, deliveries: 1, worker: to, gated: false, skipped: 0, history };
             self.jobs.insert(number, job);
         }
         self.bytes += items.payload;

@@ -40,6 +40,8 @@ pub(super) enum Timer {
     ConsumerMigration(ProducerId, SubscriptionId),
     /// A producer did not accept the subscription after a connection migration.
     ProducerMigration(ConsumerId, PeerId),
+    /// An interrupted subscription has not been resumed in time.
+    Resume(ConsumerId, PeerId),
     /// Jobs are due for redelivery, or a consumer group has been empty for too long.
     ConsumerGroups(ProducerId),
     /// Re-validate the tickets of a subscriber.
@@ -99,7 +101,7 @@ pub(super) struct Shared {
     pub(super) tracked: BTreeSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
     pub(super) fixed_windows: BTreeSet<ConsumerId>,
-    /// Pending reports to the host about jobs and window sizes, in order. The workers' windows and
+    /// Pending reports to the host about jobs, gaps and window sizes, in order. The workers' windows and
     /// the number of subscriptions bound how many one step adds.
     pub(super) jobs: VecDeque<Report>,
     /// Dead letters that have not been reported to the host yet. One step adds at most

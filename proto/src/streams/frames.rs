@@ -18,6 +18,8 @@
 //! | 14 `ORDER` | producer | an [`Order`] |
 //! | 15 `RESIZE` | consumer | its new window, and a grant that may be lower than the last |
 //! | 16 `RESIZED` | producer | nothing: acknowledges a `RESIZE` that lowered the grant |
+//! | 17 `END` | producer | the number of items that it has accepted in all; to a worker zero: every job is done |
+//! | 18 `SKIPPED` | producer | the first and the last of the items that the worker's consumer group missed |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -52,6 +54,8 @@ pub(super) const NOTICE: u8 = 13;
 pub(super) const ORDER: u8 = 14;
 pub(super) const RESIZE: u8 = 15;
 pub(super) const RESIZED: u8 = 16;
+pub(super) const END: u8 = 17;
+pub(super) const SKIPPED: u8 = 18;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -80,6 +84,8 @@ pub(super) const fn to_consumer(kind: u8) -> Option<u32> {
         JOBS => Some((JOBS_PREFIX + item::LONG + limits::ITEM_BYTES) as u32),
         ASK | RESIZED => Some(0),
         ORDER => Some(11),
+        END => Some(10),
+        SKIPPED => Some(20),
         SPANS => Some(trace::LIST_BYTES as u32),
         _ => None,
     }
@@ -260,6 +266,11 @@ pub(super) fn supports_resize(entry: &PeerEntry) -> bool {
 /// Returns `true` if the peer supports job tracking (`SHARE_TRACKED`).
 pub(super) fn supports_tracking(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::JOB_TRACKING)
+}
+
+/// Returns `true` if the peer sends and reads `END` and `SKIPPED` frames.
+pub(super) fn supports_ends(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::STREAM_ENDS)
 }
 
 /// The items that a consumer could not decode since its last report.

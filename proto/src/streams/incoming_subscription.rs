@@ -8,6 +8,7 @@ use super::{
     frames::{
         self, Accept, Credit, Position, Subscribe, Undecodable, Violation, supports_control_frames,
     },
+    remainder::Remainder,
     unacked_jobs::UnackedJobs,
 };
 use crate::{
@@ -67,6 +68,7 @@ pub(super) struct Incoming {
     /// The stream kind and starting position from the last `ACCEPT` frame.
     pub(super) terms: Option<Terms>,
     position: Option<Position>,
+    pub(super) remainder: Remainder,
     /// The configured window or, with `auto`, the smallest one announced on the present channel.
     pub(super) window: Credit,
     /// The state for resizing the window, or `None` if its size is fixed.
@@ -106,6 +108,7 @@ impl Incoming {
             failures: 0,
             terms: None,
             position,
+            remainder: Remainder::default(),
             window,
             auto: None,
             delivered: Credit::default(),
@@ -160,6 +163,17 @@ impl Incoming {
     /// The position up to which the producer's items were received, if any were.
     pub(super) const fn position(&self) -> Option<Position> {
         self.position
+    }
+
+    /// Returns `true` if the producer may have items that were neither received nor reported.
+    pub(super) fn may_miss_items(&self) -> bool {
+        self.position.is_some_and(|at| self.remainder.end.is_none_or(|end| at.next < end))
+    }
+
+    /// Moves the position to the producer's end, if that is known, and returns the skipped range.
+    pub(super) fn skip_to_end(&mut self) -> Option<(u64, u64)> {
+        let (at, end) = (self.position.as_mut()?, self.remainder.end?);
+        (at.next < end).then(|| (core::mem::replace(&mut at.next, end), end - 1))
     }
 
     /// Returns `true` if enough of the window is free to subscribe. With a full window, the
@@ -220,7 +234,8 @@ impl Incoming {
         let Accept { start, kind } = accept;
         let arrival = match self.position {
             Some(at) if at.incarnation != start.incarnation => {
-                Arrival { restarted: true, gap: None }
+                // The consumer was open before the new incarnation began, so it wanted all of it.
+                Arrival { restarted: true, gap: start.next.checked_sub(1).map(|last| (0, last)) }
             }
             Some(at) if start.next < at.next => return Err(Violation),
             Some(at) if start.next > at.next => {

@@ -2,8 +2,11 @@
 
 use alloc::sync::Arc;
 
+use serde::Serialize;
+
 use super::{
     StreamKind, Terms,
+    context::Cx,
     frames::{self, Credit, Resize, Subscribe},
     incoming_subscription::half,
     log::{Cursor, Log, Slice},
@@ -204,6 +207,15 @@ impl Outgoing {
     /// Adds a control frame to the bytes that the transport has not accepted yet.
     pub(super) fn add_undrained(&mut self, bytes: usize) {
         self.undrained += bytes as u64;
+    }
+
+    /// Sends an `END` or `SKIPPED` frame, if the consumer reads them.
+    pub(super) fn notify(&mut self, kind: u8, message: &impl Serialize, cx: &mut Cx<'_>) {
+        if frames::supports_ends(&self.entry) {
+            let (head, body) = frames::message(kind, message);
+            self.add_undrained(head.len() + body.len());
+            cx.write(self.channel, head, body);
+        }
     }
 
     /// True if the consumer is known to have all items before `upto`.

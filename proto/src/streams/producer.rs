@@ -64,6 +64,8 @@ pub(super) struct Producer {
     online: bool,
     /// The sequence number up to which a pending flush waits for delivery (STR-24).
     awaited: Option<u64>,
+    /// The number of items that the host has accepted in all, once it accepts no more (STR-41).
+    total: Option<u64>,
     /// True once the last handle is dropped. The producer then sends its remaining items and
     /// accepts no new consumers.
     closing: bool,
@@ -98,6 +100,7 @@ impl Producer {
             offered: Credit::default(),
             online: false,
             awaited: None,
+            total: None,
             closing: false,
             ending: false,
         };
@@ -152,8 +155,14 @@ impl Producer {
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
         let resume = subscribe.resume.filter(|at| self.is_current_incarnation(*at));
-        if resume.is_some_and(|at| at.next > self.log.next()) {
-            return Err(CloseCode::PROTOCOL_VIOLATION);
+        if let Some(at) = resume.filter(|at| at.next > self.log.next()) {
+            // A consumer that has reported the rest as missed asks for the end.
+            let given_up = self.total == Some(at.next);
+            return Err(if given_up {
+                CloseCode::STREAM_NOT_FOUND
+            } else {
+                CloseCode::PROTOCOL_VIOLATION
+            });
         }
         // STR-09, STR-19: resume where the consumer stopped, or else replay as much as it requests
         // and the buffer holds.
@@ -177,6 +186,9 @@ impl Producer {
             self.missed(subscription, at.next, cursor.seq, cx);
         }
         self.check_tickets(subscription, cx);
+        if let Some((total, consumer)) = self.total.zip(self.consumers.get_mut(&subscription)) {
+            consumer.notify(frames::END, &total, cx);
+        }
         self.pump(subscription, cx);
         Ok(subscription)
     }

@@ -92,6 +92,33 @@ pub enum Report {
         /// The sequence number of the last missed item.
         last: u64,
     },
+    /// A consumer will not get these items: its producer ended before it sent them (STR-41), or
+    /// they were evicted before any worker of its consumer group was assigned them (STR-44).
+    Gap {
+        /// The consumer that misses the items.
+        consumer: ConsumerId,
+        /// The subscription through which they would have come.
+        subscription: SubscriptionId,
+        /// The producer's peer.
+        peer: PeerId,
+        /// The first missing sequence number.
+        first: u64,
+        /// The last missing sequence number.
+        last: u64,
+    },
+    /// A consumer has lost a producer and cannot tell how many items it misses (STR-42).
+    UnknownGap {
+        /// The consumer that may miss items.
+        consumer: ConsumerId,
+        /// The producer's peer.
+        peer: PeerId,
+    },
+    /// Withdraws an [`UnknownGap`](Self::UnknownGap). Any items that are missing are reported as an
+    /// exact gap in the same step.
+    GapResolved {
+        /// The consumer that reported the unknown gap.
+        consumer: ConsumerId,
+    },
     /// The tracing spans of items that are about to be delivered (TRC-02).
     Spans {
         /// The consumer that receives the items.

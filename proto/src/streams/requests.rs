@@ -28,6 +28,14 @@ pub enum Request {
         /// The sequence number after the last awaited item, which may not have been offered yet.
         upto: u64,
     },
+    /// The producer accepts no more items, and has accepted this many (STR-41). Send this as soon
+    /// as it is known, even if some items have not been offered yet.
+    Seal {
+        /// The producer that is closing.
+        producer: ProducerId,
+        /// The number of items since the producer was opened.
+        total: u64,
+    },
     /// The application could not decode items that were delivered to it (STR-25).
     Undecodable {
         /// The consumer that received the items.
@@ -123,6 +131,9 @@ impl Streams {
         match request {
             Request::Await { producer, upto } => {
                 self.with_producer(env, producer, out, |producer, _| producer.wait_for(upto));
+            }
+            Request::Seal { producer, total } => {
+                self.with_producer(env, producer, out, |producer, cx| producer.seal(total, cx));
             }
             Request::Undecodable { consumer, subscription, items, last } => {
                 self.with_consumer(env, consumer, out, |consumer, cx| {

@@ -28,6 +28,9 @@ impl Streams {
                 Timer::ProducerMigration(id, peer) => {
                     self.with_consumer(env, id, out, |c, cx| c.on_migration_timeout(&peer, cx));
                 }
+                Timer::Resume(id, peer) => {
+                    self.with_consumer(env, id, out, |c, cx| c.on_resume_timer(&peer, cx));
+                }
                 Timer::Reclaim => self.reclaim(env, out),
                 Timer::ReplayBuffer(id) => {
                     self.with_producer(env, id, out, Producer::on_buffer_timer)

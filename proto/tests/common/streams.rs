@@ -45,6 +45,8 @@ pub(crate) const ITEMS: u8 = 4;
 const ASK: u8 = 5;
 const HAVE: u8 = 6;
 const UNDECODABLE: u8 = 7;
+const END: u8 = 17;
+const SKIPPED: u8 = 18;
 
 type Pair = (u64, u64);
 
@@ -151,7 +153,7 @@ impl Bench {
                 return self.shown(Event::Timeout);
             }
             "state" => return self.state(),
-            "await" | "undecodable" | "own" => return self.ask(request(verb, &args)),
+            "await" | "seal" | "undecodable" | "own" => return self.ask(request(verb, &args)),
             "crew" | "settle" | "track" | "limit" => return self.ask(jobs::request(verb, &args)),
             _ => {}
         }
@@ -190,6 +192,8 @@ impl Bench {
             "jobs" => vec![data(args, frame(jobs::JOBS, &jobs::jobs(args)))],
             "credit" => vec![data(args, frame(CREDIT, &wire::encode(&args.pair(1))))],
             "ask" => vec![data(args, frame(ASK, &[]))],
+            "end" => vec![data(args, frame(END, &wire::encode(&args.read::<u64>(1))))],
+            "skipped" => vec![data(args, frame(SKIPPED, &wire::encode(&args.pair(1))))],
             "have" => vec![data(args, frame(HAVE, &[]))],
             "complain" => vec![data(args, frame(UNDECODABLE, &wire::encode(&args.pair(1))))],
             "welcome" => {
@@ -540,6 +544,8 @@ impl Bench {
                 format!("ITEMS {first}..={}, {} B", first + u64::from(count) - 1, batch.len())
             }
             ASK => "ASK".to_owned(),
+            END => format!("END {}", wire::decode::<u64>(payload).unwrap()),
+            SKIPPED => format!("SKIPPED {}", show_pair(wire::decode(payload).unwrap())),
             HAVE => "HAVE".to_owned(),
             UNDECODABLE => format!("UNDECODABLE {}", show_pair(wire::decode(payload).unwrap())),
             kind => jobs::show_frame(kind, payload, |stream| self.names[stream].clone()),

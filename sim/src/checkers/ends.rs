@@ -1,6 +1,7 @@
 //! Compares the producer's and the consumer's view of each subscription.
 //!
-//! - Every gap that a consumer reports was reported identically by its producer.
+//! - Every gap that a consumer reports was reported identically by its producer, unless it is the
+//!   start of a restarted producer, before the consumer was registered.
 //! - A producer reports items as missing only after they have left its replay buffer.
 //! - A consumer is connected only after its producer registered it (STR-04), and receives every
 //!   item offered since.
@@ -54,6 +55,8 @@ pub struct Ends {
     follows: BTreeMap<Place, PeerId>,
     /// Consumers that have received at least one item from a producer incarnation.
     begun: BTreeSet<(Process, ConsumerId, Key)>,
+    /// Subscriptions whose producer has just restarted.
+    restarted: BTreeSet<Place>,
     /// When items were written last, per channel.
     written: BTreeMap<(Process, ChannelId), Instant>,
     lag: BTreeMap<Process, Duration>,
@@ -141,6 +144,7 @@ impl Ends {
     /// Fails if no producer of that peer has registered the consumer.
     pub fn connected(&mut self, place: Place, peer: PeerId) -> Result<(), String> {
         self.follows.insert(place, peer);
+        self.restarted.remove(&place);
         let Some(me) = self.peers.get(&place.process.host) else { return Ok(()) };
         if self.anonymous || !self.knows(peer) {
             return Ok(());
@@ -182,6 +186,11 @@ impl Ends {
         ))
     }
 
+    /// Records that a consumer reports a restart of its producer.
+    pub fn restarted(&mut self, place: Place) {
+        self.restarted.insert(place);
+    }
+
     /// A consumer reports items as missing.
     ///
     /// # Errors
@@ -190,6 +199,11 @@ impl Ends {
         let Some(me) = self.peers.get(&place.process.host) else { return Ok(()) };
         let gap = (*me, first, last);
         if self.anonymous || self.of_place(place).any(|offers| offers.gaps.contains(&gap)) {
+            return Ok(());
+        }
+        // A restarted producer knows nothing of the consumers of its previous run.
+        let precedes = |offers: &Offers| offers.edges.get(me).is_some_and(|edge| last < *edge);
+        if first == 0 && self.restarted.contains(&place) && self.of_place(place).any(precedes) {
             return Ok(());
         }
         Err(format!("{place:?}: {first}..={last} missing, but the producer reported no such gap"))

@@ -51,6 +51,8 @@ pub(crate) struct ProducerState {
     work: Mutex<Work>,
     /// True once an encoded item has been decoded successfully, as a check of the item type.
     round_trip_checked: AtomicBool,
+    /// True if the producer has stopped accepting items and the core does not know it yet.
+    seal_due: AtomicBool,
     inbox: Arc<Inbox>,
 }
 
@@ -88,6 +90,7 @@ impl ProducerState {
             blocked_senders,
             work,
             round_trip_checked,
+            seal_due: AtomicBool::new(false),
             inbox,
         }
     }
@@ -108,6 +111,20 @@ impl ProducerState {
     /// Takes the next entry from the send queue; call until it returns [`Dequeued::Nothing`].
     pub(crate) fn take(&self) -> Dequeued {
         self.queue.take(|| self.subscriptions.is_online())
+    }
+
+    /// Returns, once, the request that tells the core how many items were accepted in all.
+    pub(crate) fn take_seal(&self) -> Option<Request> {
+        if !self.seal_due.load(Ordering::Acquire) {
+            return None;
+        }
+        self.seal_due.store(false, Ordering::Relaxed);
+        self.queue.final_count().map(|total| Request::Seal { producer: self.id, total })
+    }
+
+    /// Makes the producer's next turn announce its end to the consumers.
+    pub(super) fn seal(&self) {
+        self.seal_due.store(true, Ordering::Release);
     }
 
     /// Converts an entry of the send queue into an event for the core.
@@ -168,6 +185,7 @@ impl ProducerState {
     /// Rejects new items because the node is shutting down. Accepted items are still delivered.
     pub(crate) fn close_input(&self) {
         self.queue.close();
+        self.seal();
         self.subscriptions.status.change(|status| status.closing = true);
         self.waiters.end();
     }

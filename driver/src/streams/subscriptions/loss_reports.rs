@@ -9,6 +9,48 @@ use super::{ChannelInfo, EVENTS, StreamEvent, Subscriptions};
 use crate::sync::watch::lock;
 
 impl Subscriptions {
+    /// Adds to the missed items. The sum saturates, because a peer chooses the sizes of gaps.
+    pub(super) fn count_missed(&self, items: u64) {
+        let add = |missed: u64| Some(missed.saturating_add(items));
+        let _ = self.losses.missed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+    }
+
+    /// Reports items that this consumer, or its consumer group, will not get from a producer.
+    pub(crate) fn report_gap(
+        &self,
+        subscription: SubscriptionId,
+        peer: PeerId,
+        first: u64,
+        last: u64,
+    ) {
+        tracing::warn!(stream = %self.stream, %peer, first, last, "stream items were missed");
+        let missed = last - first + 1;
+        self.count_missed(missed);
+        self.status.read(|status| {
+            if let Some(channel) = status.subscriptions.get(&subscription) {
+                channel.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
+            }
+        });
+        self.events.send(StreamEvent::Gap { peer, first, last });
+    }
+
+    /// Counts a gap of unknown size as one missed item.
+    pub(crate) fn count_unknown_gap(&self, peer: PeerId) {
+        tracing::warn!(
+            stream = %self.stream, %peer,
+            "lost a producer before it announced its last item; an unknown number of items may be \
+             missing unless the subscription resumes"
+        );
+        self.count_missed(1);
+        self.losses.unknown_gaps.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Withdraws a gap of unknown size, because the consumer has learned what it missed.
+    pub(crate) fn resolve_unknown_gap(&self) {
+        self.losses.unknown_gaps.fetch_sub(1, Ordering::Relaxed);
+        self.losses.missed.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// Reports that a consumer will miss the items from its position up to `accepted`, because the
     /// node is stopping.
     pub(crate) fn report_cut_off(&self, consumer: &ChannelInfo, accepted: u64) {
@@ -20,7 +62,7 @@ impl Subscriptions {
             "the node is shutting down before this consumer received all items; use \
              `shutdown_within` to allow more time"
         );
-        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
+        self.count_missed(missed);
         consumer.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
         self.events.send(StreamEvent::Gap { peer, first: next, last: accepted - 1 });
     }
@@ -33,7 +75,7 @@ impl Subscriptions {
             "this consumer disconnected and did not reconnect before the producer closed; it may \
              have missed the last items"
         );
-        self.losses.missed.fetch_add(missed, Ordering::Relaxed);
+        self.count_missed(missed);
         self.events.send(StreamEvent::Gap { peer, first, last });
     }
 
@@ -45,7 +87,7 @@ impl Subscriptions {
             "dead-lettered a job, which will not be delivered again: {reason}"
         );
         self.metrics.items_dead_lettered.increment(1);
-        self.losses.missed.fetch_add(1, Ordering::Relaxed);
+        self.count_missed(1);
         self.events.send(StreamEvent::DeadLetter { number, reason });
     }
 
@@ -56,7 +98,7 @@ impl Subscriptions {
             %stream, items,
             "the producer is closing with jobs that no worker has confirmed"
         );
-        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        self.count_missed(items);
         self.events.send(StreamEvent::Undone { items });
     }
 
@@ -77,7 +119,7 @@ impl Subscriptions {
                  (docs/guides/changing-types.md)"
             );
         }
-        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        self.count_missed(items);
         self.events.send(StreamEvent::Undecodable { peer, items, last });
     }
 
@@ -88,7 +130,7 @@ impl Subscriptions {
         items: u64,
         last: u64,
     ) {
-        self.losses.missed.fetch_add(items, Ordering::Relaxed);
+        self.count_missed(items);
         let peer = self.status.read(|status| {
             let channel = status.subscriptions.get(&subscription)?;
             channel.stats.counters.gaps.fetch_add(items, Ordering::Relaxed);

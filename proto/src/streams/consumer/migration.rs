@@ -35,6 +35,7 @@ impl Consumer {
     /// usual.
     pub(in crate::streams) fn on_migration_timeout(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         if self.producers.get(peer).is_some_and(|incoming| incoming.migrating) {
+            self.account_for_interruption(peer, EndReason::LinkLost, cx);
             self.hide(peer, EndReason::LinkLost, cx);
             self.update_online(cx);
         }

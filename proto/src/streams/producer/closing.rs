@@ -19,6 +19,25 @@ use crate::{
 };
 
 impl Producer {
+    /// STR-41: tells the consumers how many items there are in all. The frame needs no credit, so
+    /// it overtakes the items that a slow consumer has no room for.
+    pub(in crate::streams) fn seal(&mut self, total: u64, cx: &mut Cx<'_>) {
+        if self.total.is_some() {
+            return;
+        }
+        let total = *self.total.insert(total.max(self.log.next()));
+        for consumer in self.consumers.values_mut() {
+            if consumer.group.is_none() && !consumer.migrating {
+                consumer.notify(frames::END, &total, cx);
+            }
+        }
+    }
+
+    /// Seals a producer whose host has offered its last item.
+    pub(in crate::streams) fn seal_offered(&mut self, cx: &mut Cx<'_>) {
+        self.seal(self.log.next(), cx);
+    }
+
     /// Closes the producer, because its last handle is gone.
     pub(in crate::streams) fn close(&mut self, cx: &mut Cx<'_>) {
         self.closing = true;

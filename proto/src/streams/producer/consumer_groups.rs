@@ -106,12 +106,15 @@ impl Producer {
     /// capacity.
     fn assign(&mut self, group: &mut ConsumerGroup, cx: &mut Cx<'_>) {
         let (stream, owner) = (self.config.stream, self.owner());
-        while let Some(Assignment { to: subscription, deliveries, items, gap }) =
+        while let Some(Assignment { to: subscription, deliveries, items, fresh, gap }) =
             group.assign(&self.log, cx.env.now.mono)
         {
             let Some(worker) = self.consumers.get_mut(&subscription) else { return };
             if let Some((first, last)) = gap {
-                cx.publish(Change::Gap { owner, subscription, first, last });
+                if fresh {
+                    cx.publish(Change::Gap { owner, subscription, first, last });
+                }
+                worker.notify(frames::SKIPPED, &(first, last), cx);
             }
             if let Some(unsent) = &mut self.unsent {
                 unsent.remove(items.first, items.first + u64::from(items.items));
@@ -313,6 +316,11 @@ impl Producer {
         for name in done.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             let Some(group) = self.groups.remove(&name) else { continue };
             for worker in group.workers() {
+                // A shutdown that timed out leaves items that were never offered.
+                let consumer = self.consumers.get_mut(&worker);
+                if let Some(consumer) = consumer.filter(|_| self.total == Some(end)) {
+                    consumer.notify(frames::END, &0_u64, cx);
+                }
                 self.end(worker, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
             }
         }

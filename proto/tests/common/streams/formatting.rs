@@ -7,11 +7,13 @@ use mosaik_proto::{
 
 use super::{Args, Pair, jobs::show_jobs, name};
 
-/// Parses a request: `await PRODUCER NUMBER`, `undecodable CONSUMER SUBSCRIPTION ITEMS/LAST` or
+/// Parses a request: `await PRODUCER NUMBER`, `seal PRODUCER TOTAL`,
+/// `undecodable CONSUMER SUBSCRIPTION ITEMS/LAST` or
 /// `own CONSUMER`.
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     match verb {
         "await" => Request::Await { producer: ProducerId(args.read(0)), upto: args.read(1) },
+        "seal" => Request::Seal { producer: ProducerId(args.read(0)), total: args.read(1) },
         "own" => Request::FollowOwn(ConsumerId(args.read(0))),
         _ => {
             let (consumer, subscription) = (ConsumerId(args.read(0)), args.read(1));
@@ -71,6 +73,13 @@ pub(super) fn show_report(report: Report) -> String {
         Report::Missed { producer, peer, first, last } => {
             format!("report {producer:?} {} missed {first}..={last}", name(&peer))
         }
+        Report::Gap { consumer, peer, first, last, .. } => {
+            format!("report {consumer:?} {} gap {first}..={last}", name(&peer))
+        }
+        Report::UnknownGap { consumer, peer } => {
+            format!("report {consumer:?} {} unknown gap", name(&peer))
+        }
+        Report::GapResolved { consumer } => format!("report {consumer:?} gap resolved"),
         Report::Jobs(jobs) => show_jobs(&jobs),
         Report::Work { producer, work } => {
             let waits = if work.waits { ", waits" } else { "" };
