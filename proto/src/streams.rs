@@ -82,6 +82,7 @@ mod memory_pressure;
 mod outgoing_subscription;
 mod producer;
 mod remainder;
+mod reported_gaps;
 mod reports;
 mod requests;
 mod spans;

@@ -129,7 +129,10 @@ const fn is_visible(output: &Output) -> bool {
         Output::Action(Action::Streams(change)) => !matches!(change, Change::Progress { .. }),
         // A program that sees a subscription end must find its losses counted. An unknown gap is
         // withdrawn only afterwards, when the exact one has been counted.
-        Output::Streams(report) => matches!(report, Report::Gap { .. } | Report::UnknownGap { .. }),
+        Output::Streams(report) => matches!(
+            report,
+            Report::Gap { .. } | Report::UnknownGap { .. } | Report::GapRepeated { .. }
+        ),
         _ => false,
     }
 }

@@ -358,6 +358,9 @@ impl LoopHandler {
                     it.subscriptions.tracer.arrived(subscription.0, spans);
                 });
             }
+            Report::GapRepeated { producer, items } => {
+                self.with_producer(producer, |it| it.subscriptions.discount_next_gap(items));
+            }
             Report::DeadLetter(job) => self.with_producer(job.producer, |it| it.dead_letter(job)),
             Report::Work { producer, work } => {
                 self.with_producer(producer, |it| it.record_work(work));

@@ -99,8 +99,13 @@ impl<D: Datum> Producer<D> {
         self.state.subscriptions.events.subscribe()
     }
 
-    /// Returns the number of items that were missed, over all consumers so far. It is an upper bound,
-    /// because a [gap](StreamEvent::Gap) that is reported again is counted again.
+    /// Returns the number of items that the producer skipped or gave up, summed over its consumers
+    /// and consumer groups: [gaps](StreamEvent::Gap), undecodable items, dead letters, and items
+    /// that a consumer had not confirmed when the producer closed.
+    ///
+    /// A gap that is reported again is counted once. The count can be inexact if several consumers
+    /// on one node reconnect together, or after a subscription request has timed out. A consumer
+    /// that was disconnected for good before the producer closed is not counted.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.state.subscriptions.missed()

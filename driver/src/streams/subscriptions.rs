@@ -350,6 +350,8 @@ struct Losses {
     /// The items that are known to be missing, plus one for each gap of unknown size.
     missed: AtomicU64,
     unknown_gaps: AtomicU64,
+    /// The items of the next gap that are already counted.
+    repeated: AtomicU64,
     restarts: AtomicU64,
 }
 
@@ -491,7 +493,8 @@ impl Subscriptions {
             Change::Gap { subscription, first, last, .. } => {
                 tracing::warn!(stream = %self.stream, first, last, "stream items were missed");
                 let missed = last - first + 1;
-                self.count_missed(missed);
+                let repeated = self.losses.repeated.swap(0, Ordering::Relaxed);
+                self.count_missed(missed.saturating_sub(repeated));
                 if let Some(channel) = status.subscriptions.get(&subscription) {
                     channel.stats.counters.gaps.fetch_add(missed, Ordering::Relaxed);
                     let peer = channel.peer.id();

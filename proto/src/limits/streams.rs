@@ -93,6 +93,9 @@ pub const REMEMBERED_PRODUCERS: usize = 256;
 pub const RETURN: Duration = Duration::from_secs(10);
 /// How long a subscription may be interrupted before its consumer reports that items may be missing.
 pub const RESUME_GRACE: Duration = Duration::from_secs(2);
+/// The maximum gaps per subscription, and ended subscriptions per producer, that are remembered so
+/// that no gap is counted twice.
+pub(crate) const REMEMBERED_GAPS: usize = 256;
 /// The maximum disconnected consumers that one producer waits for.
 pub const ABSENT_CONSUMERS: usize = LINKS;
 /// The maximum tickets whose expiry is tracked on the monotonic clock.

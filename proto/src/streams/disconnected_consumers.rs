@@ -17,14 +17,16 @@ pub(super) struct DisconnectedConsumer {
     pub(super) peer: PeerId,
     /// The number of the first item that the consumer is not known to have.
     pub(super) first_unconfirmed: u64,
+    /// The item that the consumer expected first. It asks for that again if `ACCEPT` was lost.
+    from: u64,
     /// The start time of the consumer's process. A restarted process does not resume the
     /// subscription.
     started: DateTime<Utc>,
 }
 
 impl DisconnectedConsumer {
-    pub(super) fn new(entry: &PeerEntry, first_unconfirmed: u64) -> Self {
-        Self { peer: entry.id(), first_unconfirmed, started: entry.started_at() }
+    pub(super) fn new(entry: &PeerEntry, from: u64, first_unconfirmed: u64) -> Self {
+        Self { peer: entry.id(), first_unconfirmed, from, started: entry.started_at() }
     }
 }
 
@@ -60,7 +62,8 @@ impl DisconnectedConsumers {
     /// Matches a reconnecting consumer that has all items before `next` to a former subscription,
     /// and removes that. If several match, it picks the most advanced one.
     pub(super) fn resume(&mut self, peer: &PeerId, next: u64) -> Option<SubscriptionId> {
-        let fitting = self.0.iter().filter(|(_, a)| a.peer == *peer && a.first_unconfirmed <= next);
+        let fits = |it: &DisconnectedConsumer| it.first_unconfirmed <= next || it.from == next;
+        let fitting = self.0.iter().filter(|(_, it)| it.peer == *peer && fits(it));
         let subscription =
             *fitting.max_by_key(|(_, disconnected)| disconnected.first_unconfirmed)?.0;
         self.0.remove(&subscription);

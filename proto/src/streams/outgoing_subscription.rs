@@ -10,6 +10,7 @@ use super::{
     frames::{self, Credit, Resize, Subscribe},
     incoming_subscription::half,
     log::{Cursor, Log, Slice},
+    reported_gaps::Gaps,
 };
 use crate::{
     discovery::PeerEntry,
@@ -37,6 +38,7 @@ pub(super) struct Outgoing {
     pub(super) group: Option<Arc<str>>,
     /// The sequence number that the consumer waits for.
     expected: u64,
+    pub(super) gaps: Gaps,
     /// The consumer's current window in items, and its smallest one on this channel in bytes (STR-06).
     window: Credit,
     /// The window in the last `RESIZE`; zero if there was none.
@@ -96,6 +98,7 @@ impl Outgoing {
             terms: Terms { kind, first: cursor.seq, before: cursor.payload },
             group: None,
             expected: cursor.seq,
+            gaps: Gaps::new(cursor.seq),
             window: subscribe.window,
             resized: Credit::default(),
             pending_resized: 0,
@@ -113,6 +116,14 @@ impl Outgoing {
         };
         outgoing.grant(subscribe.grant)?;
         Ok(outgoing)
+    }
+
+    /// Records that the consumer asked to resume at `next`, which may have been evicted.
+    pub(super) fn resumes_at(&mut self, next: u64) {
+        self.gaps.from = next;
+        if next < self.cursor.seq {
+            self.gaps.add((next, self.cursor.seq - 1));
+        }
     }
 
     /// Applies a credit grant. STR-05: the totals never decrease and are bounded.
@@ -195,6 +206,9 @@ impl Outgoing {
         let force = bytes >= half(self.window.bytes);
         let slice = log.take(&mut self.cursor, items, bytes, force)?;
         let gap = (slice.first > self.expected).then(|| (self.expected, slice.first - 1));
+        if let Some(gap) = gap {
+            self.gaps.add(gap);
+        }
         self.expected = self.cursor.seq;
         let head = frames::items_head(slice.first, slice.items, slice.data.len());
         self.sent.items += u64::from(slice.items);

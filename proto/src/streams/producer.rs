@@ -20,6 +20,7 @@ use super::{
     frames::{self, Accept, Credit, Position, Subscribe, SubscribeRequest, Undecodable},
     log::{Cursor, Log},
     outgoing_subscription::Outgoing,
+    reported_gaps::ReportedGaps,
     reports::{Report, Work},
     spans,
     terms::{End, EndReason},
@@ -45,6 +46,7 @@ pub(super) struct Producer {
     pub(super) spans: SpanTable,
     consumers: BTreeMap<SubscriptionId, Outgoing>,
     disconnected: DisconnectedConsumers,
+    reported_gaps: ReportedGaps,
     /// The consumer groups, by name (STR-29).
     groups: BTreeMap<Arc<str>, ConsumerGroup>,
     /// The job counts that were last reported to the host.
@@ -91,6 +93,7 @@ impl Producer {
             spans: SpanTable::default(),
             consumers: BTreeMap::new(),
             disconnected: DisconnectedConsumers::default(),
+            reported_gaps: ReportedGaps::default(),
             groups: BTreeMap::new(),
             work: Work::default(),
             repeats: 0,
@@ -179,6 +182,12 @@ impl Producer {
         } else if let Some(lost) = resume.and_then(|at| self.disconnected.resume(&peer, at.next)) {
             cx.shared.subscribers.remove(&peer, &(self.id, lost));
             cx.set_timer(Timer::DisconnectedConsumer(self.id, lost), None);
+        }
+        if let Some(at) = resume {
+            consumer.resumes_at(at.next);
+            let items = self.reported_gaps.resume(&peer, at.next);
+            let repeated = (items > 0).then_some(Report::GapRepeated { producer: self.id, items });
+            cx.shared.jobs.extend(repeated);
         }
         consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
         let subscription = self.register(migrated, consumer, cursor.seq, cx);
@@ -347,6 +356,9 @@ impl Producer {
         } else if reason == EndReason::LinkLost {
             self.await_reconnect(subscription, &consumer, cx);
         }
+        if consumer.group.is_none() && reason != EndReason::Cancelled {
+            self.reported_gaps.add(consumer.peer, consumer.cursor.seq, consumer.gaps);
+        }
         self.update_online(cx);
         self.open_window(cx);
     }
@@ -422,7 +434,7 @@ impl Producer {
         // close.
         let lossy = self.config.kind == StreamKind::Lossy;
         let code = if lossy { CloseCode::GRACEFUL_SHUTDOWN } else { CloseCode::STREAM_TOO_SLOW };
-        if !lossy && consumer.group.is_none() {
+        if consumer.group.is_none() {
             self.report_missed(consumer.peer, consumer.cursor.seq, cx);
         }
         self.end(subscription, End::Close(code), cx);

@@ -92,6 +92,14 @@ pub enum Report {
         /// The sequence number of the last missed item.
         last: u64,
     },
+    /// The producer's next [gap](super::Change::Gap), in the same step, includes items that it has
+    /// reported before, because their consumer had not learned of them (STR-09).
+    GapRepeated {
+        /// The producer of the items.
+        producer: ProducerId,
+        /// The number of items that were reported before.
+        items: u64,
+    },
     /// A consumer will not get these items: its producer ended before it sent them (STR-41), or
     /// they were evicted before any worker of its consumer group was assigned them (STR-44).
     Gap {

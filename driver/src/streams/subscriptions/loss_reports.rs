@@ -34,6 +34,11 @@ impl Subscriptions {
         self.events.send(StreamEvent::Gap { peer, first, last });
     }
 
+    /// Notes that the next gap includes items that are already counted.
+    pub(crate) fn discount_next_gap(&self, items: u64) {
+        self.losses.repeated.store(items, Ordering::Relaxed);
+    }
+
     /// Counts a gap of unknown size as one missed item.
     pub(crate) fn count_unknown_gap(&self, peer: PeerId) {
         tracing::warn!(

@@ -98,7 +98,8 @@ impl Producer {
         consumer: &Outgoing,
         cx: &mut Cx<'_>,
     ) {
-        let disconnected = DisconnectedConsumer::new(&consumer.entry, consumer.known());
+        let disconnected =
+            DisconnectedConsumer::new(&consumer.entry, consumer.gaps.from, consumer.known());
         if !self.ending && self.disconnected.add(subscription, disconnected) {
             cx.shared.subscribers.add(disconnected.peer, (self.id, subscription));
             cx.set_timer(
@@ -126,8 +127,9 @@ impl Producer {
     /// Reports the items that a disconnected consumer missed. It may still reconnect to an open
     /// producer.
     pub(super) fn report_missed(&self, peer: PeerId, first: u64, cx: &mut Cx<'_>) {
-        if self.closing && first < self.log.next() {
-            let (producer, last) = (self.id, self.log.next() - 1);
+        let end = self.total.unwrap_or(self.log.next());
+        if self.closing && first < end {
+            let (producer, last) = (self.id, end - 1);
             cx.shared.reports.push(Report::Missed { producer, peer, first, last });
         }
     }

@@ -63,5 +63,6 @@ impl Producer {
             items: old.earlier.items + old.sent.items,
             bytes: old.earlier.bytes + old.sent.bytes,
         };
+        self.reported_gaps.add(old.peer, old.cursor.seq, old.gaps);
     }
 }

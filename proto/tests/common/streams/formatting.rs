@@ -79,6 +79,7 @@ pub(super) fn show_report(report: Report) -> String {
         Report::UnknownGap { consumer, peer } => {
             format!("report {consumer:?} {} unknown gap", name(&peer))
         }
+        Report::GapRepeated { producer, items } => format!("report {producer:?} repeats {items}"),
         Report::GapResolved { consumer } => format!("report {consumer:?} gap resolved"),
         Report::Jobs(jobs) => show_jobs(&jobs),
         Report::Work { producer, work } => {
