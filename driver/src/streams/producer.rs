@@ -192,8 +192,8 @@ impl<D: Datum> Producer<D> {
     /// losing it. It may not have been processed yet: to learn that, use a stream in the other
     /// direction or a group command.
     ///
-    /// Only current consumers count. One that leaves or is disconnected as too slow is no longer
-    /// waited for, and [`events`](Self::events) reports what it missed. One that loses its
+    /// Only current consumers count, and not for items that they [missed](Self::missed). One that
+    /// leaves or is disconnected as too slow is no longer waited for. One that loses its
     /// connection has ten seconds to reconnect. Nodes of the first release do not acknowledge
     /// items, so for them this only waits until everything is sent;
     /// [`Network::shutdown`](crate::Network::shutdown) confirms delivery to them too.

@@ -38,11 +38,22 @@ impl Receipts {
     }
 
     /// Resolves to `true` when all items before `upto` have been delivered, or to `false` if the
-    /// producer closes first.
+    /// producer closes first. Call [`expect`](Self::expect) before.
     pub(crate) async fn until(&self, upto: u64) -> bool {
-        self.state
-            .until(|state| (state.arrived >= upto || state.ended).then_some(state.arrived >= upto))
-            .await
+        let result = |state: &mut State| {
+            // The receipt may have been reset before this caller was polled.
+            let arrived = state.arrived >= upto || !state.ended && !state.awaited.contains(&upto);
+            (arrived || state.ended).then_some(arrived)
+        };
+        self.state.until(result).await
+    }
+
+    /// Forgets earlier receipts, because a consumer that they do not cover has subscribed.
+    pub(crate) fn reset(&self) {
+        self.state.change_if(|state| {
+            state.arrived = 0;
+            false
+        });
     }
 
     /// Returns the next sequence number to request a receipt for. It is the lowest, so that no

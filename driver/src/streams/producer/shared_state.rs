@@ -146,6 +146,9 @@ impl ProducerState {
     pub(crate) fn apply(&self, changes: Vec<Change>) {
         let came_online = |change: &Change| matches!(change, Change::Online { online: true, .. });
         let came_online = changes.iter().any(came_online);
+        if changes.iter().any(|change| matches!(change, Change::Channel { .. })) {
+            self.receipts.reset();
+        }
         self.subscriptions.apply(changes);
         if came_online && self.queue.has_queued() {
             self.notify_loop();
