@@ -107,7 +107,7 @@ async fn a_killed_producer_is_reported_as_restarted() -> anyhow::Result<()> {
         }
     }
     assert_eq!((restarts, connections), (KILLS, KILLS + 1));
-    assert_eq!(consumer.missed(), 0);
+    assert_eq!((consumer.missed(), consumer.unknown_gaps()), (KILLS, KILLS));
     drop(producer);
     soon(node.shutdown()).await;
     Ok(())
