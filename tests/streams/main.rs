@@ -18,6 +18,7 @@ mod drain;
 mod encodings;
 mod end_reasons;
 mod local_producers;
+mod losses;
 mod lossy;
 mod many_streams;
 mod replay;
