@@ -8,7 +8,7 @@ use mosaik_proto::{
     ids::{ChannelId, ConsumerId, SubscriptionId},
     links::DownReason,
     rng::Rng,
-    streams::{Action, Change, Event, item},
+    streams::{Action, Change, Event, Report, item},
     wire::CloseCode,
 };
 use mosaik_testkit::net::{Network, Queues, written};
@@ -97,6 +97,11 @@ impl Pair {
         let actions = [(CONSUMER, self.consumer.take()), (PRODUCER, self.producer.take())];
         for (host, actions) in actions {
             actions.into_iter().for_each(|action| self.execute(host, action));
+        }
+        while let Some(report) = self.producer.core.report() {
+            if let Report::GapRepeated { items, .. } = report {
+                self.missed[PRODUCER] -= items;
+            }
         }
     }
 
@@ -279,7 +284,7 @@ fn str_09_what_is_missed_is_reported() {
     for seed in 0..300 {
         let pair = run(seed, "tail=4/200", "window=2/100", 60);
         assert_eq!(pair.delivered() + pair.missed[0], pair.offered, "seed {seed}");
-        assert!(pair.missed[1] >= pair.missed[0], "seed {seed}: {:?}", pair.missed);
+        assert_eq!(pair.missed[1], pair.missed[0], "seed {seed}");
         missed += pair.missed[0];
     }
     assert!(missed > 100, "{missed}");
@@ -293,7 +298,7 @@ fn str_18_a_lossy_stream_accounts_for_everything() {
     for seed in 0..300 {
         let pair = run(seed, "lossy tail=4/200 lag=1ms", "window=2/100", 60);
         assert_eq!(pair.delivered() + pair.missed[0], pair.offered, "seed {seed}");
-        assert!(pair.missed[1] >= pair.missed[0], "seed {seed}: {:?}", pair.missed);
+        assert_eq!(pair.missed[1], pair.missed[0], "seed {seed}");
         let room = pair.producer.room(1);
         assert!(room.0 > 0 && room.1 > 0, "seed {seed}: {room:?}");
         missed += pair.missed[0];
