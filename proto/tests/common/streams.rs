@@ -21,7 +21,7 @@ use mosaik_proto::{
     links::{DownReason, Path, Paths},
     rng::Rng,
     streams::{
-        Action, Change, Condition, ConsumerConfig, Counter, Criteria, Env, Event, Owner, Predicate,
+        Action, Change, ConsumerConfig, Counter, Criteria, Env, Event, Owner, Predicate,
         ProducerConfig, Replay, Request, StreamKind, Streams, item,
     },
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
@@ -29,7 +29,7 @@ use mosaik_proto::{
     wire::{self, FrameReader},
 };
 
-use self::formatting::{request, show_change, show_pair, show_report};
+use self::formatting::{condition, request, show_change, show_pair, show_report};
 use super::{
     WALL,
     args::{Args, code_name, duration, hex, pair},
@@ -588,16 +588,4 @@ fn require(args: &Args<'_>) -> Predicate {
 
 fn validators(args: &Args<'_>) -> Vec<Arc<dyn TicketValidator>> {
     if args.has("tickets") { vec![Arc::new(Pass)] } else { Vec::new() }
-}
-
-/// Parses a subscriber condition such as `2`, `1+tag` or `!1`.
-fn condition(text: &str) -> Condition {
-    let (inverted, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
-    let (minimum, tag) = text.split_once('+').map_or((text, None), |(n, tag)| (n, Some(tag)));
-    let mut condition = Condition::at_least(0).minimum_of(super::args::read(minimum));
-    if let Some(tag) = tag {
-        let tag = tag.into();
-        condition = condition.with_predicate(move |peer| peer.tags().contains(&tag));
-    }
-    if inverted { condition.unmet() } else { condition }
 }

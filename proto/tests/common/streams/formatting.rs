@@ -2,7 +2,7 @@
 
 use mosaik_proto::{
     ids::{ConsumerId, ProducerId, SubscriptionId},
-    streams::{Change, Owner, Report, Request, State, StreamKind},
+    streams::{Change, Condition, Owner, Report, Request, State, StreamKind},
 };
 
 use super::{Args, Pair, jobs::show_jobs, name};
@@ -98,4 +98,16 @@ pub(super) fn show_report(report: Report) -> String {
         Report::Undone { producer, items } => format!("report {producer:?} undone {items}"),
         other => panic!("{other:?}"),
     }
+}
+
+/// Parses a subscriber condition such as `2`, `1+tag` or `!1`.
+pub(super) fn condition(text: &str) -> Condition {
+    let (inverted, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
+    let (minimum, tag) = text.split_once('+').map_or((text, None), |(n, tag)| (n, Some(tag)));
+    let mut condition = Condition::at_least(0).minimum_of(super::super::args::read(minimum));
+    if let Some(tag) = tag {
+        let tag = tag.into();
+        condition = condition.with_predicate(move |peer| peer.tags().contains(&tag));
+    }
+    if inverted { condition.unmet() } else { condition }
 }
