@@ -26,8 +26,7 @@ const ROUNDS: usize = 4;
 
 /// Polls many futures once, drops them, and returns the bytes that are still allocated.
 ///
-/// The nodes run on the same thread, so nothing changes between `prepare` and the end of a round.
-/// They run between the rounds, which keeps their link alive.
+/// The node runs on the same thread, so nothing changes between `prepare` and the end of a round.
 async fn poll_and_drop<F: Future>(prepare: impl Fn(), make: impl Fn() -> F) -> usize {
     let mut cx = Context::from_waker(Waker::noop());
     let mut before = 0;
@@ -65,10 +64,10 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
     if !in_own_process(module_path!(), "a_million_waiting_futures_leave_nothing") {
         return Ok(());
     }
-    let [n0, n1] = nodes().await;
+    let [n0] = nodes().await;
     let producer = n0.streams().producer::<Data2>().with_buffer_size(1);
     let producer = producer.disconnect_lagging(false).build()?;
-    // Other tasks of the nodes allocate too, but not per future.
+    // Other tasks of the node allocate too, but not per future.
     let slack = 256 * 1024;
     for (what, left) in [
         ("send, offline", poll_and_drop(|| (), || producer.send(Data2(0))).await),
@@ -80,7 +79,9 @@ async fn a_million_waiting_futures_leave_nothing() -> anyhow::Result<()> {
         assert!(left < slack, "{what}: {left} B are left");
     }
 
-    let mut consumer = n1.streams().consumer::<Data2>().with_window(512, 100_000).build();
+    // The consumer is local, because a round can block the thread until a connection times out.
+    let consumer = n0.streams().consumer::<Data2>().with_own(true);
+    let mut consumer = consumer.with_window(512, 100_000).build();
     soon(producer.when().online()).await;
     let mut sent = 0;
     // Send until the window, the replay buffer and the send queue are all full.
