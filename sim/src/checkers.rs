@@ -6,6 +6,7 @@
 //! | [`order`] | every step | items arrive in order, without duplicates or unreported gaps |
 //! | [`credit`] | every step | no consumer receives more than its flow-control credit |
 //! | [`ends`] | every step | both ends report the same gaps; no consumer is disconnected or loses items without cause |
+//! | [`stream_signals`] | level 2 | the conditions and counters of stream handles are true |
 //! | [`presence`] | every step | no node removes a peer that it is connected to |
 //! | [`bounds`] | every step | send queues, producer windows and actions per step are bounded |
 //! | [`catalog`] | after faults end | every catalog lists exactly the running peers |
@@ -22,6 +23,7 @@ pub mod groups;
 pub mod links;
 pub mod order;
 pub mod presence;
+pub mod stream_signals;
 pub mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -51,8 +51,10 @@
 //! ```
 
 mod channel;
+mod checked_streams;
 mod collections;
 mod disk;
+mod endings;
 mod faults;
 mod functions;
 mod groups;
@@ -79,6 +81,7 @@ pub use self::{
     channel::{SimRead, SimWrite},
     collections::{Collections, CollectionsReport},
     disk::SimDisk,
+    endings::{Ending, Endings, EndingsReport},
     functions::{CallCounts, CallCut, Functions, FunctionsReport},
     groups::{Groups, GroupsReport},
     harness::SimHarness,

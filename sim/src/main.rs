@@ -16,7 +16,7 @@ use clap::{Parser, Subcommand};
 use mosaik_sim::{
     Failure, catch,
     checkers::groups::Figures,
-    level2::{Groups as GroupWorld, Scenario},
+    level2::{Endings, Groups as GroupWorld, Scenario},
     scenario::{
         Discovery, Faults, Streams,
         groups::{FaultCounts, Groups},
@@ -147,7 +147,9 @@ fn main() -> ExitCode {
     let started = std::time::Instant::now();
     let seeds = Seeds { seeds: cli.seeds, first: cli.first, verbose: cli.verbose };
     let code = match cli.command {
-        None if cli.level == 2 => level2_streams(&cli, seeds).max(level2_groups(&cli, seeds)),
+        None if cli.level == 2 => level2_streams(&cli, seeds)
+            .max(level2_endings(&cli, seeds))
+            .max(level2_groups(&cli, seeds)),
         None => faults(&Faults { trace: cli.trace, ..Faults::new(cli.first) }, seeds),
         Some(Command::Discovery { nodes, seed, loss, seconds, wan, released }) => {
             let loss_ppm = (loss * 10_000.0).clamp(0.0, 1_000_000.0) as u32;
@@ -243,6 +245,18 @@ fn level2_streams(cli: &Cli, seeds: Seeds) -> u8 {
         "slowest convergence after faults ended {slowest:?}; {taken} items consumed, {polls} \
          task polls"
     );
+    results.exit_code()
+}
+
+/// Runs the level 2 simulation of producers that end, and returns the exit code.
+fn level2_endings(cli: &Cli, seeds: Seeds) -> u8 {
+    let results = seeds.run(|seed| {
+        let run = Endings { trace: cli.trace, ..Endings::new(seed) };
+        (catch(|| run.run()), format!("{:?}", run.ending), "--level 2".to_owned())
+    });
+    let (missed, unknown) = (results.sum(|it| it.missed), results.sum(|it| it.unknown_gaps));
+    println!("{results}");
+    println!("{missed} items missed and {unknown} unknown gaps after producers ended");
     results.exit_code()
 }
 

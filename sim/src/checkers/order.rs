@@ -17,7 +17,7 @@ use mosaik_proto::{
 };
 
 use super::{Place, short};
-use crate::net::Process;
+use crate::net::{HostId, Process};
 
 /// Identity of an item, in front of its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +117,8 @@ struct Cursor {
 pub struct Order {
     producers: BTreeMap<Place, u64>,
     cursors: BTreeMap<(Process, ConsumerId, u64), Cursor>,
+    /// The number after the last item of each producer `start` that has reached a host.
+    received: BTreeMap<(HostId, u64), u64>,
     counts: Counts,
     /// The number of producer restarts that were reported.
     pub restarts: u64,
@@ -145,6 +147,13 @@ impl Order {
             .iter()
             .fold(cursor.next, |next, (first, last)| if *first == next { last + 1 } else { next });
         Some((cursor.start, missing))
+    }
+
+    /// Returns the number after the last item of a producer that has reached a host, or zero. The
+    /// producer's `start` must be unique among all hosts.
+    #[must_use]
+    pub fn received(&self, host: HostId, start: u64) -> u64 {
+        self.received.get(&(host, start)).copied().unwrap_or_default()
     }
 
     /// Records the producing peer of a subscription.
@@ -194,6 +203,10 @@ impl Order {
             }
             self.one(place, *stamp).map_err(|what| format!("{place:?}: {stamp:?} {what}"))?;
             self.counts.items += 1;
+        }
+        if let Some(Arrived { stamp, .. }) = items.last() {
+            let received = self.received.entry((place.process.host, stamp.start)).or_default();
+            *received = (*received).max(stamp.number + 1);
         }
         Ok(())
     }

@@ -10,14 +10,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use mosaik_driver::{
     discovery::{ConfigBuilder, Discovery},
-    streams::{
-        ChannelConditions, StreamDef,
-        consumer::Consumer,
-        producer::{Error, Producer},
-    },
+    streams::{ChannelConditions, StreamDef, producer::Error},
 };
 use mosaik_proto::{
     PeerId,
@@ -26,6 +22,7 @@ use mosaik_proto::{
 };
 
 use super::{
+    checked_streams::{CheckedConsumer, CheckedProducer, Facts, Received},
     host::{Host, Network},
     item::Item,
 };
@@ -49,11 +46,11 @@ pub(super) struct Plan {
     fresh: AtomicBool,
     taken: AtomicU64,
     ledger: Mutex<Ledger>,
+    facts: Facts,
 }
 
 #[derive(Default)]
 struct Ledger {
-    starts: BTreeMap<(HostId, usize), u64>,
     discoveries: BTreeMap<HostId, (PeerId, Discovery)>,
     /// The current incarnation of each producer, and the number of items that it has sent.
     sent: BTreeMap<(HostId, usize), (u64, u64)>,
@@ -89,6 +86,7 @@ impl Plan {
             fresh: AtomicBool::new(false),
             taken: AtomicU64::new(0),
             ledger: Mutex::default(),
+            facts: Facts::default(),
         }
     }
 
@@ -218,6 +216,10 @@ pub(super) async fn run(host: Host, plan: Arc<Plan>) {
     }
     host.spawn(sync(host.clone(), Arc::clone(&plan), Arc::clone(&network)));
     host.stopping().await;
+    let mut rng = host.rng(&format!("shutdown {:?}", host.world_now()));
+    if rng.chance(300_000) {
+        network.shutdown_within(millis(&mut rng, 0, 200)).await;
+    }
     network.shutdown().await;
 }
 
@@ -247,15 +249,9 @@ async fn produce(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usi
             host.sleep(Duration::from_millis(5)).await;
             continue;
         };
-        let start = {
-            let mut ledger = plan.ledger();
-            let start = ledger.starts.entry((host.id(), number)).or_default();
-            *start += 1;
-            let start = *start;
-            ledger.sent.insert((host.id(), number), (start, 0));
-            start
-        };
-        if !send(&host, &plan, &producer, (number, start), &mut rng).await {
+        let producer = CheckedProducer::new(&host, &plan.facts, number, 1, producer);
+        plan.ledger().sent.insert((host.id(), number), (producer.monitor.id, 0));
+        if !send(&host, &plan, producer, number, &mut rng).await {
             return;
         }
     }
@@ -265,11 +261,11 @@ async fn produce(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usi
 async fn send(
     host: &Host,
     plan: &Plan,
-    producer: &Producer<Item>,
-    (stream, start): (usize, u64),
+    mut producer: CheckedProducer,
+    stream: usize,
     rng: &mut Rng,
 ) -> bool {
-    let peer = short(&host.peer_id());
+    let start = producer.monitor.id;
     let (mut sent, mut goal) = (0, None);
     loop {
         if plan.is_fresh() {
@@ -283,23 +279,24 @@ async fn send(
             if !plan.is_calm() && rng.chance(2_000) {
                 return true;
             }
+            if rng.chance(10_000) {
+                producer.flush(millis(rng, 1, 1_000)).await;
+            }
         }
         let size = if rng.chance(20_000) { rng.below(40_000) } else { rng.below(100) } as usize;
-        let item = Item { stamp: Stamp { peer, start, number: sent }, size: STAMP + size };
         // An item is either accepted or still in the future, so a program that gives up sends it
         // again.
-        let patience = pin!(host.sleep(millis(rng, 1, 500)));
-        match select(pin!(producer.send(item)), patience).await {
-            Either::Left((Ok(()), _)) => {
+        match producer.send(STAMP + size, millis(rng, 1, 500)).await {
+            Ok(true) => {
                 sent += 1;
                 plan.ledger().sent.insert((host.id(), stream), (start, sent));
             }
-            Either::Left((Err(Error::Closed(_)), _)) => return false,
-            Either::Left((Err(error), _)) => {
+            Err(Error::Closed(_)) => return false,
+            Err(error) => {
                 host.fail(error);
                 return false;
             }
-            Either::Right(_) => {}
+            Ok(false) => {}
         }
     }
 }
@@ -317,6 +314,7 @@ async fn consume(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usi
         };
         let met = consumer.when().subscribed().minimum_of(followed);
         plan.ledger().connected.insert((host.id(), number), met);
+        let consumer = CheckedConsumer::new(&host, &plan.facts, number, 0, consumer);
         if !take(&host, &plan, consumer, number, &mut rng).await {
             return;
         }
@@ -327,7 +325,7 @@ async fn consume(host: Host, plan: Arc<Plan>, network: Arc<Network>, number: usi
 async fn take(
     host: &Host,
     plan: &Plan,
-    mut consumer: Consumer<Item>,
+    mut consumer: CheckedConsumer,
     stream: usize,
     rng: &mut Rng,
 ) -> bool {
@@ -343,11 +341,10 @@ async fn take(
                 host.sleep(millis(rng, 1, 500)).await;
             }
         }
-        let patience = pin!(host.sleep(millis(rng, 1, 2_000)));
-        let item = match select(pin!(consumer.recv()), patience).await {
-            Either::Left((Some(item), _)) => item,
-            Either::Left((None, _)) => return false,
-            Either::Right(_) => continue,
+        let item = match consumer.recv(millis(rng, 1, 2_000)).await {
+            Received::Item(item) => item,
+            Received::Nothing => continue,
+            Received::Ended => return false,
         };
         plan.taken.fetch_add(1, Ordering::SeqCst);
         let Stamp { peer, start, number } = item.stamp;

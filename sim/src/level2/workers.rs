@@ -255,6 +255,11 @@ async fn produce(host: Host, every: Duration, ledger: Arc<Ledger>) {
         host.sleep(every).await;
     }
     producer.flush().await.expect("the node is running");
+    let dead = lock(&ledger.jobs).values().filter(|job| job.dead.is_some()).count() as u64;
+    // Undecodable jobs are also counted for each worker that names them.
+    if producer.missed() < dead || !ledger.bad_jobs && producer.missed() > 0 {
+        host.fail(format_args!("missed() is {} with {dead} dead letters", producer.missed()));
+    }
     *lock(&ledger.finished) = Some(jobs);
     host.stopping().await;
 }
@@ -283,6 +288,12 @@ async fn do_jobs(host: Host, work: Duration, ledger: Arc<Ledger>) {
                     "job {number} was redelivered without being marked as such"
                 ));
             }
+        }
+        // The producer that has just sent a job never ends, and skips nothing.
+        let lost =
+            worker.unknown_gaps() > u64::from(!worker.when().subscribed().is_condition_met());
+        if lost || !ledger.bad_jobs && worker.missed() > worker.unknown_gaps() {
+            host.fail(format_args!("missed() is {}, but no job is missing", worker.missed()));
         }
         let kind = ledger.kind(number);
         if kind == Kind::Poison {

@@ -23,6 +23,7 @@ mod scale;
 mod scale_quic;
 mod slow_consumers;
 mod soak;
+mod stream_signals;
 mod streams;
 mod support;
 mod targeted_faults;
