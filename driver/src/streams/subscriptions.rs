@@ -111,7 +111,8 @@ impl Stats {
         self.counters.bytes.load(Ordering::Relaxed)
     }
 
-    /// The number of items that were evicted from the replay buffer before they could be sent.
+    /// The number of items that this subscription is known to have missed. It is zero in the stats of
+    /// a whole consumer; use [`Consumer::missed`](super::consumer::Consumer::missed) for that.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.counters.gaps.load(Ordering::Relaxed)

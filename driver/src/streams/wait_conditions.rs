@@ -36,6 +36,9 @@ impl When {
 
     /// Resolves when the handle is online, at once if it is already; never if it has ended. Cancel
     /// safe.
+    ///
+    /// A handle is online while its [subscriptions](Self::subscribed) meet its `online_when`
+    /// condition. By default a lossless producer needs one consumer, and other handles need no peer.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let Self { status, search } = self.clone();
         async move {
@@ -60,6 +63,9 @@ impl When {
 
     /// Returns a future that resolves when at least one peer is subscribed. The condition can be
     /// refined.
+    ///
+    /// A peer counts from when its subscription is accepted until this node sees it end. One that
+    /// crashed or is unreachable therefore counts until its connection times out, after about 5 s.
     #[must_use]
     pub fn subscribed(&self) -> ChannelConditions {
         ChannelConditions::new(
