@@ -131,10 +131,12 @@ async fn grp_95_a_watch_is_reset_after_a_yield() {
         b.put(key).await;
     }
     let (discarded, mut running) = (b.map.version(), a.map.changes());
+    let reverted = b.map.admin().when().committed().reverted();
     let lineage = a.map.admin().status().lineage.expect("bootstrapped");
     discover_all([&a.node, &b.node]).await;
     b.until(|status| status.blocked == Some(Blocked::Stopped(lineage))).await;
     soon(b.map.admin().yield_to(lineage)).await.expect("yielded");
     resets(&a, &[&a, &b], discarded).await;
     assert!(matches!(soon(running.next()).await, Some(Change::Reset { .. })));
+    assert!(soon(reverted).await.is_zero(), "it is polled only after the jump");
 }

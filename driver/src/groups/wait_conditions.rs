@@ -215,9 +215,22 @@ impl<T: 'static> CursorWatcher<T> {
     }
 
     /// Resolves to the position once it is behind the one at the time of this call. That happens
-    /// when the log is truncated, or discarded after a split brain.
+    /// when the log is truncated, or discarded after a split brain. A discarded log resolves it to
+    /// position zero if the log that replaces it is already ahead.
     pub fn reverted(&self) -> GroupFuture<T> {
-        self.until(|before, at| at.index() < before.index())
+        let (published, of, show) = (Arc::clone(&self.published), self.of, self.show);
+        let (resets, before) = (published.resets(), of(&published).read(|at| *at));
+        Box::pin(async move {
+            let discarded = || !before.index().is_zero() && published.resets() != resets;
+            let behind = |at: Cursor| {
+                if at.index() < before.index() {
+                    Some(at)
+                } else {
+                    discarded().then(Cursor::default)
+                }
+            };
+            show(of(&published).until(|at| behind(*at)).await)
+        })
     }
 
     /// Resolves to the position once it is at least `index`. For a range of indexes, its end

@@ -1,6 +1,12 @@
 //! The state of a group that is published to its handles.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use mosaik_proto::{
     groups::{Blocked, Cursor, GroupConfig, Index, Notice, Status},
@@ -19,6 +25,8 @@ pub(crate) struct Published {
     pub(crate) applied: Watched<Cursor>,
     /// The end of the log.
     pub(crate) log: Watched<Cursor>,
+    /// How often the log was discarded.
+    resets: AtomicU64,
     pub(crate) notices: Broadcast<Notice>,
     pub(crate) probes: Probes,
 }
@@ -29,6 +37,7 @@ impl Published {
             view: Watched::new(View::new(config)),
             applied: Watched::default(),
             log: Watched::default(),
+            resets: AtomicU64::new(0),
             notices: Broadcast::new(limits::GROUP_NOTICES),
             probes: Probes::default(),
         }
@@ -82,6 +91,7 @@ impl Published {
 
     /// Publishes that the state machine was reset to its empty state.
     pub(crate) fn reset(&self) {
+        self.resets.fetch_add(1, Ordering::SeqCst);
         self.applied.change(|applied| *applied = Cursor::default());
         self.view.change(|view| {
             view.awaits = None;
@@ -89,6 +99,10 @@ impl Published {
             view.load = if online { Load::Applying(committed) } else { Load::Unknown };
         });
         self.note_applied(Index::ZERO);
+    }
+
+    pub(crate) fn resets(&self) -> u64 {
+        self.resets.load(Ordering::SeqCst)
     }
 
     /// Publishes that the state machine no longer serves reads, and why.
