@@ -97,9 +97,10 @@ impl Cut {
         world.run_until_holds(limit, World::subscribed)?;
         world.top_up(20);
         world.run_until_holds(limit, World::delivered)?;
-        // The replay buffer holds every item, so no gap is permitted.
+        // The replay buffer holds every item, so the producer may report no gap. The only other one
+        // that the checkers permit is what a restarted producer sent before the consumer was back.
         let counts = world.checkers().order.counts();
-        if counts.reported > 0 {
+        if world.checkers().ends.reported() > 0 {
             return Err(Failure::safety(format_args!("{self:?}: {counts:?}")));
         }
         Ok(cut)
