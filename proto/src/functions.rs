@@ -20,11 +20,12 @@
 //! | waiting for a handler | a peer that serves the function; the timeout |
 //! | queued in the caller's backlog, because all handlers are full | a response or a probe that frees a slot; the timeout |
 //! | sent to one handler, or to two (hedged) | a response; a refusal or a closed channel, which retries it; the timeout |
+//! | sent to a node that answers no probes | its response, or that of a second handler, to which a plain call is also sent |
 //! | keyed, and its handler disconnected | that handler, if it is still the same process; otherwise `Lost` |
 //!
 //! **Retries.** A call without an idempotency key may run again on another handler after a
-//! disconnect. A keyed call does not run again while its handler remembers the key, and is never
-//! sent to another handler.
+//! disconnect, or when its handler's node is silent. A keyed call does not run again while its
+//! handler remembers the key, and is never sent to another handler.
 //!
 //! # Invariants
 //!
@@ -44,6 +45,7 @@ mod health;
 mod idempotency_key;
 mod key_bindings;
 mod outgoing_message;
+mod probes;
 mod response_cache;
 mod rpc_channel;
 mod send_queue;
@@ -106,17 +108,20 @@ impl Functions {
         match event {
             Event::Timeout => self.on_timeout(env, out),
             Event::Connected(peer) => client.connected(&peer, cx),
+            Event::Packet(link) => client.on_packet(link, cx),
             Event::PeerChanged(peer) => client.on_peer_changed(&peer, cx),
             Event::Opened(Opened { peer, channel, frame: _, reader }) => {
                 shared.channels.insert(channel, RpcChannel::new(peer, false, reader));
             }
             Event::Channel(channel, ChannelEvent::Data(chunk)) => {
+                client.on_channel_data(channel, cx);
                 self.on_data(env, channel, chunk, out)
             }
             Event::Channel(channel, ChannelEvent::Drained(bytes)) => {
                 self.on_drained(env, channel, bytes, out)
             }
             Event::Channel(channel, ChannelEvent::Down(_)) => {
+                client.on_channel_down(channel, cx);
                 let rpc = cx.forget(channel);
                 self.ended(env, channel, rpc, out);
             }

@@ -49,6 +49,11 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             Output::Groups(report) => self.groups.report(report),
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),
+            Output::Functions(mosaik_proto::functions::Report::Probing(link)) => {
+                if let Some(polled) = self.links.polled() {
+                    polled.probe(link);
+                }
+            }
             Output::Functions(report) => self.functions.report(report),
             Output::Reach(report) => {
                 if let Some((report, polled)) = self.reach.report(report).zip(self.links.polled()) {

@@ -90,8 +90,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     ///
     /// The call is sent when the future is first polled. If no handler is available, it waits for
     /// one, up to the caller's [timeout](Builder::with_call_timeout). If a handler rejects the call
-    /// or disconnects, the call is retried on another handler, so **the function may run more than
-    /// once**. Use [`call_once`](Self::call_once) if it is not idempotent.
+    /// or disconnects, or its node answers no probes (for 0.6 s on a local network), the call is
+    /// retried on another handler, so **the function may run more than once**. Use
+    /// [`call_once`](Self::call_once) if it is not idempotent.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the call. The function stops at its next `await`, but may
@@ -369,7 +370,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Ranks handlers by priority. Calls go to the fastest handler with the lowest rank, and to
-    /// higher ranks only if those handlers reject the call or disconnect.
+    /// higher ranks only if those handlers reject the call, disconnect or answer no probes.
     ///
     /// `rank` is called again when a handler's entry changes. It must not block. If it panics, the
     /// handler ranks last.

@@ -1,6 +1,7 @@
 //! The client side of calls: handler selection, retries, hedging and timeouts.
 
 mod callers;
+mod failover;
 mod queueing;
 mod responses;
 
@@ -21,6 +22,7 @@ use super::{
     health::Outcome,
     idempotency_key::Key,
     key_bindings::{self, Binding, KeyBindings},
+    probes::Probes,
 };
 use crate::{
     by_peer::ByPeer,
@@ -47,6 +49,9 @@ pub(super) struct Client {
     /// Peers that are shutting down, with the connection on which they announced it. A restarted
     /// peer has a different one.
     draining: BTreeMap<PeerId, Option<LinkId>>,
+    probes: Probes,
+    /// Peers that became usable or unusable in this step.
+    changed: BTreeSet<PeerId>,
     /// Callers whose backlog may be able to advance.
     ready: BTreeSet<CallerId>,
     /// Calls that this node's own shutdown waits for.
@@ -113,6 +118,8 @@ struct Attempt {
     at: Instant,
     /// Whether the attempt's duration counts as a latency sample; false for streaming calls.
     timed: bool,
+    /// Whether the handler's node is probed while the attempt waits.
+    watched: bool,
 }
 
 impl Client {
@@ -126,6 +133,8 @@ impl Client {
             keys: KeyBindings::new(),
             own: BTreeSet::new(),
             draining: BTreeMap::new(),
+            probes: Probes::new(),
+            changed: BTreeSet::new(),
             ready: BTreeSet::new(),
             awaited: BTreeSet::new(),
             last: 0,
@@ -177,11 +186,16 @@ impl Client {
         if self.key_is_lost(call) {
             return self.end(id, Err(Failure::Lost), cx);
         }
+        // Only hedging adds an attempt to one on a node that responds.
+        let needed = self.needs_handler(call);
+        if !needed && call.terms.hedge.is_none() {
+            return;
+        }
         match self.choose(call, false, cx) {
             Choice::Handler(peer) => self.attempt(id, peer, false, cx),
-            _ if !call.attempts.is_empty() => {}
-            Choice::Full => self.enqueue(id, cx),
-            Choice::NoHandler => self.wait(id, cx),
+            Choice::Full if needed => self.enqueue(id, cx),
+            Choice::NoHandler if call.attempts.is_empty() => self.wait(id, cx),
+            Choice::Full | Choice::NoHandler => {}
         }
     }
 
@@ -211,13 +225,18 @@ impl Client {
         let Some(caller) = self.callers.get(&call.caller) else { return Choice::NoHandler };
         let pin = self.pin(call);
         let may = |peer: &PeerId| {
-            let meant = pin.map_or_else(|| !self.draining.contains_key(peer), |pin| pin == *peer);
+            let meant = pin.map_or_else(|| !self.is_avoided(peer), |pin| pin == *peer);
             if meant && !call.tried.contains(peer) { cx.rtt(peer) } else { None }
         };
         caller.best(cx.now(), may, |peer, handler| {
             let asked = call.attempts.iter().any(|number| self.attempts[number].peer == *peer);
             !asked && !call.full.contains(peer) && (!queued || handler.has_room())
         })
+    }
+
+    /// Returns `true` if a peer is shutting down (FUN-13) or answers no probes (FUN-15).
+    fn is_avoided(&self, peer: &PeerId) -> bool {
+        self.draining.contains_key(peer) || self.probes.is_silent(peer)
     }
 
     fn attempt(&mut self, id: CallId, peer: PeerId, queued: bool, cx: &mut Cx<'_>) {
@@ -232,6 +251,8 @@ impl Client {
         let Some(channel) = cx.channel_to(peer) else { return };
         let Some(caller) = self.callers.get_mut(&call.caller) else { return };
         let function = caller.function;
+        // A call can be in the backlog while it has an attempt on a silent node.
+        caller.backlog.remove(id);
         let Some(handler) = caller.begin(&peer, now) else { return };
         let bound = call
             .key
@@ -259,7 +280,11 @@ impl Client {
         }
         call.attempts.insert(number);
         let timed = form == Form::PLAIN;
-        self.attempts.insert(number, Attempt { call: id, peer, at: now, timed });
+        let watched = timed && call.terms.target == Target::Best && !cx.is_me(&peer);
+        if watched {
+            self.probes.watch(peer, cx);
+        }
+        self.attempts.insert(number, Attempt { call: id, peer, at: now, timed, watched });
         // Keyed calls are not hedged because they would run twice, and streaming calls because
         // neither finishes first.
         let alone = call.attempts.len() == 1 && form == Form::PLAIN;
@@ -316,6 +341,7 @@ impl Client {
                 }
             }
             Timer::Probe(caller) => self.probe(caller, cx),
+            Timer::Liveness(peer) => self.on_liveness_timer(peer, cx),
             Timer::Queued(..) | Timer::Keyed(_) => {}
             Timer::Tickets(peer) => self.on_peer_changed(&peer, cx),
             Timer::Idle(channel) => {
@@ -389,6 +415,9 @@ impl Client {
         cx: &mut Cx<'_>,
     ) -> Option<Attempt> {
         let attempt = self.attempts.remove(&number)?;
+        if attempt.watched {
+            self.probes.unwatch(&attempt.peer);
+        }
         if let Some(caller) = self.callers.get_mut(&id) {
             if let Some(handler) = caller.handlers.get_mut(&attempt.peer) {
                 handler.end(outcome, attempt.timed.then(|| cx.now().since(attempt.at)), cx.now());

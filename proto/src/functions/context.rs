@@ -36,6 +36,8 @@ pub(super) enum Timer {
     Idle(ChannelId),
     /// A caller with a backlog tries its full handlers again.
     Probe(CallerId),
+    /// Check that a node with pending calls still responds.
+    Liveness(PeerId),
     /// A call has waited for a slot at this handler for too long.
     Queued(ChannelId, u64),
     /// A keyed call has run for too long.
@@ -161,15 +163,20 @@ impl<'a> Cx<'a> {
             self.shared.channels.insert(server, RpcChannel::new(peer, false, FrameReader::new()));
             return Some(client);
         }
-        let link = self.link(&peer)?;
+        let channel = self.open(self.link(&peer)?);
+        self.shared.ours.insert(peer, channel);
+        self.shared.channels.insert(channel, RpcChannel::new(peer, true, FrameReader::new()));
+        Some(channel)
+    }
+
+    /// Opens a channel for calls or probes.
+    pub(super) fn open(&mut self, link: LinkId) -> ChannelId {
         let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
         self.shared.opened += 1;
         self.out.push(Action::Open { link, channel });
         let head = Head::new().with(&header(frames::CALLS, 0));
         self.out.push(Action::Write { channel, head, body: Bytes::new() });
-        self.shared.ours.insert(peer, channel);
-        self.shared.channels.insert(channel, RpcChannel::new(peer, true, FrameReader::new()));
-        Some(channel)
+        channel
     }
 
     /// Writes the queued frames of an RPC channel, as far as flow control allows.

@@ -41,6 +41,10 @@ pub(super) const OPTIONS: u8 = 42;
 /// (FUN-13).
 pub(super) const ALL_CALLS: u64 = 0;
 
+/// The function that probes call, and that no node serves (FUN-15).
+pub(super) const PROBE_FUNCTION: FunctionId =
+    FunctionId::from_bytes(*b"mosaik: is this node responding?");
+
 /// The size in bytes of the call number that starts a `PART` or `FLOW` frame.
 pub(super) const NUMBER_BYTES: usize = 8;
 /// The maximum size in bytes of a message header.

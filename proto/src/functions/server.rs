@@ -11,7 +11,7 @@ use self::call_queue::Queue;
 use super::{
     Demands, Flow, Form, Report, Returned,
     context::{Cx, Direction, Timer},
-    frames::{Answer, Call, Streamed},
+    frames::{Answer, Call, PROBE_FUNCTION, Streamed},
     idempotency_key::Key,
     response_cache::{KeyState, ResponseCache},
 };
@@ -145,6 +145,9 @@ impl Server {
     pub(super) fn call(&mut self, incoming: Incoming, cx: &mut Cx<'_>) {
         let Call { function, number, left, options, .. } = incoming.call;
         let (channel, of) = (incoming.channel, (Direction::Served, function, incoming.peer));
+        if function == PROBE_FUNCTION {
+            return refuse(channel, number, CloseCode::FUNCTION_NOT_FOUND, cx);
+        }
         let code = match self.admit(&incoming, cx) {
             Ok(start) => {
                 cx.shared.refusals.forget(&of);

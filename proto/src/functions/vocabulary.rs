@@ -252,6 +252,10 @@ pub enum Report {
     },
     /// All calls that were in flight at [`Request::Drain`] have ended, and their responses were written.
     Drained,
+    /// The node is probing this link. A transport that can should ping it, and report the next packet
+    /// that it receives as the end of a [silence](crate::node::Event::LinkSilent). A congested link
+    /// is then not mistaken for a dead one.
+    Probing(LinkId),
 }
 
 /// Why a call failed without a response.
@@ -281,6 +285,8 @@ pub(crate) enum Event {
     Timeout,
     /// A connection to a peer was established and admitted.
     Connected(PeerId),
+    /// The transport received a packet on a link that was probed or silent.
+    Packet(LinkId),
     /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
     /// A peer opened a channel for calls.

@@ -49,6 +49,12 @@ pub const CALL_PROBE_MAX: Duration = Duration::from_millis(100);
 pub const CALL_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum number of other calls between two trial calls to a failing handler.
 pub const CALL_TRIAL_CALLS: u64 = 20;
+/// The silence of a node with pending calls after which it is probed, and the time between probes, on a link without latency.
+pub(crate) const CALL_LIVENESS_INTERVAL: Duration = Duration::from_millis(150);
+/// The unanswered probes after which calls avoid a node.
+pub(crate) const CALL_LIVENESS_PROBES: u32 = 3;
+/// The maximum probes that are written to a node without a response.
+pub(crate) const CALL_LIVENESS_BACKLOG: u32 = 32;
 /// The time at the end of a graceful shutdown that is reserved for delivering items; at most half
 /// of its timeout.
 pub const DELIVERY_RESERVE: Duration = Duration::from_secs(1);

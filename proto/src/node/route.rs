@@ -87,7 +87,10 @@ pub(super) fn enter(
         }
         Event::Reach(request) => Reach(reach::Event::Request(request)),
         Event::LinkRtt { link, rtt } => Links(links::Event::LinkRtt { link, rtt }),
-        Event::LinkSilent { link, silent } => Internal::Silent(link, silent),
+        Event::LinkSilent { link, silent } => {
+            work.extend((!silent).then_some(Functions(functions::Event::Packet(link))));
+            Internal::Silent(link, silent)
+        }
         Event::DialFailed { peer, reason } if steered => {
             Reach(reach::Event::DialFailed { peer, reason })
         }

@@ -60,6 +60,10 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<u64, (Duration, Result<Returned, Failure>)>,
     /// The number of handlers that the caller knows.
     pub(crate) known: usize,
+    /// The node that sent each probe.
+    pub(crate) probed: Vec<usize>,
+    /// The paused nodes, and the events that wait for each.
+    paused: BTreeMap<usize, Vec<Event>>,
 }
 
 pub(crate) fn function() -> FunctionId {
@@ -217,6 +221,7 @@ impl World {
                 let answer = Event::Functions(Request::Answer { invocation, outcome });
                 self.nodes.queue.push(self.nodes.now + after, (node, answer));
             }
+            Report::Probing(_) => self.probed.push(node),
             Report::Drained => self.drained.push(node),
             Report::Abandoned(_) => self.abandoned.push(node),
             Report::Answered { call, result, .. } => {
@@ -254,10 +259,33 @@ impl World {
         self.nodes.dead.insert(node);
     }
 
+    /// Stops a node without ending its links.
+    pub(crate) fn pause(&mut self, node: usize) {
+        self.nodes.dead.insert(node);
+        self.paused.insert(node, Vec::new());
+    }
+
+    /// Lets a paused node continue. Its timers fire before it reads what has arrived.
+    pub(crate) fn resume(&mut self, node: usize) {
+        self.nodes.dead.remove(&node);
+        self.step(node, Event::Timeout);
+        for event in self.paused.remove(&node).unwrap_or_default() {
+            self.step(node, event);
+        }
+    }
+
+    fn hold_events(&mut self) {
+        for (node, held) in &mut self.paused {
+            held.extend(self.nodes.queue.extract(|(to, _)| to == node).map(|(_, event)| event));
+        }
+    }
+
     pub(crate) fn run(&mut self, time: Duration) {
         let end = self.nodes.now + time;
+        self.hold_events();
         while let Some((node, event)) = self.nodes.next_event(end) {
             self.step(node, event);
+            self.hold_events();
         }
     }
 }

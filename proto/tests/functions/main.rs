@@ -4,6 +4,7 @@
 
 mod harness;
 mod idempotency_keys;
+mod silent_nodes;
 mod stress;
 
 use core::time::Duration;

@@ -5,6 +5,7 @@ mod collections;
 mod conformance;
 mod determinism;
 mod discovery;
+mod failover;
 mod faults;
 mod full_link;
 mod functions;

@@ -139,6 +139,10 @@ impl PolledDriver {
         self.engine.set_keep_alive(id, mode);
     }
 
+    pub(crate) fn probe(&mut self, id: LinkId) {
+        self.engine.probe(id);
+    }
+
     /// Lifts the pre-admission limits of a link and releases its handshake permit.
     pub(crate) fn admitted(&mut self, id: LinkId) {
         if let Some((link, conn)) = self.links.get_mut(&id).zip(self.engine.conn(id)) {

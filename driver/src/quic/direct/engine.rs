@@ -439,7 +439,7 @@ impl Engine {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(id) = port.link(handle) else { return };
                 if let Some(conn) = self.conns.get_mut(&id) {
-                    if conn.keep_alive.as_mut().is_some_and(|timer| timer.on_received(now)) {
+                    if conn.on_received(now) {
                         self.silences.push_back((id, false));
                     }
                     let elsewhere = conn.inner.remote_address() != meta.addr;

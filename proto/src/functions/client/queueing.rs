@@ -19,7 +19,7 @@ impl Client {
         let Some(call) = self.calls.get(&id) else { return };
         let caller = self.callers.get(&call.caller);
         let behind = caller.is_some_and(|caller| caller.backlog.has_queue(self.pin(call)));
-        if behind && call.attempts.is_empty() {
+        if behind && self.needs_handler(call) {
             self.enqueue(id, cx);
         } else {
             self.dispatch(id, cx);
@@ -55,6 +55,9 @@ impl Client {
 
     /// Sends queued calls to handlers that have room now. Runs at the end of each step.
     pub(in crate::functions) fn advance(&mut self, cx: &mut Cx<'_>) {
+        while let Some(peer) = self.changed.pop_first() {
+            self.on_peer_changed(&peer, cx);
+        }
         while let Some(caller) = self.ready.pop_first() {
             self.advance_backlog(caller, cx);
         }
@@ -64,7 +67,9 @@ impl Client {
         let mut blocked = BTreeSet::new();
         while let Some((id, pin)) = self.callers.get(&of).and_then(|it| it.backlog.oldest(&blocked))
         {
-            let unchanged = |call: &&_| self.pin(call) == pin && !self.key_is_lost(call);
+            let unchanged = |call: &&_| {
+                self.pin(call) == pin && !self.key_is_lost(call) && self.needs_handler(call)
+            };
             let call = self.calls.get(&id).filter(unchanged);
             let choice = call.map_or(Choice::NoHandler, |call| self.choose(call, true, cx));
             if choice == Choice::Full {

@@ -27,6 +27,8 @@ pub(super) struct Conn {
     by: Option<Instant>,
     /// `None` in a relay tunnel, where QUIC's own timers apply, and once the connection has closed.
     pub(super) keep_alive: Option<KeepAliveTimer>,
+    /// True if the node waits to be told of the next packet.
+    pub(super) probed: bool,
     /// True if the handshake has timed out and this has not been reported yet.
     timed_out: bool,
     /// True while the connection is queued to be polled for events.
@@ -57,6 +59,7 @@ impl Conn {
             handle,
             by,
             keep_alive: direct.then(|| KeepAliveTimer::new(now)),
+            probed: false,
             timed_out,
             eventful,
             unsent,
@@ -96,6 +99,12 @@ impl Conn {
         if self.inner.poll_timeout().is_some_and(|due| due <= std) {
             self.inner.handle_timeout(std);
         }
+    }
+
+    /// Records a received packet. Returns true if it ends a silence or follows a probe.
+    pub(super) fn on_received(&mut self, now: Instant) -> bool {
+        let was_silent = self.keep_alive.as_mut().is_some_and(|timer| timer.on_received(now));
+        std::mem::take(&mut self.probed) || was_silent
     }
 
     /// Runs the keep-alive schedule. Returns true if the connection has become silent.

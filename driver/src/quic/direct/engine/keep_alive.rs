@@ -12,6 +12,15 @@ impl Engine {
         }
     }
 
+    /// Pings a connection, and reports its next packet as the end of a silence.
+    pub(in crate::quic) fn probe(&mut self, id: LinkId) {
+        if let Some(conn) = self.conns.get_mut(&id).filter(|conn| !conn.inner.is_closed()) {
+            conn.probed = true;
+            conn.inner.ping();
+            self.touch(id);
+        }
+    }
+
     /// Records that the caller sends something that the peer has to acknowledge.
     pub(in crate::quic) fn expect_response(&mut self, id: LinkId, now: Instant) {
         if let Some(timer) = self.conns.get_mut(&id).and_then(|conn| conn.keep_alive.as_mut()) {

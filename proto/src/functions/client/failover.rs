@@ -1,0 +1,66 @@
+//! Failover of calls whose handler's node answers no probes (FUN-15).
+
+use alloc::vec::Vec;
+
+use super::{Call, Client};
+use crate::{
+    functions::{Form, Target, context::Cx},
+    ids::{ChannelId, LinkId, PeerId},
+};
+
+impl Client {
+    /// Handles data on an outgoing RPC channel or on a probe channel.
+    pub(in crate::functions) fn on_channel_data(&mut self, channel: ChannelId, cx: &Cx<'_>) {
+        let rpc = cx.shared.channels.get(&channel).filter(|rpc| rpc.ours);
+        let peer = rpc.map(|rpc| rpc.peer).or_else(|| self.probes.peer_of(channel));
+        if let Some(peer) = peer
+            && self.probes.on_response(&peer, cx.now())
+        {
+            tracing::info!(%peer, "a handler's node responds again");
+            self.changed.insert(peer);
+        }
+    }
+
+    /// Handles the end of a channel. If it carried probes, either the node closed it, which is a
+    /// response, or the link is gone and the next one starts without suspicion.
+    pub(in crate::functions) fn on_channel_down(&mut self, channel: ChannelId, cx: &Cx<'_>) {
+        let Some(peer) = self.probes.peer_of(channel) else { return };
+        self.probes.forget_channel(&peer);
+        if self.probes.on_response(&peer, cx.now()) {
+            self.changed.insert(peer);
+        }
+    }
+
+    pub(in crate::functions) fn on_packet(&mut self, link: LinkId, cx: &Cx<'_>) {
+        self.probes.on_packet(link, cx.now());
+    }
+
+    /// Probes a node. While it is silent, each tick looks for other handlers for its calls, because
+    /// one may have appeared since the last.
+    pub(super) fn on_liveness_timer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let was_silent = self.probes.is_silent(&peer);
+        self.probes.on_timeout(peer, cx);
+        if !self.probes.is_silent(&peer) {
+            return;
+        }
+        if !was_silent {
+            tracing::info!(%peer, "a handler's node answers no probes; calls avoid it until it does");
+            self.changed.insert(peer);
+        }
+        let there = self.attempts.values().filter(|attempt| attempt.peer == peer);
+        for id in there.map(|attempt| attempt.call).collect::<Vec<_>>() {
+            if self.calls.get(&id).is_some_and(|call| self.needs_handler(call)) {
+                self.enqueue_or_dispatch(id, cx);
+            }
+        }
+    }
+
+    /// Returns `true` if a call has no attempt, or may run twice and waits only for silent nodes.
+    pub(super) fn needs_handler(&self, call: &Call) -> bool {
+        let may_repeat = call.key.is_none()
+            && call.terms.form == Form::PLAIN
+            && call.terms.target == Target::Best;
+        let is_stuck = |number| may_repeat && self.probes.is_silent(&self.attempts[number].peer);
+        call.attempts.iter().all(is_stuck)
+    }
+}

@@ -1,0 +1,99 @@
+//! How soon calls avoid a dead node, and a restarted node is connected again.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_sim::{
+    Failure, Fault, HostId,
+    level2::{Bottleneck, Host, Network, Paths, World},
+};
+
+const CALLER: HostId = HostId(0);
+const PREFERRED: HostId = HostId(1);
+const SPARE: HostId = HostId(2);
+const SECOND: Duration = Duration::from_secs(1);
+/// When the call is made.
+const CALL_AT: Duration = Duration::from_secs(5);
+
+async fn join(host: &Host) -> Network {
+    let seed = (host.id() != CALLER).then(|| host.endpoint_of(CALLER));
+    let discovery = ConfigBuilder::default().with_bootstrap(Vec::from_iter(seed));
+    host.network("failover").with_discovery(discovery).build().await.expect("a node")
+}
+
+/// The hosts on which the call ran, and whether it was answered.
+#[derive(Debug, Default, PartialEq)]
+struct Outcome {
+    ran: Vec<HostId>,
+    answered: bool,
+}
+
+/// Runs a world with two handlers until just before it makes one call with these sizes.
+fn one_call(quic: bool, request: usize, response: usize) -> (World, Arc<Mutex<Outcome>>) {
+    let (mut world, outcome) = (World::new(1), Arc::new(Mutex::new(Outcome::default())));
+    if quic {
+        world.speak_quic_on_ethernet(Paths::default());
+    }
+    for id in [CALLER, PREFERRED, SPARE] {
+        let outcome = Arc::clone(&outcome);
+        world.spawn_node(&id.to_string(), move |host| {
+            let outcome = Arc::clone(&outcome);
+            async move {
+                let network = join(&host).await;
+                if id != CALLER {
+                    let _handler = network.functions().handler().serve(move |_: String, _| {
+                        outcome.lock().expect("no panic").ran.push(id);
+                        async move { Ok::<_, ()>("x".repeat(response)) }
+                    });
+                    return host.stopping().await;
+                }
+                let preferred = host.endpoint_of(PREFERRED).id;
+                let caller = network.functions().caller::<String, String, ()>();
+                let caller = caller.prefer(move |peer| u32::from(peer.id() != preferred)).build();
+                host.sleep(CALL_AT).await;
+                let answered = caller.call("x".repeat(request)).await.is_ok();
+                outcome.lock().expect("no panic").answered = answered;
+                host.stopping().await;
+            }
+        });
+    }
+    world.run_for(CALL_AT - SECOND / 100).expect("no fault yet");
+    (world, outcome)
+}
+
+#[test]
+fn fun_15_a_call_to_a_dead_paused_or_cut_off_node_fails_over() -> Result<(), Failure> {
+    let faults = [
+        Fault::Crash(PREFERRED),
+        Fault::Freeze(PREFERRED, 10 * SECOND),
+        Fault::Cut(vec![(CALLER, PREFERRED), (PREFERRED, CALLER)]),
+    ];
+    for (fault, quic) in faults.iter().flat_map(|fault| [(fault, false), (fault, true)]) {
+        for request in [1, 300_000] {
+            let (mut world, outcome) = one_call(quic, request, 1);
+            world.inject(fault.clone());
+            world.run_for(SECOND * 3 / 4)?;
+            let expected = Outcome { ran: vec![SPARE], answered: true };
+            assert_eq!(*outcome.lock().expect("no panic"), expected, "{fault:?}, QUIC: {quic}");
+        }
+    }
+    Ok(())
+}
+
+/// The link's queue holds seconds of data, so a probe's response takes that long too.
+#[test]
+fn fun_15_a_large_message_on_a_slow_link_is_not_mistaken_for_silence() -> Result<(), Failure> {
+    for (request, response) in [(150_000, 1), (1, 150_000)] {
+        for (bits_per_second, queue) in [(128_000, 3 * SECOND), (1_000_000, SECOND / 20)] {
+            let (mut world, outcome) = one_call(true, request, response);
+            world.limit_link(CALLER, PREFERRED, Bottleneck { bits_per_second, queue });
+            world.run_for(25 * SECOND)?;
+            let expected = Outcome { ran: vec![PREFERRED], answered: true };
+            assert_eq!(*outcome.lock().expect("no panic"), expected, "{bits_per_second} bit/s");
+        }
+    }
+    Ok(())
+}
