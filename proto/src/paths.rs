@@ -59,6 +59,8 @@ pub enum DialError {
 pub struct Paths {
     by_peer: BTreeMap<PeerId, Path>,
     min_rtts: BTreeMap<PeerId, MinRtt>,
+    /// When the process at the other end of each connection started, in Unix milliseconds.
+    process_starts: BTreeMap<PeerId, i64>,
     /// The connected peers that have redirected this node's join, and want the connection back.
     redirected: BTreeSet<PeerId>,
     /// When each dial that has not been answered yet began.
@@ -143,6 +145,16 @@ impl Paths {
         true
     }
 
+    /// Returns when the connected process of a peer started. The catalog may still hold the record
+    /// of an earlier one, if the peer's clock was set back.
+    pub(crate) fn process_start(&self, peer: &PeerId) -> Option<i64> {
+        self.process_starts.get(peer).copied()
+    }
+
+    pub(crate) fn set_process_start(&mut self, peer: PeerId, unix_ms: i64) {
+        self.process_starts.insert(peer, unix_ms);
+    }
+
     /// Returns when the running dial to a peer began, unless it has been answered.
     pub(crate) fn dialling_since(&self, peer: &PeerId) -> Option<Instant> {
         self.dials.get(peer).copied()
@@ -194,6 +206,7 @@ impl Paths {
             None => {
                 self.by_peer.remove(&peer);
                 self.min_rtts.remove(&peer);
+                self.process_starts.remove(&peer);
                 self.redirected.remove(&peer);
             }
         }

@@ -183,7 +183,7 @@ impl Client {
     /// FUN-04: sends a call to the best handler that has not been tried yet.
     fn dispatch(&mut self, id: CallId, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.get(&id) else { return };
-        if self.key_is_lost(call) {
+        if self.key_is_lost(call, cx) {
             return self.end(id, Err(Failure::Lost), cx);
         }
         // Only hedging adds an attempt to one on a node that responds.
@@ -205,10 +205,12 @@ impl Client {
 
     /// FUN-06: returns `true` if the call's key is bound to a handler that has left or restarted,
     /// so that a retry could run the call twice.
-    fn key_is_lost(&self, call: &Call) -> bool {
+    fn key_is_lost(&self, call: &Call, cx: &Cx<'_>) -> bool {
         self.bound(call).is_some_and(|Binding { peer, process_start, .. }| {
             let handler = self.callers.get(&call.caller).and_then(|it| it.handlers.get(&peer));
-            handler.is_none_or(|it| key_bindings::process_start(&it.entry) != process_start)
+            handler.is_none_or(|it| {
+                key_bindings::process_start(&it.entry, cx.env.paths) != process_start
+            })
         })
     }
 
@@ -254,9 +256,9 @@ impl Client {
         // A call can be in the backlog while it has an attempt on a silent node.
         caller.backlog.remove(id);
         let Some(handler) = caller.begin(&peer, now) else { return };
-        let bound = call
-            .key
-            .map(|key| self.keys.begin(key, peer, key_bindings::process_start(&handler.entry)));
+        let bound = call.key.map(|key| {
+            self.keys.begin(key, peer, key_bindings::process_start(&handler.entry, cx.env.paths))
+        });
         let supported = handler.entry.abilities().has(Abilities::CALL_OPTIONS);
         let (key, options) = call.options(bound, supported);
         self.last += 1;

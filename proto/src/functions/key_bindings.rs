@@ -4,12 +4,12 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use super::idempotency_key::Key;
-use crate::{discovery::PeerEntry, ids::PeerId, limits};
+use crate::{discovery::PeerEntry, ids::PeerId, limits, paths::Paths};
 
 /// Identifies one run of a peer's process by its start time. The incarnation is not enough, because
 /// it can repeat if the clock was set back.
-pub(super) fn process_start(entry: &PeerEntry) -> i64 {
-    entry.started_at().timestamp_millis()
+pub(super) fn process_start(entry: &PeerEntry, paths: &Paths) -> i64 {
+    paths.process_start(&entry.id()).unwrap_or_else(|| entry.started_at().timestamp_millis())
 }
 
 /// Maps each idempotency key, scoped to a function, to the only handler that may receive calls with

@@ -169,6 +169,7 @@ impl Links {
         self.paths.set_dialling(peer, None);
         self.reached(&peer);
         self.paths.set(peer, Some(Path { link, rtt, side }));
+        self.paths.set_process_start(peer, entry.started_at().timestamp_millis());
         tracing::debug!(?peer, ?link, ?side, "connection admitted");
         out.push(Action::Count(Counter::Admitted));
         out.push(Action::Path { peer, rtt: Some(rtt) });

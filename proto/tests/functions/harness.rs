@@ -127,6 +127,18 @@ impl World {
         self.open_caller(0);
     }
 
+    /// Restarts a handler with the same identity, and with its clock set back by a minute.
+    pub(crate) fn restart_handler_in_the_past(&mut self, node: usize) {
+        self.lose(node);
+        self.run(2 * DELAY);
+        let now = clock(self.nodes.now);
+        self.nodes.cores[node] =
+            Node::new(Config::default(), network(), self.id(node), [8; 32], now);
+        self.nodes.entries[node] = local(NAMES[node], network(), now.wall.0 - 60_000);
+        self.announce(node, true);
+        self.serve(node, Demands::default(), usize::MAX);
+    }
+
     pub(crate) fn id(&self, node: usize) -> PeerId {
         self.nodes.entries[node].id()
     }

@@ -136,3 +136,15 @@ fn fun_10_time_in_the_queue_does_not_shorten_the_limit() {
     world.run(SECOND);
     assert_eq!([2, 3].map(|call| result(&world, call)), [Err(Failure::Timeout), ok("late")]);
 }
+
+/// FUN-06: the caller's catalog keeps the record of the earlier process, whose version is higher.
+#[test]
+fn fun_06_a_key_does_not_go_to_a_process_that_started_with_its_clock_set_back() {
+    let mut world = World::new(&[Conduct::Silent]);
+    world.call_once(1, "a", Digest::from_u64(1), 10_000);
+    world.run(Duration::from_secs(1));
+    world.restart_handler_in_the_past(1);
+    world.run(Duration::from_secs(5));
+    assert_eq!(world.ran.len(), 1);
+    assert_eq!(result(&world, 1), Err(Failure::Lost));
+}

@@ -68,7 +68,7 @@ impl Client {
         while let Some((id, pin)) = self.callers.get(&of).and_then(|it| it.backlog.oldest(&blocked))
         {
             let unchanged = |call: &&_| {
-                self.pin(call) == pin && !self.key_is_lost(call) && self.needs_handler(call)
+                self.pin(call) == pin && !self.key_is_lost(call, cx) && self.needs_handler(call)
             };
             let call = self.calls.get(&id).filter(unchanged);
             let choice = call.map_or(Choice::NoHandler, |call| self.choose(call, true, cx));
