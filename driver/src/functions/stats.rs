@@ -45,23 +45,24 @@ impl Stats {
         slow
     }
 
-    /// Returns the number of calls that got a response, including application errors.
+    /// Returns the number of calls for which the function returned a response or an application
+    /// error, whether or not the caller received it.
     #[must_use]
     pub fn served(&self) -> u64 {
         self.served.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of calls without a response: decoding or encoding failed, the function
-    /// panicked, or the call was cancelled.
+    /// Returns the number of started calls that ended without a response: decoding or encoding
+    /// failed, the function panicked, or it was stopped. Refused calls are not counted.
     #[must_use]
     pub fn failed(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of calls that are currently running.
+    /// Returns the number of calls that have started and are not yet counted as served or failed.
     #[must_use]
     pub fn inflight(&self) -> u64 {
-        self.inflight.load(Ordering::Relaxed)
+        self.inflight.load(Ordering::Acquire)
     }
 }
 
@@ -82,12 +83,13 @@ impl InFlightGuard {
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
         let Stats { served, failed, metrics, .. } = &*self.stats;
         metrics.active.decrement(1.0);
         let (count, metric) =
             if self.served { (served, &metrics.served) } else { (failed, &metrics.failed) };
         count.fetch_add(1, Ordering::Relaxed);
         metric.increment(1);
+        // Last, so that whoever sees the call leave `inflight` also sees its outcome.
+        self.stats.inflight.fetch_sub(1, Ordering::Release);
     }
 }
