@@ -108,6 +108,7 @@ impl Functions {
         match event {
             Event::Timeout => self.on_timeout(env, out),
             Event::Connected(peer) => client.connected(&peer, cx),
+            Event::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
             Event::Packet(link) => client.on_packet(link, cx),
             Event::PeerChanged(peer) => client.on_peer_changed(&peer, cx),
             Event::Opened(Opened { peer, channel, frame: _, reader }) => {

@@ -80,7 +80,12 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self.when
     }
 
-    /// Returns the peers whose handlers can currently be called.
+    /// Returns the peers whose handlers are available: each advertises the function, meets this
+    /// caller's requirements and is connected, and has neither left probes unanswered nor refused a
+    /// call because it is shutting down.
+    ///
+    /// A node that dies stays listed for 0.6 s if a call waits for it, and otherwise until its
+    /// connection times out. A listed handler may be full, or may refuse this caller.
     #[must_use]
     pub fn handlers(&self) -> Vec<PeerEntry> {
         self.state.status.read(|status| status.handlers.clone())
@@ -172,7 +177,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self.begin(&request, self.terms(Form::PLAIN), Some(key.into()))
     }
 
-    /// Calls the function on every handler that is currently available (scatter-gather).
+    /// Calls the function on every [available handler](Self::handlers) (scatter-gather).
     ///
     /// The stream yields one result per handler, in order of completion, and then ends. It is empty
     /// if there is no handler. The calls are sent when the stream is first polled, and dropping it

@@ -41,8 +41,8 @@ impl When {
         Self { status, search }
     }
 
-    /// Resolves when the caller's [`online_when`](super::caller::Builder::online_when) is met; by default when there is
-    /// a handler. Cancel safe.
+    /// Resolves when the [available handlers](super::Caller::handlers) meet the caller's
+    /// [`online_when`](super::caller::Builder::online_when); by default when there is one. Cancel safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let Self { status, search } = self.clone();
         async move {
@@ -53,20 +53,20 @@ impl When {
         }
     }
 
-    /// Resolves when the caller's `online_when` condition is not met. Cancel safe.
+    /// Resolves when the available handlers do not meet the caller's `online_when`. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let status = Arc::clone(&self.status);
         async move { status.until(|status| (!status.online).then_some(())).await }
     }
 
-    /// Returns `true` if the caller's `online_when` condition is currently met.
+    /// Returns `true` if the available handlers meet the caller's `online_when`.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.status.read(|status| status.online)
     }
 
-    /// Returns a future that resolves when at least one handler is available. The condition can be
-    /// refined.
+    /// Returns a future that resolves when at least one handler is
+    /// [available](super::Caller::handlers). The condition can be refined.
     #[must_use]
     pub fn available(&self) -> HandlerConditions {
         HandlerConditions::new(
@@ -76,7 +76,7 @@ impl When {
         )
     }
 
-    /// The opposite of [`available`](Self::available).
+    /// Returns a future that resolves when no handler is [available](super::Caller::handlers).
     #[must_use]
     pub fn unavailable(&self) -> HandlerConditions {
         self.available().unmet()

@@ -345,7 +345,7 @@ impl Client {
             Timer::Probe(caller) => self.probe(caller, cx),
             Timer::Liveness(peer) => self.on_liveness_timer(peer, cx),
             Timer::Queued(..) | Timer::Keyed(_) => {}
-            Timer::Tickets(peer) => self.on_peer_changed(&peer, cx),
+            Timer::Tickets(peer) | Timer::Moved(peer) => self.on_peer_changed(&peer, cx),
             Timer::Idle(channel) => {
                 let Some(rpc) = cx.shared.channels.get(&channel) else { return };
                 let busy = self.attempts.values().any(|attempt| attempt.peer == rpc.peer);

@@ -32,6 +32,8 @@ pub(super) enum Timer {
     Hedge(CallId),
     /// Re-validate a handler's tickets.
     Tickets(PeerId),
+    /// Check that a connection which moved to another path is back.
+    Moved(PeerId),
     /// Close an RPC channel if it has been idle.
     Idle(ChannelId),
     /// A caller with a backlog tries its full handlers again.

@@ -63,6 +63,8 @@ pub(super) struct Handler {
     pub(super) entry: PeerEntry,
     /// The caller's preference for this handler. Lower ranks are called first.
     pub(super) rank: u32,
+    /// True if calls can be sent to this handler now (FUN-16).
+    pub(super) available: bool,
     /// The number of calls in flight to this handler.
     pending: u32,
     /// The time of the last response, or of the first call since the handler was idle.
@@ -88,6 +90,7 @@ impl Handler {
         Self {
             entry,
             rank,
+            available: false,
             pending: 0,
             last_response: Instant::ZERO,
             response_time: None,
@@ -226,9 +229,9 @@ impl Caller {
         }
     }
 
-    /// The entries of all handlers.
+    /// The entries of the available handlers.
     pub(super) fn entries(&self) -> Vec<PeerEntry> {
-        self.handlers.values().map(|handler| handler.entry.clone()).collect()
+        self.handlers.values().filter(|it| it.available).map(|it| it.entry.clone()).collect()
     }
 }
 

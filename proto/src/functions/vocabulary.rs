@@ -10,6 +10,7 @@ use crate::{
     channels::{ChannelEvent, Forwarded, Opened},
     discovery::{PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
+    paths::DownReason,
     streams::Predicate,
     tickets::TicketValidator,
     trace::SpanContext,
@@ -285,6 +286,8 @@ pub(crate) enum Event {
     Timeout,
     /// A connection to a peer was established and admitted.
     Connected(PeerId),
+    /// An admitted connection ended.
+    Disconnected(PeerId, DownReason),
     /// The transport received a packet on a link that was probed or silent.
     Packet(LinkId),
     /// A peer's record was added, changed or removed.

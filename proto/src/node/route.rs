@@ -213,6 +213,7 @@ pub(super) fn from_links<O: From<Action>>(
         A::Disconnected { peer, link, reason } => {
             work.push_back(Reach(reach::Event::Disconnected { peer, link, reason }));
             work.push_back(Streams(streams::Event::Disconnected { peer, link }));
+            work.push_back(Functions(functions::Event::Disconnected(peer, reason)));
             work.push_back(Groups(groups::Event::Disconnected { peer }));
             work.push_back(Internal::Eventual(eventual::Event::Disconnected(peer)));
             Discovery(discovery::Event::Disconnected { peer, link, reason })

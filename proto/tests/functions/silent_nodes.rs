@@ -57,6 +57,24 @@ fn fun_15_a_call_fails_over_and_later_calls_avoid_the_node_until_it_responds() {
 }
 
 #[test]
+fn fun_16_silent_disconnected_and_draining_handlers_are_not_available() {
+    let mut world = call_paused([QUICK, QUICK], plain);
+    world.run(SECOND / 10);
+    assert_eq!(world.known, 2);
+    world.run(SECOND);
+    assert_eq!(world.known, 1);
+    world.resume(1);
+    world.run(SECOND / 10);
+    assert_eq!(world.known, 2);
+    world.kill(1);
+    world.run(SECOND / 100);
+    assert_eq!(world.known, 1);
+    world.request(2, Request::Drain);
+    world.run(SECOND / 100);
+    assert_eq!(world.known, 0);
+}
+
+#[test]
 fn fun_15_a_slow_handler_keeps_its_call_and_an_idle_caller_sends_no_probes() {
     let mut world = World::new(&[SLOW, SLOW]);
     plain(&mut world);

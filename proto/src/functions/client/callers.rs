@@ -12,6 +12,7 @@ use crate::{
     },
     ids::{CallerId, FunctionId, PeerId},
     limits,
+    paths::DownReason,
     wire::CloseCode,
 };
 
@@ -131,6 +132,7 @@ impl Client {
         entry: Option<&PeerEntry>,
         cx: &mut Cx<'_>,
     ) {
+        let available = cx.rtt(peer).is_some() && !self.is_avoided(peer);
         let Some(caller) = self.callers.get_mut(&id) else { return };
         let remote = !cx.is_me(peer);
         let entry = entry.filter(|entry| match remote {
@@ -140,6 +142,7 @@ impl Client {
         let entry = entry.filter(|entry| cx.check_peer(&caller.demands, entry).is_ok());
         let known = caller.handlers.contains_key(peer);
         let room = caller.handlers.len() < limits::HANDLERS;
+        let was_available = caller.handlers.get(peer).is_some_and(|it| it.available);
         let changed = match (entry, caller.handlers.get_mut(peer)) {
             (Some(entry), Some(handler)) if handler.entry == *entry => false,
             (Some(entry), Some(handler)) => {
@@ -156,7 +159,10 @@ impl Client {
             (None, _) => caller.handlers.remove(peer).is_some(),
         };
         let knows = caller.handlers.contains_key(peer);
-        if changed {
+        if let Some(handler) = caller.handlers.get_mut(peer) {
+            handler.available = available;
+        }
+        if was_available != (knows && available) || was_available && changed {
             let peers = caller.entries();
             cx.report(Report::Handlers { caller: id, peers });
         }
@@ -176,6 +182,21 @@ impl Client {
         self.ready.insert(id);
         for call in core::mem::take(&mut caller.waiting) {
             self.dispatch(call, cx);
+        }
+    }
+
+    /// Handles the end of a connection. One that moves to another path is back within a round
+    /// trip, so its handlers stay available for a moment.
+    pub(in crate::functions) fn disconnected(
+        &mut self,
+        peer: PeerId,
+        reason: DownReason,
+        cx: &mut Cx<'_>,
+    ) {
+        if reason.is_move() {
+            cx.shared.timers.set(Timer::Moved(peer), Some(cx.env.now.mono + limits::CALL_GRACE));
+        } else {
+            self.on_peer_changed(&peer, cx);
         }
     }
 

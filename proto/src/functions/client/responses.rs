@@ -57,7 +57,7 @@ impl Client {
         };
         let Some(id) = self.take(number, peer, outcome, cx) else { return };
         if code == CloseCode::FUNCTION_DRAINING {
-            self.draining.insert(*peer, cx.link(peer));
+            self.on_draining(peer, cx);
         }
         let Some(call) = self.calls.get_mut(&id) else { return };
         if let Some(caller) = self.callers.get(&call.caller) {
@@ -97,7 +97,7 @@ impl Client {
     /// FUN-13: handles a peer that has finished its graceful shutdown. It has answered every call
     /// that it started, so its other calls are retried elsewhere.
     pub(in crate::functions) fn peer_drained(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        self.draining.insert(*peer, cx.link(peer));
+        self.on_draining(peer, cx);
         for number in self.attempts_at(peer) {
             self.refused(peer, number, CloseCode::FUNCTION_DRAINING, cx);
         }
@@ -124,6 +124,12 @@ impl Client {
                 }
             }
             self.dispatch(id, cx);
+        }
+    }
+
+    fn on_draining(&mut self, peer: &PeerId, cx: &Cx<'_>) {
+        if self.draining.insert(*peer, cx.link(peer)).is_none() {
+            self.changed.insert(*peer);
         }
     }
 
