@@ -1,9 +1,13 @@
 //! Simulates RPC under faults. Handlers are slow, unresponsive, overloaded, withdrawn or killed,
-//! and callers cancel and retry. After the faults end, every call must succeed.
+//! and callers cancel and retry. After the faults end, every call must succeed. Throughout, what
+//! callers and handlers report must be true.
 
 mod call_history;
+mod facts;
 mod interruptions;
+mod offer;
 mod programs;
+mod signals;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -11,7 +15,7 @@ use mosaik_proto::{Digest, time::Instant};
 
 use self::call_history::{Ledger, Phase};
 pub use self::interruptions::CallCut;
-use super::{Options, World};
+use super::{Options, Paths, World};
 use crate::{clock::Clock, failure::Failure, net, scenario::generator, swarm::Swarm};
 
 const HANDLERS: usize = 3;
@@ -22,6 +26,10 @@ const WARM_UP: Duration = Duration::from_secs(2);
 const RECOVERY: Duration = Duration::from_secs(90);
 /// The period after recovery during which every call must succeed.
 const STABLE: Duration = Duration::from_secs(3);
+/// The time after faults end by which connections to processes that died have timed out.
+const STALE_LINKS: Duration = Duration::from_secs(10);
+/// One seed in this many uses real QUIC, whose packets take part in failure detection.
+const QUIC_SEEDS: u64 = 8;
 /// The timeout for all programs and their tasks to stop after a shutdown request.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -84,7 +92,7 @@ impl Functions {
     ///
     /// # Errors
     /// Fails if a call hangs, gets a wrong response, runs although it was reported as not run, or
-    /// runs twice despite an idempotency key.
+    /// runs twice despite an idempotency key, and if a signal of a caller or handler is wrong.
     pub fn run(&self) -> Result<FunctionsReport, Failure> {
         let (swarm, ledger) = (self.swarm(), Arc::new(Ledger::default()));
         let mut rng = generator(self.seed).fork("level 2 function faults");
@@ -93,10 +101,21 @@ impl Functions {
         let clocks = if swarm.drift { clocks } else { Vec::new() };
         let options = Options { net, clocks, stamped: false, trace: self.trace };
         let mut world = World::with_options(self.seed, options);
+        if self.seed.is_multiple_of(QUIC_SEEDS) {
+            world.speak_quic(Paths::default());
+        }
         world.spawn_nodes("handler", HANDLERS, &ledger, programs::serve);
         world.spawn_nodes("caller", CALLERS, &ledger, programs::call);
         let calm = Instant::ZERO + self.faults;
-        world.run_faults(swarm, &mut rng, WARM_UP, calm)?;
+        let hosts: Vec<_> = world.hosts().collect();
+        let mut faults = swarm.plan(&mut rng, &hosts, Instant::ZERO + WARM_UP, calm);
+        faults.sort_by_key(|(at, _)| *at);
+        for (at, fault) in faults {
+            world.run_until(at)?;
+            ledger.facts.before(&fault, &world);
+            world.inject(fault);
+            ledger.facts.after(&world);
+        }
         ledger.enter(Phase::Calm);
         let players = CALLERS * programs::PLAYERS;
         let recovered = world.run_until_holds(calm + RECOVERY, |_| ledger.recovered(players))?;
@@ -104,6 +123,8 @@ impl Functions {
         world.run_for(STABLE)?;
         ledger.enter(Phase::Over);
         world.run_until_holds(world.now() + RECOVERY, |_| ledger.settled())?;
+        world.run_until(calm + STALE_LINKS)?;
+        toggle_handlers(&mut world, &ledger)?;
         world.shut_down(SHUTDOWN_TIMEOUT)?;
         Ok(FunctionsReport {
             swarm,
@@ -112,6 +133,21 @@ impl Functions {
             trace: world.trace_hash(),
         })
     }
+}
+
+/// Checks that the signals of all callers fire after the faults, when all handlers are dropped, and
+/// when they return.
+fn toggle_handlers(world: &mut World, ledger: &Ledger) -> Result<(), Failure> {
+    for phase in [Phase::Over, Phase::Withdrawn, Phase::Over] {
+        ledger.enter(phase);
+        // A handler that was just dropped is registered again within this time.
+        world.run_for(Duration::from_secs(1))?;
+        let served = phase == Phase::Over;
+        world.run_until_holds(world.now() + RECOVERY, |_| ledger.facts.settled(served))?;
+        ledger.facts.set_disturbed([]);
+    }
+    ledger.facts.set_disturbed(world.hosts());
+    Ok(())
 }
 
 impl fmt::Display for FunctionsReport {

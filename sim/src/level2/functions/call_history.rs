@@ -9,7 +9,7 @@ use std::{
 use mosaik_driver::functions::CallError;
 use serde::{Deserialize, Serialize};
 
-use super::CallCounts;
+use super::{CallCounts, facts::Facts};
 
 /// The number of consecutive successful calls after which a client counts as recovered.
 pub(super) const IN_A_ROW: u32 = 5;
@@ -22,6 +22,8 @@ pub(super) struct Ask {
     pub(super) keyed: bool,
     /// The unique id of this call.
     pub(super) call: u64,
+    /// The number of the calling host, if its caller does not hedge.
+    pub(super) unhedged_from: Option<usize>,
     pub(super) behaviour: Behaviour,
     /// Bytes that come back with the answer.
     pub(super) load: Vec<u8>,
@@ -41,7 +43,7 @@ pub(super) enum Behaviour {
 }
 
 /// The phase of a run, which determines whether calls may fail.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// Anything may fail.
     #[default]
@@ -50,12 +52,17 @@ pub(super) enum Phase {
     Calm,
     /// Every call has to be answered.
     Well,
-    /// Clients have stopped making calls.
+    /// Clients have stopped making calls, and every handler serves.
     Over,
+    /// Every handler is dropped.
+    Withdrawn,
 }
 
 #[derive(Default)]
-pub(super) struct Ledger(Mutex<Book>);
+pub(super) struct Ledger {
+    book: Mutex<Book>,
+    pub(super) facts: Facts,
+}
 
 #[derive(Default)]
 struct Book {
@@ -75,7 +82,7 @@ struct Book {
 
 impl Ledger {
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Allocates a unique number.

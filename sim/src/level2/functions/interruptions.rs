@@ -7,7 +7,8 @@ use mosaik_proto::{PeerId, time::Instant};
 
 use super::{
     call_history::{Ask, Behaviour, IN_A_ROW, Ledger, Phase},
-    programs::{function, join, offer},
+    offer::{Offer, function},
+    programs::join,
 };
 use crate::{
     failure::Failure,
@@ -86,7 +87,8 @@ impl CallCut {
             let (job, call) = (ledger.number(), ledger.number());
             // One, two and several parts.
             let load = vec![job as u8; 30_000 * number as usize];
-            let ask = Ask { job, keyed: self.keyed, call, behaviour: Behaviour::Answer(3), load };
+            let behaviour = Behaviour::Answer(3);
+            let ask = Ask { job, keyed: self.keyed, call, unhedged_from: None, behaviour, load };
             let (host, ledger, caller) = (&host, &ledger, &caller);
             async move {
                 let told = if self.keyed {
@@ -115,6 +117,6 @@ impl CallCut {
 
 async fn serve(host: Host, ledger: Arc<Ledger>) {
     let network = join(&host).await;
-    let _handler = offer(&host, &network, &ledger, usize::MAX);
+    let _handler = Offer::new(&host, &network, &ledger, usize::MAX);
     host.stopping().await;
 }

@@ -3,13 +3,15 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
-use mosaik_driver::{
-    discovery::ConfigBuilder,
-    functions::{Caller, Handler},
-};
-use mosaik_proto::{Digest, ids::FunctionId, rng::Rng};
+use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_proto::{Digest, rng::Rng};
 
-use super::call_history::{Ask, Behaviour, Ledger, Phase, Told};
+use super::{
+    call_history::{Ask, Behaviour, Ledger, Phase, Told},
+    facts::SAMPLING,
+    offer::{Offer, Work, function},
+    signals::Observer,
+};
 use crate::{
     level2::{Host, Network},
     net::HostId,
@@ -24,12 +26,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// host cannot use it all up.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-pub(super) type Work = Caller<Ask, (u64, Vec<u8>), u64>;
-
-pub(super) fn function() -> FunctionId {
-    "work".into()
-}
-
 /// Starts a node that knows the first three hosts.
 pub(super) async fn join(host: &Host) -> Network {
     let others = (0..3).map(|other| host.endpoint_of(HostId(other)));
@@ -39,37 +35,11 @@ pub(super) async fn join(host: &Host) -> Network {
     network.expect("no other node is running")
 }
 
-/// Registers a handler that behaves as each call requests.
-pub(super) fn offer(
-    host: &Host,
-    network: &Network,
-    ledger: &Arc<Ledger>,
-    at_once: usize,
-) -> Handler<Ask, (u64, Vec<u8>), u64> {
-    let (host, ledger) = (host.clone(), Arc::clone(ledger));
-    let work = move |ask: Ask, _| {
-        let (host, ledger) = (host.clone(), Arc::clone(&ledger));
-        async move {
-            if let Err(what) = ledger.run(&ask) {
-                host.fail(what);
-            }
-            host.sleep(host.pause()).await;
-            match ask.behaviour {
-                Behaviour::Answer(after) => {
-                    host.sleep(Duration::from_millis(after)).await;
-                    Ok((ask.job, ask.load))
-                }
-                Behaviour::Fail => Err(ask.job),
-                Behaviour::Hang => std::future::pending().await,
-                // `resume_unwind` skips the panic hook, which would print the panic.
-                Behaviour::Panic => {
-                    std::panic::resume_unwind(Box::new("panic requested by the caller"))
-                }
-            }
-        }
-    };
-    let handler = network.functions().handler().with_function_id(function());
-    handler.with_max_concurrent(at_once).serve(work).expect("served once")
+/// Resolves once the phase is one that `holds` accepts.
+async fn until(host: &Host, ledger: &Ledger, holds: impl Fn(Phase) -> bool) {
+    while !holds(ledger.phase()) {
+        host.sleep(SAMPLING).await;
+    }
 }
 
 /// Runs a handler that is periodically withdrawn and registered with a new concurrency limit.
@@ -79,14 +49,18 @@ pub(super) async fn serve(host: Host, ledger: Arc<Ledger>) {
     loop {
         let few = ledger.phase() == Phase::Faults && rng.chance(400_000);
         let at_once = if few { 1 + rng.below(3) as usize } else { usize::MAX };
-        let handler = offer(&host, &network, &ledger, at_once);
-        let long = host.sleep(millis(&mut rng, 500, 9_000));
+        let handler = Offer::new(&host, &network, &ledger, at_once);
+        let long = async {
+            host.sleep(millis(&mut rng, 500, 9_000)).await;
+            until(&host, &ledger, |phase| phase != Phase::Over).await;
+        };
         if let Either::Left(_) = select(pin!(host.stopping()), pin!(long)).await {
             // The handler outlives the shutdown, which drains its calls.
             return network.shutdown().await;
         }
         drop(handler);
         host.sleep(millis(&mut rng, 0, 300)).await;
+        until(&host, &ledger, |phase| phase != Phase::Withdrawn).await;
     }
 }
 
@@ -95,18 +69,31 @@ pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
     let network = join(&host).await;
     let mut rng = host.rng(&format!("caller {}", ledger.number()));
     let time = millis(&mut rng, 300, 6_000);
-    let own = host.rng("own handler").chance(250_000).then(|| offer(&host, &network, &ledger, 1));
-    let caller =
-        || network.functions().caller().with_function_id(function()).with_own(own.is_some());
+    let own = host.rng("own handler").chance(250_000);
+    if own {
+        host.spawn(serve_own(host.clone(), network.clone(), Arc::clone(&ledger)));
+    }
+    let caller = || network.functions().caller().with_function_id(function()).with_own(own);
     let plain: Arc<Work> = Arc::new(caller().with_call_timeout(time).build());
-    let hedged = caller().with_hedging(millis(&mut rng, 5, 400)).with_call_timeout(time).build();
-    let callers = [plain, Arc::new(hedged)];
+    let hedged = caller().with_hedging(millis(&mut rng, 5, 400)).with_call_timeout(time);
+    let callers = [plain, Arc::new(hedged.online_when(|it| it.minimum_of(2)).build())];
+    Observer::spawn(&host, &ledger, &callers[0], 1);
+    Observer::spawn(&host, &ledger, &callers[1], 2);
     for player in 0..PLAYERS {
         let name = format!("{} player {player}", host.name());
         host.spawn(play(host.clone(), Arc::clone(&ledger), callers.clone(), (name, time)));
     }
     host.stopping().await;
     network.shutdown().await;
+}
+
+async fn serve_own(host: Host, network: Network, ledger: Arc<Ledger>) {
+    loop {
+        let handler = Offer::new(&host, &network, &ledger, 1);
+        until(&host, &ledger, |phase| phase == Phase::Withdrawn).await;
+        drop(handler);
+        until(&host, &ledger, |phase| phase != Phase::Withdrawn).await;
+    }
 }
 
 /// Runs a client that makes one call at a time.
@@ -120,12 +107,13 @@ async fn play(
     loop {
         host.sleep(millis(&mut rng, 0, 80)).await;
         let phase = ledger.phase();
-        if phase == Phase::Over {
+        if phase >= Phase::Over {
             return;
         }
-        let caller = &callers[rng.below(2) as usize];
+        let hedged = rng.below(2) as usize;
+        let caller = &callers[hedged];
         if phase == Phase::Faults {
-            demand(&host, &ledger, &mut rng, (caller, time)).await;
+            demand(&host, &ledger, &mut rng, (caller, time), hedged == 1).await;
             continue;
         }
         let ask = ask(&ledger, &mut rng, Behaviour::Answer(1));
@@ -146,6 +134,7 @@ async fn demand(
     ledger: &Arc<Ledger>,
     rng: &mut Rng,
     (caller, time): (&Arc<Work>, Duration),
+    hedged: bool,
 ) {
     let behaviour = match rng.below(20) {
         0 => Behaviour::Hang,
@@ -156,6 +145,7 @@ async fn demand(
     };
     let mut ask = ask(ledger, rng, behaviour);
     ask.keyed = rng.chance(400_000);
+    ask.unhedged_from = (!hedged).then_some(host.id().0);
     for _ in 0..if ask.keyed { 1 + rng.below(3) } else { 1 } {
         ask.call = ledger.number();
         let under_way = ledger.begin(ask.call);
@@ -211,5 +201,6 @@ fn judge(host: &Host, ledger: &Ledger, ask: &Ask, told: &Told) -> bool {
 pub(super) fn ask(ledger: &Ledger, rng: &mut Rng, behaviour: Behaviour) -> Ask {
     let size = if rng.chance(50_000) { rng.below(200_000) } else { rng.below(50) };
     let (job, call) = (ledger.number(), ledger.number());
-    Ask { job, keyed: false, call, behaviour, load: vec![job as u8; size as usize] }
+    let load = vec![job as u8; size as usize];
+    Ask { job, keyed: false, call, unhedged_from: None, behaviour, load }
 }
