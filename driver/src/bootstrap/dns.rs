@@ -27,7 +27,7 @@ use crate::{
     transport::{Transport, nat_traversal::state::ReachState},
 };
 
-/// Resolves a seed's host name and probes its addresses whenever one of its peers is not connected,
+/// Resolves a seed's host name and probes the addresses whose peers are not connected,
 /// until the node stops.
 pub(crate) async fn watch<R: Runtime, T: Transport>(
     runtime: Arc<R>,

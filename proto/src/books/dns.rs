@@ -29,6 +29,10 @@ const SLOW_INTERVAL: Duration = Duration::from_millis(2_500);
 const LARGE_NETWORK_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest backoff between DNS lookups. The system's resolver may have no cache.
 const LOOKUP_BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// The longest interval between lookups of a name whose peers are all present.
+const REFRESH_MAX: Duration = Duration::from_secs(30);
+/// The same in a large network, where many nodes share the same name server.
+const LARGE_NETWORK_REFRESH_MAX: Duration = Duration::from_secs(300);
 /// The number of running probes at which no new ones are started.
 const PROBES_MAX: usize = 6 * limits::SEED_DIALS;
 
@@ -76,7 +80,8 @@ pub enum Operation {
     Warn(String),
 }
 
-/// The state machine that resolves and probes one seed whenever a peer behind it is missing.
+/// The state machine that resolves and probes one seed whenever a peer behind it is missing, and
+/// resolves it now and then to learn of new ones.
 ///
 /// Its environment is the current time and the node's [`Peers`].
 #[derive(Debug)]
@@ -90,6 +95,8 @@ pub struct SeedFinder {
     search: Option<Search>,
     /// The problems that were logged during the current search.
     logged: BTreeSet<String>,
+    /// When the first and the latest lookup began.
+    lookups: Option<(Instant, Instant)>,
     next_check: Instant,
 }
 
@@ -111,6 +118,7 @@ impl SeedFinder {
             probes: 0,
             search: None,
             logged: BTreeSet::new(),
+            lookups: None,
             next_check: Instant::ZERO,
         }
     }
@@ -131,6 +139,9 @@ impl SeedFinder {
             || self.seed.missing(|peer| self.present.contains(peer)).is_empty();
         if complete && !alone && !self.present.is_empty() {
             (self.search, self.logged) = (None, BTreeSet::new());
+            if self.is_refresh_due(now, large) {
+                self.resolve(now, out);
+            }
             return now + SLOW_INTERVAL;
         }
         let mut search =
@@ -149,12 +160,28 @@ impl SeedFinder {
         if self.resolving || now < search.next_lookup {
             self.probe_missing(peers, out);
         } else {
-            self.resolving = true;
             search.next_lookup = now + LOOKUP_BACKOFF_MAX.min(elapsed / 2);
-            out.push(Operation::Resolve);
+            self.resolve(now, out);
         }
         self.search = Some(search);
         now + interval
+    }
+
+    /// Returns true if the name may have gained hosts since the last lookup. Nodes that start
+    /// together can get partial answers, and would otherwise stay in separate networks.
+    fn is_refresh_due(&self, now: Instant, large: bool) -> bool {
+        let Some((first, latest)) = self.lookups else { return false };
+        let longest = if large { LARGE_NETWORK_REFRESH_MAX } else { REFRESH_MAX };
+        let interval = (latest.since(first) / 2).clamp(SLOW_INTERVAL, longest);
+        let is_fixed =
+            || self.seed.pinned.is_some() || self.seed.name.parse::<SocketAddr>().is_ok();
+        !self.resolving && now >= latest + interval && !is_fixed()
+    }
+
+    fn resolve(&mut self, now: Instant, out: &mut Outbox<Operation>) {
+        self.resolving = true;
+        self.lookups = Some((self.lookups.map_or(now, |(first, _)| first), now));
+        out.push(Operation::Resolve);
     }
 
     fn on_resolved(

@@ -113,6 +113,27 @@ fn disc_58_a_linked_seed_is_not_probed_and_a_lost_one_is_resolved_again() {
 }
 
 #[test]
+fn disc_58_a_name_whose_peers_are_present_is_resolved_again() {
+    let mut host = Host::new("10.0.0.1:1", Ok(SEED));
+    host.minute(Event::Changed);
+    host.minute(Event::Changed);
+    assert_eq!(host.count(Event::Changed), (2, 0));
+    let other = PeerId::from_bytes([3; 32]);
+    (host.resolves_to, host.probe_result) = (addr("10.0.0.9:1"), Ok(other));
+    let found = Operation::Found(EndpointAddr::new(other, [host.resolves_to]));
+    assert!(host.minute(Event::Changed).contains(&found));
+}
+
+#[test]
+fn disc_58_an_address_or_a_pinned_peer_is_not_resolved_again() {
+    for (name, pinned) in [("10.0.0.1:1", None), ("seed:1", Some(SEED))] {
+        let mut host = Host::new("10.0.0.1:1", Ok(SEED));
+        host.finder = SeedFinder::new(NamedSeed::new(name.into(), pinned));
+        assert_eq!(host.count(Event::Changed), (1, 1));
+    }
+}
+
+#[test]
 fn a_node_does_not_probe_its_own_address() {
     let mut host = Host::new("10.0.0.2:1", Err(DialError::Timeout));
     assert_eq!(host.count(Event::Changed).1, 0);
