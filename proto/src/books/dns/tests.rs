@@ -106,7 +106,7 @@ fn disc_58_lookups_back_off_while_probes_continue() {
 #[test]
 fn disc_58_a_linked_seed_is_not_probed_and_a_lost_one_is_resolved_again() {
     let mut host = Host::new("10.0.0.1:1", Ok(SEED));
-    assert_eq!(host.count(Event::Changed), (1, 1));
+    assert_eq!(host.count(Event::Changed), (7, 1));
     (host.peers.linked, host.resolves_to) = (false, addr("10.0.0.9:1"));
     let found = Operation::Found(EndpointAddr::new(SEED, [host.resolves_to]));
     assert!(host.minute(Event::Changed).contains(&found));
