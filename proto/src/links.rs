@@ -34,7 +34,9 @@
 //! **Replacement** (LINK-05). A peer dials only when it has no good connection. A new hello from a
 //! connected peer therefore means that it lost the connection, found a better path or restarted,
 //! *unless* the hello is older than the connection. Hellos are ordered by (incarnation, serial): a
-//! later one replaces the connection, and an earlier one is refused as a duplicate.
+//! later one replaces the connection, and an earlier one is refused as a duplicate. A peer that
+//! restarts with its clock set back has an earlier incarnation, so such a hello also makes the
+//! transport check at once that the connection is alive.
 //!
 //! **Channels.** A channel is an ordered byte stream that either side of an admitted connection can
 //! open. Its first byte names the protocol, and thus the core that owns it. Its events go to that
@@ -118,6 +120,8 @@ enum Timer {
     Tickets(PeerId),
     /// Close this connection, whose ends no longer share a secret.
     Secret(LinkId),
+    /// End the challenge of this connection.
+    Challenge(LinkId),
 }
 
 #[derive(Debug)]
@@ -332,6 +336,7 @@ impl Links {
         self.timers.cancel(&Timer::Idle(link));
         self.timers.cancel(&Timer::Retire(link));
         self.timers.cancel(&Timer::Secret(link));
+        self.timers.cancel(&Timer::Challenge(link));
         self.keep_alive_changes.remove(&link);
         for (channel, protocol) in self.channels.close_link(link) {
             if state.control != Some(channel) {

@@ -12,6 +12,7 @@ use crate::{
     core::Outbox,
     discovery::PeerEntry,
     ids::{ChannelId, LinkId, PeerId, Side},
+    limits,
     tickets::{self, TicketDeadlines},
     wire::{CloseCode, Head, header},
 };
@@ -138,7 +139,13 @@ impl Links {
         out: &mut Outbox<Action>,
     ) -> Result<(), CloseCode> {
         let chosen = self.chosen.get(&peer).copied();
-        if chosen.is_some_and(|chosen| self.links[&chosen].order >= order) {
+        if let Some(chosen) = chosen.filter(|chosen| self.links[chosen].order >= order) {
+            // Either the hello is late, or the peer restarted with its clock set back. Only in the
+            // second case is the connection dead.
+            if self.links[&chosen].order.0 > order.0 {
+                self.timers.set(Timer::Challenge(chosen), Some(env.now.mono + limits::CHALLENGE));
+                self.review_keep_alive(chosen);
+            }
             return Err(CloseCode::DUPLICATE);
         }
         if let Some(ours) = self.unanswered(&peer) {

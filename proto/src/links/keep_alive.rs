@@ -22,6 +22,9 @@ pub enum KeepAlive {
     Watched,
     /// Like `Watched`, but an idle connection is pinged after [`limits::QUIET_PING_INTERVAL`].
     Quiet,
+    /// Pings almost at once, and times out within a second. For a connection whose peer seems to
+    /// have restarted.
+    Challenged,
 }
 
 impl KeepAlive {
@@ -31,6 +34,7 @@ impl KeepAlive {
         match self {
             Self::Default | Self::Busy | Self::Watched => limits::PING_INTERVAL,
             Self::Quiet => limits::QUIET_PING_INTERVAL,
+            Self::Challenged => limits::CHALLENGE_PING_INTERVAL,
         }
     }
 
@@ -40,6 +44,7 @@ impl KeepAlive {
         match self {
             Self::Default | Self::Busy => limits::LINK_TIMEOUT,
             Self::Watched | Self::Quiet => limits::CHECK_TIMEOUT,
+            Self::Challenged => limits::CHALLENGE_TIMEOUT,
         }
     }
 }
@@ -80,7 +85,12 @@ impl KeepAliveTimer {
     /// Changes the mode. A connection that is overdue in the new mode is pinged at once. A ping
     /// that has been sent keeps its timeout, and a longer timeout applies only after the next
     /// received packet, so that using a dead connection does not delay failure detection.
+    /// [`KeepAlive::Challenged`] replaces a ping that has been sent.
     pub const fn set_mode(&mut self, mode: KeepAlive) {
+        if matches!(mode, KeepAlive::Challenged) && !matches!(self.strictest, KeepAlive::Challenged)
+        {
+            self.pinged = None;
+        }
         self.mode = mode;
         if mode.timeout().as_millis() <= self.strictest.timeout().as_millis() {
             self.strictest = mode;
@@ -131,7 +141,7 @@ impl KeepAliveTimer {
             return (idle.min(unanswered), KeepAliveAction::Ping);
         };
         let least = rtt * ROUND_TRIPS;
-        if !self.silent && mode != KeepAlive::Default {
+        if !self.silent && !matches!(mode, KeepAlive::Default | KeepAlive::Challenged) {
             return (pinged + limits::SILENT_AFTER.max(least), KeepAliveAction::Silent);
         }
         // As in QUIC, the long timeout counts from the first unanswered packet (RFC 9000, 10.1).
@@ -202,6 +212,14 @@ mod tests {
         assert_eq!(timer.poll(Instant::from_millis(1_500), RTT), Some(Ping));
         timer.set_mode(KeepAlive::Busy);
         assert_eq!(unanswered(timer, 0, RTT), [(2_200, Silent), (5_000, TimedOut)]);
+    }
+
+    #[test]
+    fn link_26_a_challenge_shortens_the_wait_for_a_ping() {
+        let mut timer = timer(KeepAlive::Default);
+        assert_eq!(timer.poll(Instant::from_millis(1_500), RTT), Some(Ping));
+        timer.set_mode(KeepAlive::Challenged);
+        assert_eq!(unanswered(timer, 1_600, RTT), [(1_600, Ping), (2_100, TimedOut)]);
     }
 
     #[test]

@@ -124,6 +124,7 @@ impl Links {
                 Timer::Handshake(link) => self.refuse(env, link, CloseCode::TIMEOUT, out),
                 Timer::Retire(link) => self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out),
                 Timer::Secret(link) => self.refuse(env, link, CloseCode::SECRET_MISMATCH, out),
+                Timer::Challenge(link) => self.review_keep_alive(link),
                 Timer::Tickets(peer) => self.check_tickets(env, &peer, out),
                 Timer::Idle(link) => {
                     if self.links.get(&link).is_some_and(|state| self.is_idle(link, state)) {

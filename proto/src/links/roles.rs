@@ -1,6 +1,6 @@
 //! Chooses each connection's keep-alive mode from its role in discovery and its use (LINK-25).
 
-use super::{Env, Interest, KeepAlive, Links};
+use super::{Env, Interest, KeepAlive, Links, Timer};
 use crate::{
     ids::{LinkId, PeerId},
     paths::LinkRole,
@@ -35,6 +35,7 @@ impl Links {
                 || self.dialing.interests(&state.peer) & !(Interest::Discovery as u8) != 0
         };
         let mode = match state.role {
+            _ if self.timers.at(&Timer::Challenge(link)).is_some() => KeepAlive::Challenged,
             LinkRole::Default => KeepAlive::Default,
             _ if in_use() => KeepAlive::Busy,
             LinkRole::Watched => KeepAlive::Watched,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use mosaik_driver::discovery::ConfigBuilder;
+use mosaik_proto::time::Instant;
 use mosaik_sim::{
     Failure, Fault, HostId,
     level2::{Bottleneck, Host, Network, Paths, World},
@@ -94,6 +95,41 @@ fn fun_15_a_large_message_on_a_slow_link_is_not_mistaken_for_silence() -> Result
             let expected = Outcome { ran: vec![PREFERRED], answered: true };
             assert_eq!(*outcome.lock().expect("no panic"), expected, "{bits_per_second} bit/s");
         }
+    }
+    Ok(())
+}
+
+/// The node returns at another address, so nothing resets its old connection.
+#[test]
+fn link_05_a_node_that_restarts_with_its_clock_set_back_is_soon_connected() -> Result<(), Failure> {
+    let mut world = World::new(1);
+    world.speak_quic_on_ethernet(Paths::default());
+    let answered = Arc::new(Mutex::new(Instant::ZERO));
+    world.spawn_node("seed", |host| async move {
+        let network = join(&host).await;
+        let _handler =
+            network.functions().handler().serve(|n: u8, _| async move { Ok::<_, ()>(n) });
+        host.stopping().await;
+    });
+    let shared = Arc::clone(&answered);
+    let node = world.spawn_node("node", move |host| {
+        let answered = Arc::clone(&shared);
+        async move {
+            let network = join(&host).await;
+            network.functions().caller::<u8, u8, ()>().build().call(1).await.expect("a response");
+            *answered.lock().expect("no panic") = host.world_now();
+            host.stopping().await;
+        }
+    });
+    for (round, back_ms) in [(1, 30_000), (2, 3_600_000)] {
+        world.run_for(5 * SECOND)?;
+        world.inject(Fault::Crash(node));
+        world.inject(Fault::Jump(node, -back_ms));
+        world.place(node, [198, 51, 100, round].into(), None);
+        world.inject(Fault::Start(node));
+        let restarted = world.now();
+        world.run_for(SECOND * 5 / 4)?;
+        assert!(*answered.lock().expect("no panic") > restarted, "{back_ms} ms back");
     }
     Ok(())
 }
