@@ -54,6 +54,24 @@ async fn a_node_keeps_its_id_across_restarts() {
 }
 
 #[tokio::test]
+async fn the_incarnation_rises_although_the_clock_was_set_back() {
+    let (id, home) = (NetworkId::random(), TempDir::new());
+    let run = async || {
+        let node = start(id, home.path()).await;
+        let incarnation = node.discovery().me().update_version().incarnation;
+        soon(node.shutdown()).await;
+        incarnation
+    };
+    let (first, file) = (run().await, home.path().join("incarnation"));
+    assert_eq!(fs::read_to_string(&file).expect("a file"), format!("{first}\n"));
+    let tomorrow = first + 86_400_000;
+    fs::write(&file, tomorrow.to_string()).expect("written");
+    assert_eq!([run().await, run().await], [tomorrow + 1, tomorrow + 2]);
+    fs::write(&file, u64::MAX.to_string()).expect("written");
+    assert!((first..tomorrow).contains(&run().await), "a corrupt file is ignored");
+}
+
+#[tokio::test]
 async fn a_data_directory_belongs_to_one_peer() {
     let (id, homes) = (NetworkId::random(), TempDir::new());
     let dir = homes.path();

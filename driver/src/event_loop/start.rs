@@ -77,7 +77,13 @@ fn first_entry(
     traverses: bool,
     now: UnixMillis,
 ) -> Result<LocalEntry, Error> {
-    let mut entry = LocalEntry::new(config.network, config.identity.key.clone(), now);
+    let stored = config.identity.opened_dir.as_ref().and_then(|dir| dir.incarnation);
+    let incarnation = stored.unwrap_or(now.0);
+    let started = UnixMillis(incarnation.min(now.0));
+    let mut entry = LocalEntry::new(config.network, config.identity.key.clone(), started);
+    if incarnation > now.0 {
+        entry.raise(now, discovery::PeerEntryVersion { incarnation, counter: 0 });
+    }
     entry.edit(now, |entry| entry.tags().extend(config.discovery.tags.iter().copied()))?;
     let advert = config.reach.first_advert(interfaces);
     entry.edit(now, |entry| {

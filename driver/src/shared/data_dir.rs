@@ -4,6 +4,7 @@
 //! data/one/
 //! ├── key           the secret key, readable only by its owner
 //! ├── key.pub       the node's public id
+//! ├── incarnation   the number of the node's last run
 //! ├── lock, holder  the lock, and the process that holds it
 //! └── <group>/      the store of a group
 //! ```
@@ -14,6 +15,7 @@
 //! for a while), so the node is created, reports the holder and waits.
 
 pub(crate) mod atomic_swap;
+mod incarnation;
 mod lock;
 mod lock_owner;
 
@@ -57,6 +59,8 @@ static OPEN_DIRECTORIES: Mutex<Vec<Weak<DataDirectory>>> = Mutex::new(Vec::new()
 pub(crate) struct DataDirectory {
     dir: PathBuf,
     lock_state: Watched<LockState>,
+    /// The incarnation of this run; `None` if the directory was locked when it was opened.
+    pub(crate) incarnation: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -124,7 +128,10 @@ impl DataDirectory {
             Err(busy) => LockState::Waiting(describe_conflict(&path, &busy)),
         };
         let key = load_key(&path, given)?;
-        let directory = Arc::new(Self { dir: path, lock_state: Watched::new(lock_state) });
+        let incarnation =
+            matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
+        let directory =
+            Arc::new(Self { incarnation, dir: path, lock_state: Watched::new(lock_state) });
         {
             let directories = &mut *watch::lock(&OPEN_DIRECTORIES);
             directories.retain(|directory| directory.strong_count() > 0);
@@ -224,7 +231,15 @@ pub(crate) fn user(dir: &Path) -> io::Result<Option<String>> {
 /// Returns true if a directory contains anything besides the files of a new volume or an unused
 /// node.
 pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
-    let expected = [KEY, PEER, lock::LOCK, lock::HOLDER, atomic_swap::STAGING, "lost+found"];
+    let expected = [
+        KEY,
+        PEER,
+        incarnation::FILE,
+        lock::LOCK,
+        lock::HOLDER,
+        atomic_swap::STAGING,
+        "lost+found",
+    ];
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
