@@ -128,9 +128,14 @@ impl Paths {
         self.by_peer.get(peer).map(|path| path.rtt)
     }
 
+    /// Returns the minimum of the recent round-trip times to a peer, if it is connected.
+    pub(crate) fn min_rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.min_rtts.get(peer).map(MinRtt::get)
+    }
+
     /// Returns the minimum round-trip time to a peer, if it is long enough for windows to grow.
     pub(crate) fn long_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.min_rtts.get(peer).map(MinRtt::get).filter(|rtt| *rtt >= limits::LONG_PATH_RTT)
+        self.min_rtt(peer).filter(|rtt| *rtt >= limits::LONG_PATH_RTT)
     }
 
     /// Records a round-trip time. Returns false if `link` is not the peer's admitted link.

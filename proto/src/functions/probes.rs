@@ -111,8 +111,10 @@ impl Probes {
             self.watched.remove(&peer);
             return;
         };
-        // Three round trips cover one retransmission.
-        let interval = limits::CALL_LIVENESS_INTERVAL.saturating_add(path.rtt.saturating_mul(3));
+        // A pause of either node inflates the smoothed round-trip time, so its excess is capped.
+        let least = cx.env.paths.min_rtt(&peer).unwrap_or(path.rtt);
+        let rtt = path.rtt.min(least.saturating_add(limits::CALL_LIVENESS_QUEUEING));
+        let interval = limits::CALL_LIVENESS_INTERVAL.saturating_add(rtt.saturating_mul(2));
         if watch.unanswered == 0 && now < watch.heard + interval {
             return cx.shared.timers.set(Timer::Liveness(peer), Some(watch.heard + interval));
         }

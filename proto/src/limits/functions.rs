@@ -51,6 +51,8 @@ pub const CALL_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 pub const CALL_TRIAL_CALLS: u64 = 20;
 /// The silence of a node with pending calls after which it is probed, and the time between probes, on a link without latency.
 pub(crate) const CALL_LIVENESS_INTERVAL: Duration = Duration::from_millis(150);
+/// The most by which the round-trip time that spaces probes exceeds the link's minimum.
+pub(crate) const CALL_LIVENESS_QUEUEING: Duration = Duration::from_millis(15);
 /// The unanswered probes after which calls avoid a node.
 pub(crate) const CALL_LIVENESS_PROBES: u32 = 3;
 /// The maximum probes that are written to a node without a response.

@@ -169,13 +169,20 @@ fn fun_15_a_paused_caller_suspects_nobody() {
 }
 
 #[test]
-fn fun_15_detection_follows_the_round_trip_time() {
-    let mut world = call_paused([QUICK, QUICK], |world| {
-        let link = world.nodes.net.link(0, 1).expect("a link");
-        world.step(0, Event::LinkRtt { link, rtt: SECOND / 5 });
-        plain(world);
-    });
-    let begun = world.nodes.now.since(Instant::ZERO);
-    world.run(5 * SECOND);
-    assert_eq!((world.answers[&1].0 - begun).as_millis() / 100, 30);
+fn fun_15_detection_follows_the_round_trip_time_but_not_its_spikes() {
+    for (least_ms, latest_ms, expected_ms) in [(200, 200, 2_200), (2, 3_000, 700)] {
+        let mut world = World::new(&[QUICK, QUICK]);
+        world.nodes.rtt = Duration::from_millis(least_ms);
+        world.announce(2, false);
+        world.lose(1);
+        world.run(2 * SECOND);
+        let link = world.nodes.net.link(0, 1).expect("a new link");
+        world.step(0, Event::LinkRtt { link, rtt: Duration::from_millis(latest_ms) });
+        world.pause(1);
+        plain(&mut world);
+        world.announce(2, true);
+        let begun = world.nodes.now.since(Instant::ZERO);
+        world.run(5 * SECOND);
+        assert_eq!((world.answers[&1].0 - begun).as_millis() / 100 * 100, expected_ms);
+    }
 }
