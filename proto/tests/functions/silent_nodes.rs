@@ -92,23 +92,28 @@ fn fun_15_a_slow_handler_keeps_its_call_and_an_idle_caller_sends_no_probes() {
 }
 
 #[test]
-fn fun_15_keyed_streaming_and_addressed_calls_stay_with_their_handler() {
+fn fun_15_streams_and_uploads_stay_with_their_handler() {
+    for fed in [false, true] {
+        let form = Form { fed, streamed: !fed };
+        let mut world = call_paused([QUICK, QUICK], |world| {
+            plain(world);
+            world.call(2, "stream", Terms { form, ..terms(3_000) });
+        });
+        let (function, demands) = (function(), Demands::default());
+        world.request(2, Request::Serve { function, form, demands, max_concurrent: 9 });
+        world.run(4 * SECOND);
+        assert_eq!((result(&world, 2), world.known), (Err(Failure::Timeout), 1));
+    }
+}
+
+#[test]
+fn fun_15_keyed_and_addressed_calls_stay_with_their_handler() {
     let mut world = call_paused([QUICK, QUICK], |world| {
         world.call_once(1, "keyed", Digest::from_u64(1), 3_000);
-        world.call(
-            2,
-            "stream",
-            Terms { form: Form { streamed: true, fed: false }, ..terms(3_000) },
-        );
-        world.call(
-            3,
-            "upload",
-            Terms { form: Form { streamed: false, fed: true }, ..terms(3_000) },
-        );
-        world.call(4, "addressed", Terms { target: Target::Peer(world.id(1)), ..terms(3_000) });
+        world.call(2, "addressed", Terms { target: Target::Peer(world.id(1)), ..terms(3_000) });
     });
     world.run(4 * SECOND);
-    assert!((1..=4).all(|call| result(&world, call) == Err(Failure::Timeout)));
+    assert!((1..=2).all(|call| result(&world, call) == Err(Failure::Timeout)));
     world.call_once(5, "keyed", Digest::from_u64(1), 3_000);
     world.call_once(6, "new key", Digest::from_u64(2), 3_000);
     world.run(SECOND);
