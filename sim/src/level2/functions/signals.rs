@@ -5,12 +5,16 @@ use std::sync::Arc;
 use mosaik_proto::time::Instant;
 
 use super::{call_history::Ledger, facts::SAMPLING, offer::Work};
-use crate::{level2::Host, net::HostId};
+use crate::{
+    level2::{Host, Network},
+    net::HostId,
+};
 
 /// Awaits and reads the signals of one caller, and checks each.
 #[derive(Clone)]
 pub(super) struct Observer {
     host: Host,
+    network: Network,
     ledger: Arc<Ledger>,
     caller: Arc<Work>,
     /// The number of handlers with which the caller counts as online.
@@ -20,9 +24,22 @@ pub(super) struct Observer {
 
 impl Observer {
     /// Observes a new caller for as long as its process runs.
-    pub(super) fn spawn(host: &Host, ledger: &Arc<Ledger>, caller: &Arc<Work>, needed: usize) {
+    pub(super) fn spawn(
+        host: &Host,
+        network: &Network,
+        ledger: &Arc<Ledger>,
+        caller: &Arc<Work>,
+        needed: usize,
+    ) {
         let (ledger, caller) = (Arc::clone(ledger), Arc::clone(caller));
-        let observer = Self { host: host.clone(), ledger, caller, needed, built: host.world_now() };
+        let observer = Self {
+            host: host.clone(),
+            network: network.clone(),
+            ledger,
+            caller,
+            needed,
+            built: host.world_now(),
+        };
         host.spawn(observer.clone().await_online());
         host.spawn(observer.clone().await_available());
         host.spawn(async move {
@@ -56,6 +73,14 @@ impl Observer {
         let (host, handlers) = (&self.host, self.caller.handlers());
         if met != (handlers.len() >= needed) {
             host.fail(format!("`{signal}` is {met} with {} of {needed} handlers", handlers.len()));
+        }
+        // Only QUIC connections move between paths, which leaves a handler listed for a moment.
+        if host.kernel.with(|state| state.packets.is_none()) {
+            let catalog = self.network.discovery().catalog();
+            let mut remote = handlers.iter().map(|it| it.id()).filter(|id| *id != host.peer_id());
+            if let Some(peer) = remote.find(|peer| catalog.rtt(peer).is_none()) {
+                host.fail(format!("`{signal}` is {met}: {peer} is listed, but not connected"));
+            }
         }
         let is_listed =
             |other: &HostId| handlers.iter().any(|it| it.id() == host.endpoint_of(*other).id);
