@@ -15,7 +15,8 @@ use crate::{Undecodable, Version, key::EncodeError};
 pub enum Error<T> {
     /// The collection had no quorum before the timeout. [`Admin::status`](crate::Admin::status) has the reason.
     Offline(T),
-    /// The collection rejected the write for the given reason.
+    /// The collection rejected the write for the given reason. This includes a timeout because of a
+    /// refused secret or ticket, or because a non-voter found no voting member.
     Refused(T, Rejection),
     /// The input cannot be encoded, or cannot be decoded from its own encoding.
     Encoding(T, EncodeError),
@@ -101,12 +102,13 @@ impl<T> fmt::Display for Error<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Offline(_) => {
-                f.write_str("no quorum: the write timed out without reaching a leader; nothing changed. \
-                 `admin().status()` shows the reason and the unreachable voters")
+                f.write_str("the write timed out without reaching a leader that has a quorum; nothing changed. \
+                 `admin().status()` and `mosaik groups` show the reason and the unreachable voters")
             }
             Self::Refused(_, Rejection::Conflict) => f.write_str(
                 "split brain: this replica is read-only because another cluster has the same collection; \
-                 nothing changed. Resolve it with `admin().yield_to` or `admin().recover`",
+                 nothing changed. Resolve it with `mosaik yield` (`admin().yield_to`) on the side whose \
+                 writes can be discarded",
             ),
             Self::Refused(_, why) => write!(f, "the write was refused: {why}; nothing changed"),
             Self::Encoding(_, why) => write!(f, "invalid write: {why}; nothing changed"),

@@ -80,6 +80,7 @@ mod precedence;
 mod redundancy;
 mod removals;
 mod restore;
+mod root_cause;
 mod schema;
 mod snapshots;
 mod split_brain;
@@ -253,6 +254,7 @@ impl Groups {
                 self.shared.seeds = seeds;
                 self.on_search(env, out);
             }
+            Fact::Refusals => self.on_search(env, out),
             Fact::Options { group, options } => {
                 self.with_group(env, group, out, |group, cx| group.on_options(options, cx));
             }

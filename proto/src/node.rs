@@ -341,6 +341,10 @@ impl Node {
             self.work.push_back(Internal::SearchStatus);
             self.drain_work(now, out);
         }
+        if self.links.review_refusals(self.discovery.awaited_seeds()) {
+            self.work.push_back(Internal::Fact(groups::Fact::Refusals));
+            self.drain_work(now, out);
+        }
         self.streams.watch_budget(now.mono);
         while let Some((link, mode)) = self.links.next_keep_alive() {
             out.extend(O::keep_alive(link, mode).filter(|_| self.controls_keep_alive));

@@ -65,6 +65,31 @@ pub struct Paths {
     redirected: BTreeSet<PeerId>,
     /// When each dial that has not been answered yet began.
     dials: BTreeMap<PeerId, Instant>,
+    pub(crate) refused: RefusedPeers,
+}
+
+/// LINK-27: the peers that this node needs, and cannot connect to because of a refusal.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RefusedPeers {
+    /// How the last connection to each peer was closed, for up to [`limits::REFUSALS`] peers.
+    pub(crate) by_peer: BTreeMap<PeerId, DownReason>,
+    /// The peer whose refusal keeps this node out of its network.
+    pub(crate) lockout: Option<PeerId>,
+    /// True until groups have been told of a change.
+    pub(crate) changed: bool,
+}
+
+impl RefusedPeers {
+    pub(crate) fn insert(&mut self, peer: PeerId, reason: DownReason) {
+        if self.by_peer.len() >= limits::REFUSALS && !self.by_peer.contains_key(&peer) {
+            self.by_peer.pop_first();
+        }
+        self.changed |= self.by_peer.insert(peer, reason) != Some(reason);
+    }
+
+    pub(crate) fn remove(&mut self, peer: &PeerId) {
+        self.changed |= self.by_peer.remove(peer).is_some();
+    }
 }
 
 /// What discovery needs a connection for, which decides how closely it is monitored (DISC-43).

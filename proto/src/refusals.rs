@@ -1,9 +1,16 @@
 //! Records of which side refused a connection or channel, and why. Each is logged once.
 
 use alloc::collections::BTreeMap;
-use core::{fmt, time::Duration};
+use core::{fmt, ops::RangeInclusive, time::Duration};
 
-use crate::{limits, tickets, time::Instant, wire::CloseCode};
+use crate::{
+    ids::PeerId,
+    limits,
+    paths::{DownReason, Paths},
+    tickets,
+    time::Instant,
+    wire::CloseCode,
+};
 
 /// The side that refused a connection or channel.
 #[doc(alias = "side")]
@@ -94,6 +101,53 @@ impl Refusal {
             _ => return None,
         })
     }
+
+    /// Returns what an operator has to change, if the refusal lasts until then and may be a mistake.
+    /// This node's own deny list and predicates are deliberate.
+    #[must_use]
+    pub const fn remedy(&self) -> Option<&'static str> {
+        let is_ticket = tickets::Refusal::of(self.code).is_some();
+        Some(match (self.by, self.code) {
+            (By::Them, _) if is_ticket => {
+                "give this node a ticket that the peer accepts (`mosaik ticket verify` checks one)"
+            }
+            (By::Us, _) if is_ticket => {
+                "give the peer a ticket that this node accepts (`mosaik ticket verify` checks one)"
+            }
+            (_, code) if code.is_about_secret() => {
+                "give both nodes the same secret (`with_secret`, MOSAIK_SECRET or MOSAIK_SECRET_FILE)"
+            }
+            (_, CloseCode::DIFFERENT_NETWORK) => "check the network's name and the seeds",
+            (_, CloseCode::VERSION_MISMATCH) => "upgrade the older node",
+            (By::Them, CloseCode::NOT_ADMITTED | CloseCode::GROUP_NOT_ALLOWED) => {
+                "check the peer's admission rules, and this node's tags and tickets"
+            }
+            _ => return None,
+        })
+    }
+
+    /// Formats the refusal, followed by its remedy if it has one.
+    pub(crate) fn advise(&self) -> impl fmt::Display {
+        fmt::from_fn(move |f| match self.remedy() {
+            Some(remedy) => write!(f, "{self}; {remedy}"),
+            None => write!(f, "{self}"),
+        })
+    }
+
+    /// LINK-27: returns the refusal that keeps this node from a peer that it needs.
+    pub(crate) fn of_peer(paths: &Paths, peer: &PeerId) -> Option<Self> {
+        match paths.refused.by_peer.get(peer)? {
+            DownReason::Closed(code) => Some(Self { by: By::Them, code: *code }),
+            DownReason::Local(code) => Some(Self { by: By::Us, code: *code }),
+            _ => None,
+        }
+    }
+
+    /// LINK-27: returns the refusal that keeps this node out of its network, and the peer concerned.
+    pub(crate) fn of_network(paths: &Paths) -> Option<(PeerId, Self)> {
+        let peer = paths.refused.lockout?;
+        Some((peer, Self::of_peer(paths, &peer)?))
+    }
 }
 
 impl fmt::Display for Refusal {
@@ -173,6 +227,10 @@ impl<K: Ord> Refusals<K> {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, Refusal)> {
         self.latest.iter().map(|(of, (refusal, _))| (of, *refusal))
+    }
+
+    pub(crate) fn range(&self, of: RangeInclusive<K>) -> impl Iterator<Item = (&K, Refusal)> {
+        self.latest.range(of).map(|(of, (refusal, _))| (of, *refusal))
     }
 
     pub(crate) fn with_ages(&self, now: Instant) -> impl Iterator<Item = (&K, Refusal, Duration)> {

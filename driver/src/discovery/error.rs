@@ -6,8 +6,12 @@ use mosaik_proto::discovery::{CommandError, EntryError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The peer did not respond in time. Nothing changed, and the call can be retried.
-    #[error("the peer could not be reached in time")]
+    /// The peer did not respond in time, or the connection was refused. Nothing changed, and the
+    /// call can be retried.
+    #[error(
+        "the peer could not be reached in time, or the connection was refused because of a secret \
+         or ticket; the log and `network.why` report refusals"
+    )]
     Unreachable,
     /// The connection was lost during the exchange. Some entries may have been merged, and the call
     /// can be retried.

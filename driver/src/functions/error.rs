@@ -11,19 +11,21 @@ use mosaik_proto::{
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// Why a handler refused or aborted a call. If several refused, the reason of the last one.
+/// Why a call was refused or aborted. If several handlers refused, the reason of the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rejection {
-    /// The code that the handler gave.
+    /// The code with which the call or the connection was refused.
     pub error_code: CloseCode,
+    by: By,
     may_have_run: bool,
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let refusal = Refusal { by: By::Them, code: self.error_code };
-        write!(f, "{refusal}")
+        let refusal = Refusal { by: self.by, code: self.error_code };
+        write!(f, "{refusal}")?;
+        refusal.remedy().map_or(Ok(()), |remedy| write!(f, "; {remedy}"))
     }
 }
 
@@ -35,7 +37,8 @@ pub enum CallError<E> {
     Timeout,
     /// No handler was available before the timeout. The function did not run.
     Unavailable,
-    /// Every handler rejected the call, and the function did not run. Or it started and has no
+    /// Every handler rejected the call, or a refused secret or ticket kept this node from them until
+    /// the timeout, and the function did not run. Or it started and has no
     /// response: it panicked, an upload was aborted, a keyed call was stopped, or its response is
     /// [no longer cached](Self::already_executed). [`may_have_run`](Self::may_have_run)
     /// distinguishes these cases.
@@ -76,11 +79,15 @@ struct HandlerLost;
 
 impl<E> From<Failure> for CallError<E> {
     fn from(failure: Failure) -> Self {
-        let rejected =
-            |error_code, may_have_run| Self::Rejected(Rejection { error_code, may_have_run });
+        let rejected = |error_code, may_have_run| {
+            Self::Rejected(Rejection { error_code, by: By::Them, may_have_run })
+        };
         match failure {
             Failure::Unavailable => Self::Unavailable,
             Failure::Rejected(code) => rejected(code, code == CloseCode::FUNCTION_FAILED),
+            Failure::NotAdmitted(Refusal { by, code }) => {
+                Self::Rejected(Rejection { error_code: code, by, may_have_run: false })
+            }
             Failure::Aborted(code) => rejected(code, true),
             Failure::Timeout => Self::Timeout,
             Failure::Busy => rejected(CloseCode::BUSY, false),
@@ -97,9 +104,9 @@ impl<E: fmt::Debug> fmt::Display for CallError<E> {
                 "the call timed out waiting for the handler's response; the function may have run",
             ),
             Self::Unavailable => f.write_str(
-                "no handler was available before the timeout, so the function did not run; wait \
-                 for one with `when().available()`, or build the caller with `with_own(true)` to \
-                 use a handler on this node",
+                "no handler was available before the timeout, so the function did not run; start \
+                 one, or ask `mosaik why NAME` or `network.why(name)` why none is found. A handler \
+                 on this node is used only with `with_own(true)`",
             ),
             Self::Rejected(reason) if reason.may_have_run && !self.already_executed() => {
                 write!(f, "the call failed, but the function may have run: {reason}")
@@ -126,7 +133,8 @@ impl<E: fmt::Debug> fmt::Debug for CallError<E> {
             Self::Application(error) => f.debug_tuple("Application").field(error).finish(),
             Self::Timeout => f.write_str("Timeout"),
             Self::Unavailable => f.write_str("Unavailable"),
-            Self::Rejected(reason) => f.debug_tuple("Rejected").field(reason).finish(),
+            // `unwrap` and `main` print this, and a close code alone explains nothing.
+            Self::Rejected(reason) => write!(f, "Rejected({reason})"),
             Self::Transport(error) => f.debug_tuple("Transport").field(error).finish(),
             Self::Encode(error) => f.debug_tuple("Encode").field(error).finish(),
             Self::Decode(error) => f.debug_tuple("Decode").field(error).finish(),

@@ -46,7 +46,7 @@ impl CallerMetrics {
             Err(Failure::Busy) => "busy",
             Err(Failure::Rejected(_) | Failure::Aborted(_)) => "rejected",
             Err(Failure::Timeout) => "timeout",
-            Err(Failure::Unavailable) => "unavailable",
+            Err(Failure::Unavailable | Failure::NotAdmitted(_)) => "unavailable",
             Err(_) => "lost",
         };
         self.failed.of(&reason).increment(1);

@@ -31,6 +31,7 @@ use super::{
     member::{
         metrics::GroupMetrics,
         outbox::{Message, Outbox},
+        problem::timeout_cause,
         view::{Published, View},
     },
 };
@@ -116,6 +117,12 @@ impl Client {
         let closed = matches!(outcome, Outcome::Rejected(Rejection::Closed));
         let closed = closed.then(|| self.published.view.read(why)).flatten();
         let fenced = self.published.view.read(|view| view.fenced.is_some());
+        let outcome = match outcome {
+            Outcome::Rejected(Rejection::Offline) => {
+                Outcome::Rejected(self.published.view.read(|view| timeout_cause(&view.status)))
+            }
+            outcome => outcome,
+        };
         let range = RangeOutcome { outcome, fenced, closed };
         if self.commands.ended(first, count, &range, answer, wakers) {
             self.out.notify();

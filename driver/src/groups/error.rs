@@ -18,7 +18,8 @@ type DecodeError<M> = <<M as StateMachine>::Command as Datum>::DecodeError;
 pub enum CommandError<M: StateMachine> {
     /// No leader was available within `command_timeout`. It is safe to retry.
     Offline(Vec<M::Command>),
-    /// The group rejected the commands. It is safe to retry once the reason no longer applies.
+    /// The group rejected the commands, or they timed out because of a refused secret or ticket, or
+    /// because a non-voter found no voting member. It is safe to retry once the reason no longer applies.
     Rejected(Vec<M::Command>, Rejection),
     /// The list of commands is empty.
     NoCommands,
@@ -71,7 +72,7 @@ impl<M: StateMachine> CommandError<M> {
 impl<M: StateMachine> fmt::Display for CommandError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("no leader was available within `command_timeout`; nothing changed, so it is safe to retry"),
+            Self::Offline(_) => f.write_str("no leader was available within `command_timeout`; nothing changed, so it is safe to retry. `status().blocked` and `mosaik groups` show the reason"),
             Self::Rejected(_, why) => write!(f, "the command was rejected: {why}; nothing changed"),
             Self::NoCommands => f.write_str("the list of commands is empty"),
             Self::GroupTerminated => f.write_str("this node has left the group or has shut down"),
@@ -154,7 +155,7 @@ impl<M: StateMachine> QueryError<M> {
 impl<M: StateMachine> fmt::Display for QueryError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("linearizable read failed: no leader confirmed it within `query_timeout`; retry, or use `Consistency::Weak`"),
+            Self::Offline(_) => f.write_str("linearizable read failed: no leader confirmed it within `query_timeout`; retry, or use `Consistency::Weak`. `status().blocked` and `mosaik groups` show the reason"),
             Self::Busy(_) => write!(f, "{} linearizable reads are already waiting; retry later", limits::GROUP_READS),
             Self::GroupTerminated(_) => f.write_str("this node has left the group or has shut down"),
             Self::Fenced(_, why) => {

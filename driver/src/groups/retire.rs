@@ -30,7 +30,7 @@ pub enum RetireError {
     /// The remaining voters would have no quorum, because these are unreachable. Nothing changed.
     #[error(
         "not retired, because the remaining voters would have no quorum; first restart these voters or \
-         remove them with `remove_member`: {}",
+         remove them with `mosaik remove-member` or `remove_member`: {}",
         list(.0)
     )]
     WouldLoseQuorum(Vec<PeerId>),

@@ -123,6 +123,11 @@ impl Discovery {
         self.search.stale && !self.departing
     }
 
+    /// Returns a test for seeds, while the node has not reached enough of them.
+    pub(crate) fn awaited_seeds(&self) -> Option<impl Fn(&PeerId) -> bool> {
+        self.search.status.seeds.as_ref().map(|_| |peer: &PeerId| self.search.seeds.contains(peer))
+    }
+
     /// Updates the status of the search. Returns the previous status and the new one.
     pub(crate) fn review_search(&mut self, now: Instant) -> (SearchStatus, &SearchStatus) {
         let Self { search, catalog, liveness, .. } = self;

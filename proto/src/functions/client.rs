@@ -4,6 +4,7 @@ mod callers;
 mod failover;
 mod queueing;
 mod responses;
+mod root_cause;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -366,7 +367,9 @@ impl Client {
             (false, ..) => Failure::Timeout,
             (true, true, _) => Failure::Lost,
             (true, false, Some(code)) => Failure::Rejected(code),
-            (true, false, None) => Failure::Unavailable,
+            (true, false, None) => (self.callers.get(&call.caller))
+                .and_then(|caller| root_cause::refusal(caller, cx))
+                .map_or(Failure::Unavailable, Failure::NotAdmitted),
         };
         self.end(id, Err(failure), cx);
     }

@@ -11,6 +11,7 @@ use crate::{
     discovery::{PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     paths::DownReason,
+    refusals::Refusal,
     streams::Predicate,
     tickets::TicketValidator,
     trace::SpanContext,
@@ -277,6 +278,9 @@ pub enum Failure {
     /// The call failed with this code after a handler had started it, or had started an earlier
     /// call with the same key. The function may have run.
     Aborted(CloseCode),
+    /// No handler was available before the timeout, because of this refusal of a connection or of a
+    /// handler's ticket. The function did not run.
+    NotAdmitted(Refusal),
 }
 
 /// An input event for the functions core.

@@ -12,6 +12,7 @@ use crate::{
     ids::{ChannelId, GroupId, LinkId, PeerId, RequestId},
     links::{DownReason, Paths},
     raft::{Lineage, LogIndex, Position, Seat, Snapshot, Term, Ticket, Write},
+    refusals::Refusal,
     time::Now,
     wire::{CloseCode, Head},
 };
@@ -486,8 +487,8 @@ pub enum Rejection {
     /// This member's lineage lost a split brain and is read-only; see
     /// [`Blocked::Stopped`](super::Blocked::Stopped).
     #[error(
-        "split brain detected: this replica is read-only; call `yield_to` to discard its writes, \
-         or `recover` to make it win"
+        "split brain detected: this replica is read-only; run `mosaik yield` (or call `yield_to`) to \
+         discard its writes, or `mosaik recover --group NAME` (or call `recover`) to make it win"
     )]
     Conflict,
     /// [`limits::COMMANDS_QUEUED_BYTES`](crate::limits::COMMANDS_QUEUED_BYTES) of writes are queued on this
@@ -508,6 +509,14 @@ pub enum Rejection {
         "this node has no room for another group or collection; close some, or combine collections in a Store"
     )]
     TooManyGroups,
+    /// The command timed out while the member was [`Blocked::Refused`](super::Blocked::Refused).
+    #[error("cannot connect to a seed or member: {}", .0.advise())]
+    NotAdmitted(Refusal),
+    /// The command of a non-voting member timed out, and no voting member has been discovered.
+    #[error(
+        "no voting member of this group or collection was found; start one, or check the name or key and the types against `mosaik top`"
+    )]
+    NoMembers,
 }
 
 /// Why an operator's request was refused. Nothing changed.
@@ -545,7 +554,7 @@ pub enum OperatorError {
     Closed,
     /// The request needs a quorum.
     #[error(
-        "the group has no quorum: restart the missing voters, or call `recover` if they are permanently lost"
+        "the group has no quorum: restart the missing voters, or run `mosaik recover` if they are permanently lost"
     )]
     NoQuorum,
     /// The leader runs a version that does not support the request.

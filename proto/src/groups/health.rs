@@ -7,6 +7,7 @@ use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
     ids::PeerId,
     raft::{Lag, Lineage, Role, Seat, Term},
+    refusals::Refusal,
 };
 
 /// One member in a group's [`Status`].
@@ -79,9 +80,12 @@ pub enum Blocked {
         crate::limits::GROUPS
     )]
     TooManyGroups,
-    /// No other member has been discovered. This member bootstraps the group after the bootstrap
-    /// delay.
-    #[error("no other member has been discovered yet")]
+    /// No other member has been discovered, or only non-voters that have no leader either. A member
+    /// that may vote bootstraps the group after the bootstrap delay.
+    #[error(
+        "no other voting member has been discovered yet; if one is running, check the name or key \
+         and the types against `mosaik top`"
+    )]
     Alone,
     /// No leader is known. An election is in progress or about to start.
     #[error("no leader is known")]
@@ -89,7 +93,8 @@ pub enum Blocked {
     /// Too few voters are reachable. Before the first command, all known members count as voters.
     #[error(
         "no quorum: {linked} of the required {needed} voters reachable; restart the others or, if they are \
-         permanently lost, call `recover` on the member with the most up-to-date log"
+         permanently lost, run `mosaik recover` (or call `recover`) on the member with the most \
+         up-to-date log"
     )]
     NoQuorum {
         /// The number of reachable members, including this one.
@@ -131,16 +136,16 @@ pub enum Blocked {
     /// discard.
     #[doc(alias = "split brain")]
     #[error(
-        "split brain: this group has a second cluster, with lineage {0}; call `yield_to` on the \
-         leader of the cluster to discard"
+        "split brain: this group has a second cluster, with lineage {0}; run `mosaik yield` (or \
+         call `yield_to`) on the leader of the cluster to discard"
     )]
     Conflict(Lineage),
     /// Split brain: both lineages keep accepting writes, because a member runs a version that
     /// cannot resolve the conflict.
     #[error(
         "split brain: this group has a second cluster, with lineage {lineage}, and both accept \
-         writes because member {by} runs an older version; upgrade it, or call `yield_to` on the \
-         leader of the cluster to discard"
+         writes because member {by} runs an older version; upgrade it, or run `mosaik yield` (or \
+         call `yield_to`) on the leader of the cluster to discard"
     )]
     Undecided {
         /// The other lineage.
@@ -151,14 +156,14 @@ pub enum Blocked {
     /// Split brain: the given lineage won, and this one is read-only. Both keep their data.
     #[error(
         "split brain: this replica is read-only because the cluster with lineage {0} won; on this \
-         side's leader, call `yield_to` to discard this side's writes, or `recover` to make this \
-         side win"
+         side's leader, run `mosaik yield` (or call `yield_to`) to discard this side's writes, or \
+         `mosaik recover --group NAME` (or call `recover`) to make this side win"
     )]
     Stopped(Lineage),
     /// Too many voters lost their storage to elect a leader. An operator must call `recover`.
     #[error(
-        "a majority of the voters lost their storage; call `recover` on the member with the most \
-         up-to-date log"
+        "a majority of the voters lost their storage; run `mosaik recover` (or call `recover`) on \
+         the member with the most up-to-date log"
     )]
     NeedsRecovery {
         /// The voters to pass to `recover` as lost: none of their listed replica ids is connected.
@@ -192,15 +197,16 @@ pub enum Blocked {
     Timing(InvalidTiming),
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
-        "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or allow \
-         starting alone with `with_solo_bootstrap(true)`",
+        "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or \
+         check their addresses and that UDP traffic reaches them",
         .0.reached, .0.needed, .0.missing.join(", ")
     )]
     AwaitingSeeds(MissingSeeds),
     /// The group does not bootstrap while peers that advertised it have not responded: they may have its data.
     #[error(
-        "waiting for known members before bootstrapping: {}; if they are permanently gone, call `recover` \
-         to start without their data",
+        "waiting for known members before bootstrapping: {}; if they are running, `mosaik why NAME` \
+         shows why they have not joined. Only if they are permanently gone, run `mosaik recover --group \
+         NAME` (or call `recover`) to start without their data",
         list(.0)
     )]
     AwaitingMembers(Vec<PeerId>),
@@ -229,6 +235,15 @@ pub enum Blocked {
         peers: Vec<PeerId>,
         /// How long each of them is awaited: `dead_voter_timeout`.
         timeout: core::time::Duration,
+    },
+    /// A seed or member that this member needs is running, but one of the two nodes refuses the
+    /// other, for example because of its secret or ticket. The member resumes once that is fixed.
+    #[error("cannot connect to peer {peer}: {}", refusal.advise())]
+    Refused {
+        /// The peer, or the first of several.
+        peer: PeerId,
+        /// The side that refused, and its reason.
+        refusal: Refusal,
     },
 }
 
@@ -276,6 +291,9 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         let _ = write!(text, "; connected non-voters: {}", names.join(", "));
     }
-    text.push_str(". Start a voter, or call `recover` to continue with the data on this member");
+    text.push_str(
+        ". Start a voter. Only if all are permanently lost, run `mosaik recover --group NAME` (or call \
+         `recover`) to continue with the data on this member",
+    );
     text
 }

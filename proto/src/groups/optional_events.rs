@@ -23,6 +23,8 @@ pub enum Fact {
     /// The node has not reached enough of its configured seeds, or has done so (`None`). No group
     /// bootstraps while seeds are missing (GRP-56).
     AwaitingSeeds(Option<MissingSeeds>),
+    /// A peer has begun or ceased to refuse this node, which may change a status (GRP-99).
+    Refusals,
     /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
     Options {
         /// The id of the group.

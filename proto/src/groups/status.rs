@@ -10,6 +10,7 @@ use super::{
     context::Cx,
     faults::Faults,
     freshness::State,
+    root_cause::RootCause,
     split_brain::Weight,
 };
 use crate::{
@@ -87,10 +88,11 @@ impl Published {
             self.log = log;
             cx.output(group, Output::LogPosition(log));
         }
+        let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
         // A blocking condition can clear without setting a dirty flag.
         let before = self.status.as_ref().and_then(|status| status.blocked.as_ref());
         if before.is_some() || view.fetching || view.is_catching_up() {
-            changed |= view.blocked().as_ref() != before;
+            changed |= view.blocked().map(|it| cause.of(it, cx)).as_ref() != before;
         }
         if !changed && self.due.is_none_or(|at| at > now) {
             return;
@@ -104,7 +106,8 @@ impl Published {
             let (usable_voters, lag) = health;
             cx.shared.reports.push_back(Report::Health { group, usable_voters, lag });
         }
-        let status = view.status();
+        let mut status = view.status();
+        status.blocked = status.blocked.map(|it| cause.of(it, cx));
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
             cx.output(group, Output::Status(Box::new(status)));

@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use super::{DialError, Links};
+use super::{DialError, DownReason, Links};
 use crate::{
     ids::PeerId,
     inspect::Obstacle,
@@ -26,15 +26,27 @@ impl Links {
             tracing::warn!(%peer, "another node with this node's key replaced its connection, so peers see only one of \
              them at a time; give each its own key and data directory");
         }
+        let refusal = Refusal { by, code };
+        // Any host can get itself refused, which says nothing about this node's problems.
+        let blocks = refusal.remedy().is_some() && self.dialing.is_wanted(&peer);
+        if blocks {
+            let closed = if by == By::Us { DownReason::Local } else { DownReason::Closed };
+            self.paths.refused.insert(peer, closed(code));
+        } else if code == CloseCode::NOT_ADMITTED {
+            self.paths.refused.remove(&peer);
+        }
         if code.is_about_secret() {
             // Any host can cause these, so they must not use up the log of other refusals.
-            let refusal = Refusal { by, code };
             self.refusals.record(peer, refusal, now);
             if self.mismatch_log.allows(peer, now) {
-                tracing::warn!(%peer, "network secret mismatch: {refusal}");
+                tracing::warn!(%peer, "network secret mismatch: {}", refusal.advise());
             }
-        } else if let Some(refusal) = self.refusals.note_at(peer, by, code, now) {
-            tracing::info!(%peer, "cannot connect to this peer: {refusal}");
+        } else if self.refusals.note_at(peer, by, code, now).is_some() {
+            if blocks {
+                tracing::warn!(%peer, "cannot connect to this peer: {}", refusal.advise());
+            } else {
+                tracing::info!(%peer, "cannot connect to this peer: {refusal}");
+            }
         }
     }
 
@@ -43,6 +55,7 @@ impl Links {
         if let DialError::Closed(code) = reason {
             return self.refused(peer, By::Them, code, now);
         }
+        self.paths.refused.remove(&peer);
         if self.paths.get(&peer).is_none()
             && (self.unreachable.len() < limits::REFUSALS || self.unreachable.contains_key(&peer))
         {
@@ -54,6 +67,20 @@ impl Links {
     pub(super) fn reached(&mut self, peer: &PeerId) {
         self.refusals.forget(peer);
         self.unreachable.remove(peer);
+        self.paths.refused.remove(peer);
+    }
+
+    /// LINK-27: decides whether a refusal keeps this node out of its network. `is_seed` is given
+    /// while the node has not reached its seeds. Returns true if the refusals have changed.
+    pub(crate) fn review_refusals(&mut self, is_seed: Option<impl Fn(&PeerId) -> bool>) -> bool {
+        let (alone, refused) = (self.paths.is_empty(), &mut self.paths.refused);
+        let mut peers = refused.by_peer.keys().copied();
+        let lockout = match is_seed {
+            Some(is_seed) => peers.find(is_seed),
+            None => peers.next().filter(|_| alone),
+        };
+        (core::mem::replace(&mut refused.lockout, lockout) != lockout)
+            | core::mem::take(&mut refused.changed)
     }
 
     /// Returns why a peer is not connected, or `Connecting` if no failure is known.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mosaik_proto::{
     PeerId,
-    groups::{Blocked, Status},
+    groups::{Blocked, Rejection, Status},
 };
 
 /// A condition that needs an operator if it lasts.
@@ -49,19 +49,29 @@ impl fmt::Display for Problem {
         match self {
             Self::MissingVoters(missing) => write!(
                 f,
-                "voter unreachable: {}; restart it, start a replacement, or call `admin().remove_member`",
+                "voter unreachable: {}; restart it, start a replacement, or run `mosaik \
+                 remove-member` (`admin().remove_member`)",
                 list(missing)
             ),
             Self::NoQuorum { voters, missing } => write!(
                 f,
                 "no quorum: {} of {voters} voters reachable, missing {}; writes fail until they return. If \
-                 they are permanently lost, call `admin().recover` or run `mosaik recover`",
+                 they are permanently lost, run `mosaik recover` (`admin().recover`)",
                 voters - missing.len(),
                 list(missing)
             ),
-            Self::NoVoters => f.write_str("waiting for a voting member; none has been found"),
+            Self::NoVoters => Rejection::NoMembers.fmt(f),
             Self::Blocked(blocked) => blocked.fmt(f),
         }
+    }
+}
+
+/// Returns the rejection for a command that timed out without a leader.
+pub(crate) const fn timeout_cause(status: &Status) -> Rejection {
+    match &status.blocked {
+        Some(Blocked::Refused { refusal, .. }) => Rejection::NotAdmitted(*refusal),
+        Some(Blocked::Alone) if !status.can_vote => Rejection::NoMembers,
+        _ => Rejection::Offline,
     }
 }
 

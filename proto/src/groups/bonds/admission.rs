@@ -11,8 +11,9 @@ use crate::{
     },
     ids::{GroupId, PeerId},
     limits,
+    refusals::{self, By},
     streams::Predicate,
-    tickets::{Refusal, TicketDeadlines, TicketValidator},
+    tickets::{Refusal, TicketDeadlines, TicketValidator, judge_all},
     wire::CloseCode,
 };
 
@@ -55,6 +56,35 @@ impl Admission {
             TicketDeadlines::next_check(verdict, now),
         );
         Ok(())
+    }
+
+    /// GRP-99: records a ticket that prevents a bond from being opened, given the result of
+    /// [`check`](Self::check). No close code reports it in that case.
+    pub(super) fn note_refusal(
+        &self,
+        peer: PeerId,
+        checked: Result<(), CloseCode>,
+        cx: &mut Cx<'_>,
+    ) {
+        let of = (self.group, peer);
+        if let Err(code) = checked {
+            if Refusal::of(code).is_some() {
+                cx.shared.refused(self.group, peer, By::Us, code);
+            }
+            return;
+        }
+        let is_by_us = |it: refusals::Refusal| it.by == By::Us && it.remedy().is_some();
+        if cx.shared.refusals.get(&of).is_some_and(is_by_us) {
+            cx.shared.refusals.forget(&of);
+        }
+        // The member with the smaller id opens the bond, and stays silent if it refuses the other.
+        // It most likely has the same validators.
+        if peer < cx.me
+            && let Some(ours) = cx.env.catalog.local()
+            && let Err(why) = judge_all(&self.validators, ours.entry(), cx.env.now.wall)
+        {
+            cx.shared.refused(self.group, peer, By::Them, why.code());
+        }
     }
 
     /// TKT-05: schedules another check of a peer that was refused for a temporary reason.

@@ -41,7 +41,11 @@ impl Bonds {
             }
             return self.forget(peer, cx);
         }
-        if let Err(code) = self.admission.check(entry, cx) {
+        let admitted = self.admission.check(entry, cx);
+        if !bonded {
+            self.admission.note_refusal(*peer, admitted, cx);
+        }
+        if let Err(code) = admitted {
             self.refuse(peer, code, cx);
             self.awaited.remove(peer);
             self.forget(peer, cx);

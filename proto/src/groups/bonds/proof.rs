@@ -14,6 +14,11 @@ impl Bonds {
     pub(super) fn common(&self, entry: &PeerEntry) -> Option<Prover> {
         self.provers.iter().find(|prover| entry.is_in(&prover.group)).copied()
     }
+
+    /// True if a peer's record lists this group under any of its ids.
+    pub(in crate::groups) fn is_listed_by(&self, entry: &PeerEntry) -> bool {
+        self.common(entry).is_some()
+    }
 }
 
 /// Verifies the proof on a peer's announcement and decodes the announcement.

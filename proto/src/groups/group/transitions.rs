@@ -185,7 +185,10 @@ impl Group {
         if !self.commands.index().is_zero() {
             self.output(Output::Reset, cx);
             if !self.config.restartable {
-                self.faults.fence("its log was discarded, and it cannot be reset");
+                self.faults.fence(
+                    "its log was discarded, and it cannot be reset; restart the program, and \
+                     implement `StateMachine::fresh` so that it recovers by itself",
+                );
             }
         }
         self.commands.on_lineage_left(self.cluster.is_alone());
