@@ -26,6 +26,9 @@ impl StateMachine for Counter {
     fn state_sync(&self) -> SnapshotSync<Self> {
         SnapshotSync::default()
     }
+    fn fresh(&self) -> Option<Self> {
+        Some(Self::default())
+    }
 }
 
 impl SnapshotMachine for Counter {

@@ -10,6 +10,7 @@ mod faults;
 mod identity;
 mod members;
 mod recovery;
+mod reset;
 mod singleton;
 mod slow_state_machines;
 mod snapshots;

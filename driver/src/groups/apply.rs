@@ -3,6 +3,7 @@
 pub(super) mod blocking_limit;
 pub(super) mod environment;
 pub(super) mod executor;
+pub(super) mod initial_state;
 pub(super) mod jobs;
 pub(super) mod latency;
 pub(super) mod machine_lock;

@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::{
     admin::Admin,
-    apply::{machine_lock::MachineLock, runner::Runner},
+    apply::{initial_state::InitialState, machine_lock::MachineLock, runner::Runner},
     config,
     group::Group,
     member::{Start, handle_counts::Access},
@@ -374,7 +374,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         if let Err(why) = self.timing.check() {
             tracing::warn!(group = %id, %why, "invalid consensus timing; this member stays offline");
         }
-        let fresh = self.machine.fresh();
+        let initial = InitialState::of(&self.machine, &sync);
         let mut timing = self.timing.clone();
         if let LeadershipPreference::Reluctant { factor } = preference {
             timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
@@ -387,7 +387,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             snapshot_after: self.log_bytes.0,
             log_tail: self.log_bytes.1,
             digests: self.machine.digest().is_some(),
-            restartable: fresh.is_some(),
+            restartable: initial.is_known(),
             timing,
             max_voters: self.max_voters,
             founders: founders.clone(),
@@ -411,7 +411,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             reported: self.zone.is_none().then_some(Registry::topic::<M>),
         };
         let lock = Arc::new(MachineLock::new(self.machine));
-        let runner = Box::new(Runner::new(Arc::clone(&lock), sync, fresh));
+        let runner = Box::new(Runner::new(Arc::clone(&lock), sync, initial));
         let any: Arc<dyn Any + Send + Sync> = Arc::<MachineLock<M>>::clone(&lock);
         (Start { config, settings, machine_lock: any, runner, store, zone: self.zone }, lock)
     }

@@ -109,8 +109,9 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Returns an empty state machine with the same configuration.
     ///
     /// It is first called when the group is joined. The result replaces the state if this member
-    /// has to discard its log, for example after a split brain. With `None`, the default, such a
-    /// member serves no reads until it joins again.
+    /// has to discard its log, after a split brain or a start from an old copy of its storage. With
+    /// `None`, the default, a state machine with snapshots is restored from one that was taken when
+    /// the group was joined. Any other serves no reads until it joins again.
     fn fresh(&self) -> Option<Self> {
         None
     }

@@ -19,6 +19,7 @@ use mosaik_proto::{
 
 use super::{
     environment::Environment,
+    initial_state::InitialState,
     jobs::{FullSnapshot, Work},
     machine_lock::{MachineLock, State},
     maintenance_timers::UpkeepTimers,
@@ -59,7 +60,7 @@ pub(crate) trait Run: Send {
 pub(crate) struct Runner<M: StateMachine> {
     machine_lock: Arc<MachineLock<M>>,
     sync: M::StateSync,
-    fresh: Option<M>,
+    initial: InitialState<M>,
     /// True if the state machine has applied nothing since it was created.
     untouched: bool,
     /// A state machine restored from a fetched snapshot, until the store has written that snapshot.
@@ -84,13 +85,23 @@ impl<M: StateMachine> Runner<M> {
     pub(crate) fn new(
         machine_lock: Arc<MachineLock<M>>,
         sync: M::StateSync,
-        fresh: Option<M>,
+        initial: InitialState<M>,
     ) -> Self {
         let slice = TimeSlice::new();
         let (restored, answers) = (None, ResponseCache::default());
         let (untouched, interrupted) = (true, false);
         let timers = UpkeepTimers::default();
-        Self { machine_lock, sync, fresh, untouched, restored, slice, answers, interrupted, timers }
+        Self {
+            machine_lock,
+            sync,
+            initial,
+            untouched,
+            restored,
+            slice,
+            answers,
+            interrupted,
+            timers,
+        }
     }
 
     /// Applies commands until the time slice runs out, and returns the remainder.
@@ -196,17 +207,14 @@ impl<M: StateMachine> Runner<M> {
         if self.untouched && state.failed.is_none() {
             return;
         }
-        let Some(fresh) = self.fresh.take() else {
-            let why = "the log was discarded to join another cluster, and `StateMachine::fresh` returned `None`; join the group again";
+        let Some(fresh) = self.initial.create(&state.machine, &self.sync) else {
+            let why = "its log was discarded, and it cannot be reset; restart the program, and implement `StateMachine::fresh` so that it recovers by itself";
             state.failed.get_or_insert_with(|| why.into());
             return env.published.fence(why);
         };
         let old = std::mem::replace(&mut state.machine, fresh);
-        let next = guarded(|| {
-            drop(old);
-            state.machine.fresh()
-        });
-        self.fresh = next.ok().flatten();
+        // The application's `drop` may panic.
+        let _ = guarded(|| drop(old));
         self.untouched = true;
         state.failed = None;
         env.published.unfence();

@@ -1,0 +1,53 @@
+//! The state to which a state machine returns when its member's log is discarded.
+
+use super::panics::guarded;
+use crate::groups::state_machine::{Image, StateMachine, StateSync};
+
+/// The source of an empty state machine.
+pub(crate) enum InitialState<M> {
+    /// The result of [`StateMachine::fresh`].
+    Fresh(M),
+    /// A snapshot of the state machine that the group was joined with, if `fresh` returned `None`.
+    /// It is serialized only when it is needed.
+    Frozen(Image),
+    Serialized(Vec<u8>),
+    Unknown,
+}
+
+impl<M: StateMachine> InitialState<M> {
+    /// Captures the state of a machine that has applied nothing.
+    pub(crate) fn of(machine: &M, sync: &M::StateSync) -> Self {
+        let frozen = || {
+            let image = sync.has_snapshots().then(|| guarded(|| sync.freeze(machine)))?;
+            image.ok()?.ok().map(Self::Frozen)
+        };
+        machine.fresh().map(Self::Fresh).or_else(frozen).unwrap_or(Self::Unknown)
+    }
+
+    pub(crate) const fn is_known(&self) -> bool {
+        !matches!(self, Self::Unknown)
+    }
+
+    /// Creates an empty state machine with the configuration of `current`.
+    pub(super) fn create(&mut self, current: &M, sync: &M::StateSync) -> Option<M> {
+        match std::mem::replace(self, Self::Unknown) {
+            Self::Fresh(machine) => {
+                *self =
+                    guarded(|| machine.fresh()).ok().flatten().map_or(Self::Unknown, Self::Fresh);
+                Some(machine)
+            }
+            Self::Frozen(image) => {
+                let mut bytes = Vec::new();
+                guarded(|| image.write(&mut bytes)).ok()?;
+                *self = Self::Serialized(bytes);
+                self.create(current, sync)
+            }
+            Self::Serialized(bytes) => {
+                let machine = guarded(|| sync.restore(current, &bytes));
+                *self = Self::Serialized(bytes);
+                machine.ok()?.ok()
+            }
+            Self::Unknown => None,
+        }
+    }
+}
