@@ -103,7 +103,8 @@ pub use tee::tdx;
 /// Node configuration, reachability, diagnostics and errors.
 pub mod network {
     pub use mosaik_driver::{
-        Addresses, Admission, Config as NetworkConfig, Error, LocalNode, quic::CongestionControl,
+        Addresses, Admission, Config as NetworkConfig, Error, LocalNode, NotReady,
+        quic::CongestionControl,
     };
     pub use mosaik_proto::{
         crypto::ParseSecretKeyError,

@@ -62,6 +62,13 @@ macro_rules! collection {
                 self.0.when()
             }
 
+            /// Returns true if [`When::online`] would resolve now: this node has caught up, and the
+            /// collection has a quorum. Otherwise `admin().status().blocked` has the reason.
+            #[must_use]
+            pub fn is_online(&self) -> bool {
+                self.0.admin().is_online() && self.0.when().mismatch().is_none()
+            }
+
             /// Returns the version of the local replica.
             #[must_use]
             pub fn version(&self) -> Version {

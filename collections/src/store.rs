@@ -208,6 +208,13 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         sync(&self.admin())
     }
 
+    /// Returns true if [`When::online`] would resolve now: this node has caught up, and the store has
+    /// a quorum. Otherwise `admin().status().blocked` has the reason.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.group.is_online()
+    }
+
     /// The handle for status, membership changes and recovery.
     #[must_use]
     pub fn admin(&self) -> Admin {

@@ -61,6 +61,7 @@ pub use self::{
         builder::{Addresses, Launch, NetworkBuilder, NetworkOn},
         config::Config,
         error::Error,
+        readiness::NotReady,
     },
     shared::one_or_many::{OneOrMany, Variant},
 };

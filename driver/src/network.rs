@@ -6,6 +6,7 @@ pub(crate) mod config;
 mod diagnose;
 pub(crate) mod error;
 pub mod inspect;
+pub(crate) mod readiness;
 mod retire;
 pub(crate) mod secrets;
 

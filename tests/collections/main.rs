@@ -12,6 +12,7 @@ mod leases;
 mod map_transactions;
 mod map_versions;
 mod membership;
+mod readiness;
 mod recovery;
 mod replication;
 mod simulated_nodes;

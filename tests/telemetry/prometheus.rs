@@ -17,13 +17,20 @@ pub(crate) fn free_addr() -> SocketAddr {
 }
 
 pub(crate) fn scrape(addr: SocketAddr, path: &str) -> String {
+    let (status, body) = request(addr, "GET", path);
+    assert_eq!(status, 200, "{body}");
+    body
+}
+
+/// Returns the status and the body of the response.
+pub(crate) fn request(addr: SocketAddr, method: &str, path: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(addr).expect("the endpoint listens");
-    write!(stream, "GET {path} HTTP/1.0\r\nhost: test\r\n\r\n").expect("the request is sent");
+    write!(stream, "{method} {path} HTTP/1.0\r\nhost: test\r\n\r\n").expect("the request is sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("the endpoint responds");
     let (head, body) = answer.split_once("\r\n\r\n").expect("HTTP");
-    assert!(head.starts_with("HTTP/1.") && head.split(' ').nth(1) == Some("200"), "{answer}");
-    body.to_owned()
+    assert!(head.starts_with("HTTP/1."), "{answer}");
+    (head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"), body.to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -148,7 +148,7 @@ pub fn start<R: Runtime, T: Transport>(
     mut config: Config,
 ) -> Result<Network, Error> {
     check(&mut config)?;
-    serve_metrics(&config)?;
+    let metrics_addr = serve_metrics(&config)?;
     let runtime = Arc::new(runtime);
     let transport = Arc::new(transport);
     let now = runtime.now();
@@ -172,8 +172,7 @@ pub fn start<R: Runtime, T: Transport>(
     config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
     let sources = config.peer_sources;
     prepare_search(&shared, &discovery, &sources, &config.addrs);
-    transport.set_limits(config.limits);
-    count_refused(&*transport, &shared);
+    configure_transport(&*transport, &shared);
     let streams = Arc::new(streams::registry::Registry::new(Arc::clone(&shared)));
     let seed = runtime.entropy();
     let groups = groups::registry::Registry::new(Arc::clone(&shared), seed, config.identity.stored);
@@ -192,6 +191,7 @@ pub fn start<R: Runtime, T: Transport>(
         Arc::clone(&functions),
         Arc::clone(&groups),
     );
+    network.serve_readiness(metrics_addr);
     let pending = PendingLoop {
         core: node::Config { discovery },
         memory_budget: config.memory_budget,
@@ -322,18 +322,20 @@ fn spawn_background_tasks<R: Runtime, T: Transport>(
     }
 }
 
-/// Starts the Prometheus exporter, if one is configured.
-fn serve_metrics(config: &Config) -> Result<(), Error> {
+/// Starts the Prometheus exporter, if one is configured, and returns its address.
+fn serve_metrics(config: &Config) -> Result<Option<SocketAddr>, Error> {
     #[cfg(feature = "prometheus")]
     if let Some(addr) = config.prometheus {
         crate::telemetry::prometheus::serve(addr, &config.network).map_err(Error::Prometheus)?;
+        return Ok(Some(addr));
     }
     let _ = config;
-    Ok(())
+    Ok(None)
 }
 
-/// Adds the connections that the transport refuses to the metric of refused connections.
-fn count_refused(transport: &impl Transport, shared: &Arc<Shared>) {
+/// Sets the transport's limits, and adds the connections that it refuses to their metric.
+fn configure_transport(transport: &impl Transport, shared: &Arc<Shared>) {
+    transport.set_limits(shared.limits());
     let shared = Arc::downgrade(shared);
     transport.on_refused(Arc::new(move |code| {
         if let Some(shared) = shared.upgrade() {

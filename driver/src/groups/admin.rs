@@ -45,6 +45,13 @@ impl Admin {
         self.member.published.view.read(|view| Arc::clone(&view.status))
     }
 
+    /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
+    /// Otherwise [`status`](Self::status) has the reason.
+    #[must_use]
+    pub fn is_online(&self) -> bool {
+        self.member.published.view.read(|view| view.is_online())
+    }
+
     /// Subscribes to events such as a split brain or discarded writes. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]

@@ -344,6 +344,10 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Serves this process's metrics in the Prometheus text format at this address. All nodes of a
     /// process share one exporter, so one address is enough, and repeating it is not an error.
+    ///
+    /// The path `/health` is a liveness probe, which always returns 200. `/ready` returns 200 if the
+    /// running nodes that were given this address are [ready](Network::readiness), and otherwise 503
+    /// with the reasons.
     #[cfg(feature = "prometheus")]
     pub fn with_prometheus_addr(mut self, addr: impl Into<Option<SocketAddr>>) -> Self {
         self.config.prometheus = addr.into();

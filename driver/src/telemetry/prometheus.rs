@@ -2,10 +2,11 @@
 //!
 //! The `metrics` recorder is global, so the exporter is too: the first network that needs it
 //! installs it, and it outlives all networks. It uses plain HTTP without authentication, so bind it
-//! to an address that only your scraper can reach. `/health` returns `OK`, and every other path
-//! returns the metrics.
+//! to an address that only your scraper can reach. `/health` returns `OK`, `/ready` the
+//! readiness of the nodes, and every other path the metrics.
 
 mod histogram;
+pub(crate) mod probes;
 mod registry;
 
 use std::{
@@ -158,7 +159,7 @@ impl Exporter {
                 _ = oldest.upgrade().map(|stream| stream.shutdown(Shutdown::Both));
                 _ = thread.join();
             }
-            match stream.and_then(|stream| self.spawn_connection(stream)) {
+            match stream.and_then(|stream| self.spawn_connection(stream, listener.local_addr()?)) {
                 Ok(connection) => open.push_back(connection),
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept a metrics connection");
@@ -168,32 +169,44 @@ impl Exporter {
         }
     }
 
-    fn spawn_connection(&self, stream: TcpStream) -> io::Result<(Weak<TcpStream>, JoinHandle<()>)> {
+    fn spawn_connection(
+        &self,
+        stream: TcpStream,
+        at: SocketAddr,
+    ) -> io::Result<(Weak<TcpStream>, JoinHandle<()>)> {
         let (exporter, stream) = (self.clone(), Arc::new(stream));
         let weak = Arc::downgrade(&stream);
         let thread = thread::Builder::new().name("mosaik-scrape".into()).spawn(move || {
-            if let Err(error) = exporter.respond(&stream) {
+            if let Err(error) = exporter.respond(&stream, at) {
                 tracing::debug!(%error, "failed to serve a metrics request");
             }
         })?;
         Ok((weak, thread))
     }
 
-    fn respond(&self, mut stream: &TcpStream) -> io::Result<()> {
+    /// Answers one request to the listener that is bound to `at`.
+    fn respond(&self, mut stream: &TcpStream, at: SocketAddr) -> io::Result<()> {
         stream.set_read_timeout(Some(IO_TIMEOUT))?;
         stream.set_write_timeout(Some(IO_TIMEOUT))?;
         let request = read_request(stream)?;
-        let body = if request.split(' ').nth(1) == Some("/health") {
-            "OK".to_owned()
-        } else {
-            self.page()
+        let target = request.split(' ').nth(1).unwrap_or_default();
+        // Every unknown path returns 200, so a probe that missed by a character would always pass.
+        let path = target.split('?').next().unwrap_or_default().trim_end_matches('/');
+        let (status, body) = match path {
+            "/health" => ("200 OK", "OK".to_owned()),
+            "/ready" | "/readyz" => match probes::check(|addr| covers(&at, addr)) {
+                Ok(()) => ("200 OK", "OK".to_owned()),
+                Err(reasons) => ("503 Service Unavailable", reasons + "\n"),
+            },
+            _ => ("200 OK", self.page()),
         };
-        write!(
-            stream,
-            "HTTP/1.1 200 OK\r\ncontent-type: text/plain; version=0.0.4\r\ncontent-length: \
-             {}\r\nconnection: close\r\n\r\n{body}",
-            body.len()
-        )
+        let response = format!(
+            "HTTP/1.1 {status}\r\ncontent-type: text/plain; version=0.0.4\r\ncontent-length: \
+             {}\r\nconnection: close\r\n\r\n{}",
+            body.len(),
+            if request.starts_with("HEAD ") { "" } else { &body }
+        );
+        stream.write_all(response.as_bytes())
     }
 
     fn page(&self) -> String {

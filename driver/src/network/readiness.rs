@@ -1,0 +1,77 @@
+//! `network.readiness()`: whether a node can serve requests, which `/ready` reports.
+
+use std::net::SocketAddr;
+
+use mosaik_proto::groups::Blocked;
+
+use super::Network;
+use crate::{groups::registry::Registry, shared::Lifecycle};
+
+/// The reasons why a node cannot serve requests. `Display` prints one per line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", reasons.join("\n"))]
+#[non_exhaustive]
+pub struct NotReady {
+    /// One reason for the whole node, or one for each group concerned, starting with its name.
+    pub reasons: Vec<String>,
+}
+
+impl Network {
+    /// Checks that the node runs, and that every Raft group, collection and store that it has open is
+    /// online. It uses local knowledge and does not wait. This is what `/ready` reports; call it to
+    /// serve a readiness probe from your own HTTP server.
+    ///
+    /// # Errors
+    /// [`NotReady`] while the node waits for its data directory, from the start of its shutdown, and
+    /// while a group is offline.
+    ///
+    /// # Examples
+    /// ```
+    /// fn probe(network: &mosaik_driver::Network) -> (u16, String) {
+    ///     match network.readiness() {
+    ///         Ok(()) => (200, "ready".into()),
+    ///         Err(why) => (503, why.to_string()),
+    ///     }
+    /// }
+    /// ```
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        check(&self.groups.registry)
+    }
+
+    /// Makes `/ready` at this address answer for the node, until it has stopped.
+    pub(crate) fn serve_readiness(&self, addr: Option<SocketAddr>) {
+        #[cfg(feature = "prometheus")]
+        if let Some(addr) = addr {
+            let registry = std::sync::Arc::downgrade(&self.groups.registry);
+            crate::telemetry::prometheus::probes::add(addr, move || {
+                let registry = registry.upgrade()?;
+                let stopped = registry.shared.lifecycle.read(|it| *it == Lifecycle::Stopped);
+                (!stopped).then(|| check(&registry).map_err(|why| why.to_string()))
+            });
+        }
+        let _ = (self, addr);
+    }
+}
+
+fn check(registry: &Registry) -> Result<(), NotReady> {
+    let shared = &registry.shared;
+    let of_node = match shared.lifecycle.read(|lifecycle| *lifecycle) {
+        Lifecycle::Running => shared.lock_conflict(),
+        Lifecycle::Stopping => Some("the node is shutting down".into()),
+        Lifecycle::Stopped => Some("the node has shut down".into()),
+    };
+    let reasons = of_node.map_or_else(|| offline_groups(registry), |reason| vec![reason]);
+    if reasons.is_empty() { Ok(()) } else { Err(NotReady { reasons }) }
+}
+
+fn offline_groups(registry: &Registry) -> Vec<String> {
+    let offline = registry.members().into_iter().filter_map(|member| {
+        let why = member.published.view.read(|view| {
+            let why = view.blocked().unwrap_or(Blocked::CatchingUp);
+            // Closing one collection must not take the node out of service.
+            (!view.is_online() && !view.closed && why != Blocked::Leaving).then_some(why)
+        })?;
+        Some(format!("group {}: {why}", member.settings.title()))
+    });
+    offline.collect()
+}
