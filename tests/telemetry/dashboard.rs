@@ -29,7 +29,7 @@ const BUSY: [&str; 11] = [
 ];
 
 /// Starts two nodes that keep sending, calling and executing. Returns the address of their metrics.
-async fn busy_network() -> SocketAddr {
+pub(crate) async fn busy_network() -> SocketAddr {
     let (addr, id) = (free_addr(), NetworkId::random());
     let start =
         async || Network::builder(id).with_prometheus_addr(addr).build().await.expect("starts");

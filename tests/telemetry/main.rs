@@ -1,8 +1,10 @@
 //! Tests of logs, metrics and traces. These are process-wide, so each test runs in its own process.
 
+mod alerts;
 mod clock_skew;
 mod dashboard;
 mod groups;
+mod health;
 mod prometheus;
 mod stream_logs;
 mod traces;

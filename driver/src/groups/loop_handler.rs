@@ -16,7 +16,9 @@ use mosaik_proto::{
 
 use super::{
     client::command_queue::NextPoll,
-    member::{LocalMember, metrics::group_of, outbox::Message, view::Health},
+    member::{
+        LocalMember, health_metrics::HealthGauges, metrics::group_of, outbox::Message, view::Health,
+    },
     persist::store::Store,
     registry::Registry,
 };
@@ -95,6 +97,8 @@ impl<R: Runtime> LoopHandler<R> {
         let runtime = Arc::clone(&self.runtime);
         // A member that has left may still be in the inbox; it is not started again.
         let join = member.start(Arc::new(move |executor| runtime.spawn(executor)))?;
+        let gauges = HealthGauges::new(&self.registry.shared.metrics, &member.settings);
+        self.runtime.spawn(gauges.follow(Arc::clone(&member.published)));
         let former = member.settings.former;
         let alias = match member.settings.schema.clone() {
             Some(schema) => Fact::Schema { group, family: former, schema },

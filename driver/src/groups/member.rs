@@ -2,6 +2,7 @@
 
 mod backup;
 pub(super) mod handle_counts;
+pub(super) mod health_metrics;
 pub(super) mod metrics;
 pub(super) mod outbox;
 mod probes;
@@ -96,7 +97,8 @@ impl LocalMember {
         let committed = metrics.committed();
         let published = Arc::new(Published::new(&config));
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
-        let log = Arc::new(Store::new(shared.background.clone()));
+        let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
+        let log = Arc::new(Store::new(shared.background.clone(), slow_syncs));
         let jobs = Arc::<Jobs>::default();
         let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
         let snapshots = Arc::new(snapshots);

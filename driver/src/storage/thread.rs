@@ -11,6 +11,7 @@
 
 use std::{io, sync::Arc};
 
+use metrics::Counter;
 use mosaik_proto::{groups::CommitPoint, limits, time::Instant};
 
 use super::{
@@ -47,8 +48,24 @@ impl StoreThread {
         store: Box<dyn LogStore>,
         report: impl FnMut(Report) + Send + 'static,
     ) -> Self {
+        Self::counting(background, store, Counter::noop(), report)
+    }
+
+    /// Like [`on`](Self::on), and counts the syncs that take [`limits::STORE_SLOW_SYNC`] or longer.
+    pub(crate) fn counting(
+        background: Background,
+        store: Box<dyn LogStore>,
+        slow_syncs: Counter,
+        report: impl FnMut(Report) + Send + 'static,
+    ) -> Self {
         let queue = Arc::new(Queue::new());
-        let worker = Worker::new(store, Box::new(report), Arc::clone(&queue), background.clone());
+        let worker = Worker::new(
+            store,
+            Box::new(report),
+            Arc::clone(&queue),
+            background.clone(),
+            slow_syncs,
+        );
         let dispatcher = Dispatcher { queue, background };
         dispatcher.call(Box::new(worker));
         Self { dispatcher }

@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use metrics::Counter;
 use mosaik_proto::{
     limits,
     raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
@@ -83,6 +84,7 @@ pub(super) struct Worker {
     report: Box<dyn FnMut(Report) + Send>,
     queue: Arc<Queue<Self>>,
     background: Background,
+    slow_syncs: Counter,
     before: PendingWork,
     unsynced: Vec<Unsynced>,
     staging: Staging,
@@ -104,11 +106,13 @@ impl Worker {
         report: Box<dyn FnMut(Report) + Send>,
         queue: Arc<Queue<Self>>,
         background: Background,
+        slow_syncs: Counter,
     ) -> Self {
         Self {
             store,
             report,
             queue,
+            slow_syncs,
             before: PendingWork::Opening,
             unsynced: Vec::new(),
             staging: Staging::None,
@@ -180,6 +184,16 @@ impl Worker {
     ) -> Result<T, StoreError> {
         let store = &mut *self.store;
         catch_unwind(AssertUnwindSafe(|| act(store))).unwrap_or(Err(StoreError::Panicked))
+    }
+
+    /// Syncs the store, and counts the sync if it was slow.
+    fn sync(&mut self) -> Result<(), StoreError> {
+        let started = self.background.now();
+        let synced = self.call(LogStore::sync);
+        if self.background.now().since(started) >= limits::STORE_SLOW_SYNC {
+            self.slow_syncs.increment(1);
+        }
+        synced
     }
 
     // --- opening ---------------------------------------------------------------------------
@@ -267,7 +281,7 @@ impl Worker {
                 }
             }
         }
-        self.call(LogStore::sync)
+        self.sync()
     }
 
     // --- failures --------------------------------------------------------------------------
@@ -425,7 +439,7 @@ impl Worker {
             return;
         }
         match &self.failure {
-            None => match self.call(LogStore::sync) {
+            None => match self.sync() {
                 Ok(()) => self.all_durable(),
                 Err(error) => self.fail(error),
             },

@@ -19,6 +19,8 @@ pub const SNAPSHOT_CHUNK: usize = 256 * 1024;
 pub const REMEMBERED_BOOTS: usize = 1_024;
 /// How long an idle store waits before it syncs its last marker to disk.
 pub const STORE_SETTLE: Duration = Duration::from_millis(200);
+/// A sync of the log that takes this long counts as slow. A healthy hard disk needs a tenth of it.
+pub const STORE_SLOW_SYNC: Duration = Duration::from_millis(250);
 /// How long a store waits for a locked directory before it logs that. It keeps waiting afterwards.
 pub const STORE_LOCK: Duration = Duration::from_secs(5);
 /// The interval at which a store retries the lock on its directory.

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use metrics::Counter;
 use mosaik_proto::{
     groups::{CommitPoint, Index},
     limits,
@@ -45,6 +46,7 @@ struct Writes {
 #[derive(Debug)]
 pub(crate) struct Store {
     background: Background,
+    slow_syncs: Counter,
     state: Mutex<State>,
     /// True until the store is closed.
     open: Watched<bool>,
@@ -52,9 +54,10 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(background: Background) -> Self {
+    pub(crate) fn new(background: Background, slow_syncs: Counter) -> Self {
         Self {
             background,
+            slow_syncs,
             state: Mutex::default(),
             open: Watched::default(),
             writes: Watched::default(),
@@ -70,7 +73,9 @@ impl Store {
         self.open.change(|open| *open = true);
         // Lock first, because a report may arrive at once and needs the thread's handle.
         let state = &mut *lock(&self.state);
-        state.thread = Some(StoreThread::on(self.background.clone(), store, report));
+        let slow_syncs = self.slow_syncs.clone();
+        state.thread =
+            Some(StoreThread::counting(self.background.clone(), store, slow_syncs, report));
     }
 
     /// Queues a write. Its ticket is reported when it is durable.

@@ -14,9 +14,7 @@ use std::{
 };
 
 use metrics::{Counter, Gauge, Histogram, Key};
-use metrics_exporter_prometheus::formatting::{
-    sanitize_label_key, sanitize_label_value, sanitize_metric_name,
-};
+use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_metric_name};
 
 use super::histogram::Samples;
 use crate::{sync::watch::lock, telemetry::metrics::help};
@@ -107,7 +105,7 @@ impl TopicRegistry {
             let labels: Vec<_> = key
                 .labels()
                 .map(|label| {
-                    let value = sanitize_label_value(label.value());
+                    let value = escape(label.value());
                     format!("{}=\"{value}\"", sanitize_label_key(label.key()))
                 })
                 .collect();
@@ -128,6 +126,12 @@ impl TopicRegistry {
         }
         page.push_str(&buckets);
     }
+}
+
+/// Escapes a label value. The exporter crate takes backslashes for escapes that are already there,
+/// which changes the names that applications choose.
+fn escape(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]

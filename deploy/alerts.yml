@@ -1,0 +1,80 @@
+# Prometheus alerting rules; see docs/reference/metrics.md. List this file under `rule_files`.
+# After a change, run `promtool test rules alerts.test.yml`.
+
+groups:
+  - name: mosaik
+    rules:
+      - alert: MosaikGroupUnavailable
+        expr: max by (network, group, name) (mosaik_groups_online) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} is offline on every member, so writes fail."
+          description: "Run `mosaik groups DIR` on a member for the reason."
+
+      - alert: MosaikMemberOffline
+        expr: mosaik_groups_online == 0 and on (network, group) mosaik_groups_online == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} is offline on {{ $labels.instance }}, and online elsewhere."
+          description: "Run `mosaik groups DIR` on that member for the reason."
+
+      - alert: MosaikMemberHasNoLeader
+        expr: mosaik_groups_has_leader == 0 and mosaik_groups_voters > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has no leader on {{ $labels.instance }}."
+          description: "This member is cut off, or the group has lost its quorum. Run `mosaik members DIR`."
+
+      # The leader knows the state of every voter.
+      - alert: MosaikVoterUnusable
+        expr: >-
+          max by (network, group, name)
+          ((mosaik_groups_voters - mosaik_groups_usable_voters) and mosaik_groups_is_leader == 1) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has {{ $value }} voters that are unreachable, behind or without a working disk."
+          description: "Do not restart another member. Run `mosaik members DIR`."
+
+      - alert: MosaikSeveralLeaders
+        expr: sum by (network, group, name) (mosaik_groups_is_leader) > 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has {{ $value }} leaders, so there are several clusters (split brain)."
+          description: "Run `mosaik groups DIR` on each, and follow the runbook."
+
+      - alert: MosaikMemberLagging
+        expr: mosaik_groups_lag > 10000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed commands."
+          description: "Its local reads are stale. Check its state machine, processor and network."
+
+      - alert: MosaikSlowDisk
+        expr: sum by (instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Syncs of the log on {{ $labels.instance }} keep taking 250 ms or longer."
+          description: "Writes may wait for them. Check the disk, and what else uses it."
+
+      - alert: MosaikNodeIsolated
+        expr: mosaik_discovery_gossip_neighbors == 0 and max_over_time(mosaik_discovery_gossip_neighbors[1h]) > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has lost all its peers."
+          description: "Its log names a refused secret or ticket. Otherwise check the network."

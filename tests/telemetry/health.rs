@@ -1,0 +1,136 @@
+//! `/ready`, `/health` and the metrics for alerts, over HTTP.
+#![cfg(feature = "prometheus")]
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use mosaik::{collections::Map, *};
+use mosaik_proto::limits;
+
+use crate::{
+    common::{
+        counter::{Counter, member},
+        discover_all, eventually, no_auto_bootstrap, soon,
+    },
+    support::{
+        TempDir,
+        alone::in_own_process,
+        hooked_store::{Call, HookedStore},
+    },
+    telemetry::prometheus::{free_addr, request, scrape},
+};
+
+fn builder(network: &str, addr: SocketAddr) -> NetworkBuilder {
+    Network::builder(network).with_discovery(no_auto_bootstrap()).with_prometheus_addr(addr)
+}
+
+/// Returns the value of a group's metric. `name` is the label as the page has it.
+fn value(addr: SocketAddr, metric: &str, name: &str) -> Option<u64> {
+    let (start, label) = (format!("mosaik_groups_{metric}{{"), format!("name=\"{name}\""));
+    let page = scrape(addr, "/metrics");
+    let line = page.lines().find(|line| line.starts_with(&start) && line.contains(&label))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ready_follows_the_nodes_of_its_address() {
+    if !in_own_process(module_path!(), "ready_follows_the_nodes_of_its_address") {
+        return;
+    }
+    let a = builder("app", free_addr()).build().await.expect("starts");
+    let addr = free_addr();
+    let b = builder("app", addr).build().await.expect("starts");
+    let open = |node: &Network| {
+        let config = CollectionConfig::default().with_founders(2);
+        Map::<u32, u32>::new_with_config(node, "config", config)
+    };
+    let _on_a = open(&a);
+    assert_eq!(request(addr, "GET", "/ready"), (200, "OK".into()), "b has no offline group");
+
+    let _on_b = open(&b);
+    for path in ["/ready", "/ready/", "/ready?verbose", "/readyz"] {
+        let (status, body) = request(addr, "GET", path);
+        assert!(status == 503 && body.starts_with("group \"config\"#"), "{path}: {body}");
+    }
+    assert_eq!(request(addr, "HEAD", "/ready"), (503, String::new()));
+    assert_eq!(scrape(addr, "/health"), "OK");
+    discover_all([&a, &b]).await;
+    eventually(|| request(addr, "GET", "/ready").0 == 200).await;
+
+    let stopped = b.shutdown();
+    assert_eq!(request(addr, "GET", "/ready").0, 503);
+    soon(stopped).await;
+    assert_eq!(request(addr, "GET", "/ready"), (503, "no node is running\n".into()));
+    assert_eq!(scrape(addr, "/health"), "OK");
+    let _b = builder("app", addr).build().await.expect("starts");
+    assert_eq!(request(addr, "GET", "/ready").0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gauges_follow_a_group_until_it_is_closed() {
+    if !in_own_process(module_path!(), "gauges_follow_a_group_until_it_is_closed") {
+        return;
+    }
+    let (addr, dirs) = (free_addr(), TempDir::new());
+    let (key, mut nodes, mut groups) = (GroupKey::random(), Vec::new(), Vec::new());
+    // Each member has another name, because the nodes of a process share their series.
+    let names = [("a", "a"), ("b \\\"x\" \\\n\\", r#"b \\\"x\" \\\n\\"#), ("c", "c")];
+    for (at, (name, _)) in names.iter().enumerate() {
+        let node = builder("app", addr).with_data_dir(dirs.path().join(at.to_string()));
+        let node = node.build().await.expect("starts");
+        groups
+            .push(member(&node, key, Counter::default()).with_founders(3).with_name(*name).join());
+        nodes.push(node);
+    }
+    let all = |metric| names.map(|(_, label)| value(addr, metric, label));
+    let are = |metric, value| eventually(move || all(metric) == [Some(value); 3]);
+    are("online", 0).await;
+    discover_all(&nodes).await;
+    soon(groups[0].when().online()).await;
+    soon(groups[0].execute(1)).await.expect("committed");
+    for (metric, value) in
+        [("voters", 3), ("usable_voters", 3), ("online", 1), ("has_leader", 1), ("lag", 0)]
+    {
+        are(metric, value).await;
+    }
+    eventually(|| all("is_leader").into_iter().sum::<Option<u64>>() == Some(1)).await;
+
+    // The handles are kept, as a program does until it exits.
+    let survivor = |metric, value| eventually(move || all(metric) == [Some(value), None, None]);
+    soon(futures::future::join(nodes[1].shutdown(), nodes[2].shutdown())).await;
+    for (metric, value) in [("online", 0), ("has_leader", 0), ("is_leader", 0), ("voters", 3)] {
+        survivor(metric, value).await;
+    }
+    eventually(|| all("usable_voters")[0].is_some_and(|usable| usable <= 1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_syncs_are_counted() {
+    if !in_own_process(module_path!(), "slow_syncs_are_counted") {
+        return;
+    }
+    let (addr, is_slow) = (free_addr(), Arc::new(AtomicBool::new(false)));
+    let delays = Arc::clone(&is_slow);
+    let store = HookedStore::new(move |call| {
+        if call == Call::Sync && delays.swap(false, Ordering::SeqCst) {
+            std::thread::sleep(limits::STORE_SLOW_SYNC);
+        }
+        Ok(())
+    });
+    let node = builder("app", addr).build().await.expect("starts");
+    let group = member(&node, GroupKey::random(), Counter::default());
+    let group = group.with_log_storage(store).with_name("log").join();
+    for _ in 0..20 {
+        soon(group.execute(1)).await.expect("committed");
+    }
+    let before = value(addr, "disk_slow_syncs", "log").expect("exported from the start");
+    assert!(before < 20, "fast syncs are not counted");
+    is_slow.store(true, Ordering::SeqCst);
+    soon(group.execute(1)).await.expect("committed");
+    eventually(|| value(addr, "disk_slow_syncs", "log") > Some(before)).await;
+}
