@@ -29,6 +29,8 @@ use crate::{
 
 /// The crates whose name alone is accepted as a log filter.
 const LOGGING_CRATES: [&str; 5] = ["mosaik", "quinn", "rustls", "mdns_sd", "mainline"];
+/// The port of `--metrics` if only an IP address is given.
+const METRICS_PORT: u16 = 9400;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -53,6 +55,10 @@ pub(crate) struct Arguments {
     /// Log level on standard error: error, warn, info, debug, trace, or a RUST_LOG filter
     #[arg(long, env = "MOSAIK_LOG", value_name = "FILTER", default_value = "info")]
     log: String,
+    /// Serve Prometheus metrics, /health and /ready over HTTP at this TCP port or address, without
+    /// authentication
+    #[arg(long, env = "MOSAIK_METRICS", value_name = "ADDRESS", value_parser = metrics_addr)]
+    metrics: Option<SocketAddr>,
     #[command(flatten)]
     reach: ConnectivityOptions,
     #[command(flatten)]
@@ -144,6 +150,9 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
                     "cannot listen on {addrs}: {error}; choose a different address with --listen"
                 )
             }
+            error @ mosaik::network::Error::Prometheus(_) => {
+                format!("{error}; choose a different address with --metrics")
+            }
             error => error.to_string(),
         })?;
         let mut events = network.discovery().events();
@@ -218,6 +227,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_announced_addresses(reach.external_addr.clone())
         .with_relay_mode(reach.relay)
         .with_mdns(reach.mdns)
+        .with_prometheus_addr(arguments.metrics)
         .with_tags(tag.iter().map(Tag::from).collect::<Vec<_>>())
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))
         .with_admission(move |peer| !denied.contains(&peer.id()));
@@ -262,6 +272,11 @@ fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
 /// while the node reports lasting failures itself.
 fn log_filter(filter: &str) -> String {
     if filter.contains("mainline") { filter.into() } else { format!("{filter},mainline=off") }
+}
+
+fn metrics_addr(text: &str) -> Result<SocketAddr, &'static str> {
+    let addr = input::listen_addr_or(text, METRICS_PORT).ok().filter(|addr| addr.port() != 0);
+    addr.ok_or("expected a port or an IP address, such as 9400 or 127.0.0.1:9400")
 }
 
 fn external_addr(text: &str) -> Result<SocketAddr, &'static str> {

@@ -36,6 +36,27 @@ async fn a_seed_node_introduces_peers_and_keeps_its_id() {
 }
 
 #[tokio::test]
+async fn a_seed_node_serves_metrics_and_probes() {
+    use std::{
+        io::{Write as _, read_to_string},
+        net::{TcpListener, TcpStream},
+    };
+    let (host, taken) = (Host::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let addr = taken.local_addr().unwrap();
+    let words = format!("node -n shop -l 127.0.0.1:0 --json --metrics {addr}");
+    host.assert_refused(&words, "choose a different address with --metrics").await;
+    drop(taken);
+    let mut node = host.start(&words);
+    node.until(|line| line["event"] == "started");
+    for (path, body) in [("/health", "\nOK"), ("/ready", "\nOK"), ("/metrics", "\nmosaik_links_")] {
+        let mut stream = TcpStream::connect(addr).unwrap();
+        write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+        let response = read_to_string(stream).unwrap();
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains(body), "{response}");
+    }
+}
+
+#[tokio::test]
 async fn bench_measures_between_two_processes() {
     let host = Host::new();
     let mut server = host.start("bench --serve 127.0.0.1:0");
