@@ -17,7 +17,7 @@ macro_rules! guide {
     };
 }
 
-guide!(tutorial, "tutorial.md");
+guide!(tutorial, "tutorial.md", "prometheus");
 guide!(streams, "streams.md");
 guide!(job_queues, "job-queues.md");
 guide!(functions, "functions.md");
