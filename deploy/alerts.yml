@@ -58,7 +58,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed commands."
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has not applied {{ $value }} committed log entries."
           description: "Its local reads are stale. Check its state machine, processor and network."
 
       - alert: MosaikSlowDisk

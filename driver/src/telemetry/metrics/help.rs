@@ -91,7 +91,7 @@ const GAUGES: &[(&str, &str)] = &[
     ("mosaik.groups.bonds.active", "Other group members that are connected."),
     ("mosaik.groups.has_leader", "1 if this member knows a leader, else 0."),
     ("mosaik.groups.is_leader", "1 if this member is the leader and has a quorum, else 0."),
-    ("mosaik.groups.lag", "Commands that are known to be committed, and not yet applied here."),
+    ("mosaik.groups.lag", "Log entries that are known to be committed, and not yet applied here."),
     ("mosaik.groups.online", "1 if this member serves writes and linearizable reads, else 0."),
     ("mosaik.groups.raft.committed", "Log index of the last command applied on this node."),
     ("mosaik.groups.raft.committee.non_voters", "Non-voters, as of this node's last leadership."),
