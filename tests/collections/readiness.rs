@@ -1,8 +1,16 @@
 //! `is_online()` and `Network::readiness`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use mosaik::collections::{CollectionConfig, Map, Store};
+use mosaik::{
+    GroupId,
+    collections::{CollectionConfig, Map, Store},
+    driver::{
+        conformance::Stores,
+        storage::{InMemoryLogStore, LogStore},
+    },
+};
+use mosaik_proto::limits;
 use mosaik_sim::Fault;
 
 use crate::collections::simulated_nodes::Nodes;
@@ -53,5 +61,43 @@ fn closing_a_collection_leaves_the_node_ready() {
     while !a.network.groups().admins().is_empty() {
         assert_eq!(a.network.readiness(), Ok(()));
         nodes.0.run_for(Duration::from_micros(500)).expect("no violation");
+    }
+}
+
+/// A disk that has a store of this group.
+#[derive(Debug)]
+struct Disk(GroupId);
+
+impl Stores for Disk {
+    fn store(&self, _: &GroupId) -> Box<dyn LogStore> {
+        Box::new(InMemoryLogStore::default())
+    }
+
+    fn log_bytes(&self) -> (u64, u64) {
+        (1 << 20, 0)
+    }
+
+    fn stored(&self) -> Vec<GroupId> {
+        vec![self.0]
+    }
+}
+
+#[test]
+fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
+    for opens in [true, false] {
+        let mut nodes = Nodes::new(3);
+        let other = nodes.start(|it| it);
+        let served = Map::<u32, u32>::new(&other.network, "config");
+        nodes.wait(served.insert(0, 0)).expect("committed");
+        let disk = Arc::new(Disk(*served.group_id()));
+        let node = nodes.start(move |it| it.with_stores(Arc::<Disk>::clone(&disk)));
+        nodes.0.run_for(limits::OPEN_GRACE / 2).expect("no violation");
+        let why = node.network.readiness().expect_err("not opened").to_string();
+        assert!(why.contains("has not opened it"), "{why}");
+        let map = opens.then(|| Map::<u32, u32>::new(&node.network, "config"));
+        let start = nodes.0.now();
+        nodes.until(|| node.network.readiness().is_ok());
+        assert_eq!(nodes.0.now().since(start) < limits::OPEN_GRACE / 4, opens);
+        assert!(map.is_none_or(|map| map.get(&0) == Some(0)));
     }
 }

@@ -16,6 +16,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     limits,
+    time::Instant,
 };
 
 use super::{
@@ -35,6 +36,7 @@ pub(crate) struct Registry {
     pub(crate) shared: Arc<Shared>,
     groups: Mutex<BTreeMap<GroupId, Arc<LocalMember>>>,
     stored: Mutex<StoredGroups>,
+    started: Instant,
     /// The cached labels of the stores in this node's data directories.
     pub(crate) labels: Arc<Labels>,
     /// The seed and counter from which [`draw`](Self::draw) derives random values.
@@ -50,6 +52,7 @@ impl Registry {
         advertise_stored(&stored, &shared);
         Self {
             stored: Mutex::new(stored),
+            started: shared.clock.mono(),
             shared,
             groups: Mutex::default(),
             labels: Arc::default(),
@@ -175,6 +178,12 @@ impl Registry {
         let view = self.find(group)?.published.view.read(Clone::clone);
         let problem = Problem::of(&view.status).or_else(|| view.blocked().map(Problem::Blocked));
         problem.map(|problem| problem.to_string())
+    }
+
+    /// Returns the stored groups that the program is still expected to open.
+    pub(crate) fn unopened(&self) -> Vec<GroupId> {
+        let is_starting = self.shared.clock.mono().since(self.started) < limits::OPEN_GRACE;
+        if is_starting { lock(&self.stored).unopened() } else { Vec::new() }
     }
 
     /// Returns this node's members of all groups.

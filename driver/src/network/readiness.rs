@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use mosaik_proto::groups::Blocked;
+use mosaik_proto::{Short, groups::Blocked};
 
 use super::Network;
 use crate::{groups::registry::Registry, shared::Lifecycle};
@@ -23,7 +23,8 @@ impl Network {
     ///
     /// # Errors
     /// [`NotReady`] while the node waits for its data directory, from the start of its shutdown, and
-    /// while a group is offline.
+    /// while a group is offline. A group with writes in the data directory counts as offline until the
+    /// program opens it, for up to [`OPEN_GRACE`](mosaik_proto::limits::OPEN_GRACE) after the start.
     ///
     /// # Examples
     /// ```
@@ -65,6 +66,10 @@ fn check(registry: &Registry) -> Result<(), NotReady> {
 }
 
 fn offline_groups(registry: &Registry) -> Vec<String> {
+    // Read first, so that a group that is opened meanwhile is in one of the two lists.
+    let unopened = registry.unopened().into_iter().map(|id| {
+        format!("group {}: it is stored here, and the program has not opened it yet", Short(&id))
+    });
     let offline = registry.members().into_iter().filter_map(|member| {
         let why = member.published.view.read(|view| {
             let why = view.blocked().unwrap_or(Blocked::CatchingUp);
@@ -73,5 +78,5 @@ fn offline_groups(registry: &Registry) -> Vec<String> {
         })?;
         Some(format!("group {}: {why}", member.settings.title()))
     });
-    offline.collect()
+    unopened.chain(offline).collect()
 }

@@ -4,6 +4,9 @@ use core::time::Duration;
 
 /// How long a group's problem must last before it is logged. Starts, restarts and elections take less.
 pub const PROBLEM_GRACE: Duration = Duration::from_secs(5);
+/// How long after its start a node is unready because of a stored group that the program has not
+/// opened. The store of a collection that was removed from the program is never opened.
+pub const OPEN_GRACE: Duration = Duration::from_secs(60);
 /// How long a retiring member waits for a quorum, and for a successor if it is the only voter.
 pub const RETIRE_WAIT: Duration = Duration::from_secs(5);
 /// Notices of a group that are buffered for a slow subscriber.

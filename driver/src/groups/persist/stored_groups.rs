@@ -63,6 +63,11 @@ impl StoredGroups {
         listed
     }
 
+    /// Returns the directory names of the stores that have not been opened.
+    pub(crate) fn unopened(&self) -> Vec<GroupId> {
+        self.unopened.keys().copied().collect()
+    }
+
     /// Records that a durable member was opened. Returns true if a known store is its own.
     pub(crate) fn on_opened(&mut self, group: &GroupConfig) -> bool {
         let key = StoredGroup::Id(group.key.group_of(&UniqueId::zero()));
