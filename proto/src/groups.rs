@@ -78,6 +78,7 @@ mod operator_notices;
 mod optional_events;
 mod precedence;
 mod redundancy;
+mod rejection;
 mod removals;
 mod restore;
 mod root_cause;
@@ -101,12 +102,12 @@ pub use self::{
     config::{ConsensusConfig, GroupConfig, InvalidTiming},
     events::{
         Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
-        Rejection,
     },
     health::{Blocked, Member, Status},
     index::{Cursor, Index, IndexRange},
     operator_notices::Notice,
     optional_events::{CommitPoint, Fact, MemberOptions, MissingSeeds, Report, SetAside},
+    rejection::Rejection,
     restore::Restore,
     schema::{Mismatch, Schema, Shape},
     snapshots::{

@@ -34,8 +34,9 @@ use super::{
         frames::{Class, Frame, RefusalReason},
     },
     config::ConsensusConfig,
-    events::{Applying, Output, Rejection},
+    events::{Applying, Output},
     index::Index,
+    rejection::Rejection,
     split_brain::{Decision, SplitBrainState},
     step_context::Step,
 };

@@ -1,0 +1,69 @@
+//! The reasons for which commands are rejected.
+
+use crate::refusals::Refusal;
+
+/// The reason why a command was rejected. Nothing changed, and it will not be applied later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum Rejection {
+    /// No leader was reachable before the command timed out.
+    #[error("timed out waiting for a leader")]
+    Offline,
+    /// This member left the group, or its node shut down.
+    #[error("this member has left the group")]
+    Closed,
+    /// This member's storage cannot be opened. Use another member, or fix the fault reported in
+    /// [`Blocked::StoreFailed`](super::Blocked::StoreFailed).
+    #[error(
+        "this member's storage cannot be opened; use another member, or see the group's status"
+    )]
+    StoreFailed,
+    /// This member may not write.
+    #[error("this member is read-only")]
+    ReadOnly,
+    /// The log has reached its size limit and cannot be compacted by a snapshot.
+    #[error("the log is full")]
+    LogFull,
+    /// The required initial members have not all joined.
+    #[error("not all initial members (founders) have joined yet")]
+    Founders,
+    /// This member left the lineage in which the command was submitted.
+    #[error("this member discarded its log to join another cluster of the same group")]
+    Superseded,
+    /// This member's timing is invalid; see [`Blocked::Timing`](super::Blocked::Timing).
+    #[error("this member's timing configuration is invalid; see the group's status")]
+    Timing,
+    /// This member's lineage lost a split brain and is read-only; see
+    /// [`Blocked::Stopped`](super::Blocked::Stopped).
+    #[error(
+        "split brain detected: this replica is read-only; run `mosaik yield` (or call `yield_to`) to \
+         discard its writes, or `mosaik recover --group NAME` (or call `recover`) to make it win"
+    )]
+    Conflict,
+    /// [`limits::COMMANDS_QUEUED_BYTES`](crate::limits::COMMANDS_QUEUED_BYTES) of writes are queued on this
+    /// node. Later writes are refused too, until a caller has received this error.
+    #[error(
+        "the write queue is full ({} MiB), and writes since the overflow were refused too; await writes before issuing more",
+        crate::limits::COMMANDS_QUEUED_BYTES >> 20
+    )]
+    QueueFull,
+    /// An earlier write of this node failed, and its future was dropped without being polled. The
+    /// failure is reported once, so a retry can succeed.
+    #[error(
+        "an earlier write of this node that was not awaited failed; check for missing writes, then retry"
+    )]
+    EarlierWriteFailed,
+    /// This node could not open the group: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
+    #[error(
+        "this node has no room for another group or collection; close some, or combine collections in a Store"
+    )]
+    TooManyGroups,
+    /// The command timed out while the member was [`Blocked::Refused`](super::Blocked::Refused).
+    #[error("cannot connect to a seed or member: {}", .0.advise())]
+    NotAdmitted(Refusal),
+    /// The command of a non-voting member timed out, and no voting member has been discovered.
+    #[error(
+        "no voting member of this group or collection was found; start one, or check the name or key and the types against `mosaik top`"
+    )]
+    NoMembers,
+}
