@@ -394,6 +394,7 @@ impl Raft {
     fn step_down(&mut self, term: Term, now: Instant) {
         if term > self.hard.term {
             self.set_hard(HardState { term, vote: None });
+            self.voted = None;
         }
         if !matches!(self.state, State::Follower) {
             self.state = State::Follower;
@@ -445,7 +446,9 @@ impl Raft {
 
     fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Action>) {
         let heartbeat = self.peers.get(&seat).map_or(Duration::ZERO, |peer| peer.heartbeat);
-        self.peers.insert(seat, Peer { can_vote, heartbeat });
+        if self.peers.insert(seat, Peer { can_vote, heartbeat }).is_none() {
+            self.request_late_vote(seat, out);
+        }
         self.sync_members(now);
         if self.leader == Some(seat) {
             self.request_read_index(out);

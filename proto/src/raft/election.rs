@@ -1,6 +1,7 @@
 //! Leader election: pre-votes, votes and the conditions for granting them.
 
 use alloc::collections::BTreeSet;
+use core::time::Duration;
 
 use super::{
     Action, HardState, Membership, Message, Position, Raft, Seat, State, Term, replication::Leader,
@@ -12,13 +13,17 @@ use crate::{core::Outbox, time::Instant};
 #[derive(Debug)]
 pub(super) struct VoteTally {
     granted: BTreeSet<Seat>,
+    refused: BTreeSet<Seat>,
+    /// The other candidates in the same term.
+    rivals: BTreeSet<Seat>,
     /// True once this member's own vote is durable, after which it requests votes from others.
     votes_requested: bool,
 }
 
 impl VoteTally {
     fn of(me: Seat) -> Self {
-        Self { granted: BTreeSet::from([me]), votes_requested: false }
+        let (refused, rivals) = (BTreeSet::new(), BTreeSet::new());
+        Self { granted: BTreeSet::from([me]), refused, rivals, votes_requested: false }
     }
 
     fn wins(&self, membership: &Membership, superseded: impl Fn(&Seat) -> bool) -> bool {
@@ -29,13 +34,17 @@ impl VoteTally {
 impl Raft {
     /// Restarts the election timer with a new random timeout.
     pub(super) fn reset_election_timer(&mut self, now: Instant) {
-        let jitter = u64::try_from(self.config.election_jitter.as_nanos()).unwrap_or(u64::MAX);
-        let jitter = core::time::Duration::from_nanos(self.rng.below(jitter));
+        let jitter = self.jitter();
         // A member that wants to leave waits longer, so that others campaign first.
         let timeouts = if self.config.can_vote { 1 } else { 2 };
         let randomized_timeout = self.config.election_timeout.saturating_mul(timeouts);
         self.randomized_timeout = randomized_timeout.saturating_add(jitter);
         self.election_at = now + self.randomized_timeout;
+    }
+
+    fn jitter(&mut self) -> Duration {
+        let most = u64::try_from(self.config.election_jitter.as_nanos()).unwrap_or(u64::MAX);
+        Duration::from_nanos(self.rng.below(most))
     }
 
     /// RAFT-03: returns `true` if this member is the leader, or heard from one within the minimum
@@ -44,6 +53,14 @@ impl Raft {
         let shortest = self.config.election_timeout.max(self.min_leader_timeout);
         let heard = self.heard.is_some_and(|at| now.since(at) < shortest);
         heard || matches!(self.state, State::Leader(_))
+    }
+
+    /// RAFT-30: returns `true` if this member has voted for another than `challenger`, in an election
+    /// that may still succeed.
+    fn awaits_winner(&self, challenger: Seat, now: Instant) -> bool {
+        let is_present = |seat: Seat| seat == self.seat() || self.peers.contains_key(&seat);
+        self.voted.is_some_and(|at| now.since(at) < self.config.election_timeout)
+            && self.hard.vote.is_some_and(|vote| vote != challenger && is_present(vote))
     }
 
     /// §5.4.1: returns `true` if the candidate's log is at least as up to date as this member's.
@@ -125,6 +142,16 @@ impl Raft {
         self.count_votes(now, out);
     }
 
+    /// RAFT-31: asks a voter that connects during an election, because it may break a tie.
+    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Action>) {
+        if matches!(&self.state, State::Candidate(tally) if tally.votes_requested)
+            && self.membership().lists(&seat)
+        {
+            let (term, last) = (self.hard.term, self.log.last());
+            self.send(seat, Message::Vote { term, last, transfer: false }, out);
+        }
+    }
+
     fn send_to_voters(&self, message: &Message, out: &mut Outbox<Action>) {
         for seat in self.membership().seats() {
             self.send(seat, message.clone(), out);
@@ -142,8 +169,27 @@ impl Raft {
             {
                 self.become_leader(now);
             }
+            State::Candidate(tally) if self.voted.is_some() && self.is_split(tally) => {
+                // Waiting cannot help. The random delay separates the candidates.
+                self.voted = None;
+                let delay = self.jitter() / 2;
+                self.election_at = self.election_at.min(now + delay);
+            }
             _ => {}
         }
+    }
+
+    /// RAFT-31: returns `true` if no candidate can win this term with the connected voters.
+    fn is_split(&self, tally: &VoteTally) -> bool {
+        let VoteTally { granted, refused, rivals, .. } = tally;
+        let wins = |votes: &dyn Fn(&Seat) -> bool| {
+            self.membership().has_majority(votes, |seat| self.is_superseded(seat))
+        };
+        let unknown = |seat: &Seat| {
+            self.peers.contains_key(seat) && !granted.contains(seat) && !rivals.contains(seat)
+        };
+        !wins(&|seat| granted.contains(seat) || unknown(seat) && !refused.contains(seat))
+            && !rivals.iter().any(|rival| wins(&|seat| seat == rival || unknown(seat)))
     }
 
     /// Becomes leader and appends the term's first entry, which allows earlier entries to commit
@@ -151,6 +197,7 @@ impl Raft {
     fn become_leader(&mut self, now: Instant) {
         self.leader = Some(self.seat());
         self.heard = None;
+        self.voted = None;
         self.state = State::Leader(Leader::new(now, &self.config));
         self.sync_members(now);
         self.append_first();
@@ -166,6 +213,7 @@ impl Raft {
     ) {
         let granted =
             term > self.hard.term && !self.has_recent_leader(now) && self.is_up_to_date(last);
+        let granted = granted && !self.awaits_winner(from, now);
         let term = if granted { term } else { self.hard.term };
         self.send(from, Message::PreVoteReply { term, granted }, out);
     }
@@ -207,7 +255,12 @@ impl Raft {
         let granted = term == self.hard.term && free && self.is_up_to_date(last);
         let reply = Message::VoteReply { term: self.hard.term, granted };
         if !granted {
-            return self.send(from, reply, out);
+            self.send(from, reply, out);
+            if let (State::Candidate(tally), true) = (&mut self.state, term == self.hard.term) {
+                tally.rivals.insert(from);
+                self.count_votes(now, out);
+            }
+            return;
         }
         self.reset_election_timer(now);
         self.voted = Some(now);
@@ -229,9 +282,9 @@ impl Raft {
         if term > self.hard.term {
             return self.step_down(term, now);
         }
-        let current = granted && term == self.hard.term;
-        if let (State::Candidate(tally), true) = (&mut self.state, current) {
-            tally.granted.insert(from);
+        if let (State::Candidate(tally), true) = (&mut self.state, term == self.hard.term) {
+            let votes = if granted { &mut tally.granted } else { &mut tally.refused };
+            votes.insert(from);
             self.count_votes(now, out);
         }
     }

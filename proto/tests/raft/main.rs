@@ -3,6 +3,7 @@
 
 mod cluster;
 mod commit_notifications;
+mod elections;
 mod invariants;
 mod membership_changes;
 #[cfg(mosaik_mutants)]

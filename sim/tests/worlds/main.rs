@@ -20,6 +20,7 @@ mod lifecycle;
 mod mutants;
 mod nat_traversal;
 mod quic;
+mod restarts;
 mod scale;
 mod scale_quic;
 mod slow_consumers;
