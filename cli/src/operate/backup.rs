@@ -130,9 +130,33 @@ impl Restore {
             outln!("The old files are in {kept:?}.");
         }
         outln!("Restored as {}.", restored.peer);
+        #[cfg(unix)]
+        if let Some(command) = chown_command(dir) {
+            outln!(
+                "Only root can open the directory. If the service runs as another user, first run:"
+            );
+            outln!("  {command}");
+        }
         outln!("Start this node, then add members with empty data directories.");
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Returns the command that hands a directory over to the service, if root owns it. The service's
+/// user is taken from the directory that it replaces, such as `data.old` beside `data`.
+#[cfg(unix)]
+fn chown_command(dir: &std::path::Path) -> Option<String> {
+    use std::os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _};
+    let dir = dir.canonicalize().ok()?;
+    dir.metadata().ok().filter(|metadata| metadata.uid() == 0)?;
+    let prefix = [dir.file_name()?.as_bytes(), b"."].concat();
+    let siblings = dir.parent()?.read_dir().into_iter().flatten().flatten();
+    let owner = siblings
+        .filter(|entry| entry.file_name().as_bytes().starts_with(&prefix))
+        .filter_map(|entry| entry.path().join("key.pub").metadata().ok())
+        .find(|metadata| metadata.uid() != 0)
+        .map_or_else(|| "USER:".into(), |it| format!("{}:{}", it.uid(), it.gid()));
+    Some(format!("chown -R {owner} '{}'", dir.display().to_string().replace('\'', r"'\''")))
 }
 
 /// Returns one line of description for each group in a backup.

@@ -125,3 +125,30 @@ async fn a_bad_restore_changes_nothing() {
         assert_eq!(host.run_with_closed_pipes(words), Some(code), "{words}");
     }
 }
+
+#[tokio::test]
+#[cfg(unix)]
+async fn a_restore_as_root_says_how_to_hand_the_directory_over() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+    let host = Host::new();
+    let node: Network = host.builder("").with_data_dir(host.0.join("data")).build().await.unwrap();
+    soon(Map::<u8, u8>::new(&node, "map").insert(1, 1)).await.unwrap();
+    soon(node.shutdown()).await;
+    host.expect_output("backup data file", 0, &[]).await;
+    if fs::metadata(host.0.join("file")).unwrap().uid() != 0 {
+        return mosaik_testkit::skip("needs root");
+    }
+    host.expect_output("restore file new --yes", 0, &["chown -R USER: '", "/new'"]).await;
+
+    // A user namespace may map no other user.
+    if chown(host.0.join("data/key.pub"), Some(4400), Some(4401)).is_ok() {
+        fs::rename(host.0.join("data"), host.0.join("data.old")).unwrap();
+        host.expect_output("restore file data --yes", 0, &["chown -R 4400:4401 '"]).await;
+        fs::create_dir(host.0.join("owned")).unwrap();
+        chown(host.0.join("owned"), Some(4400), Some(4401)).unwrap();
+        assert!(
+            !host.expect_output("restore file owned --yes", 0, &[]).await.out.contains("chown")
+        );
+        assert_eq!(fs::metadata(host.0.join("owned/key")).unwrap().uid(), 4400);
+    }
+}

@@ -73,6 +73,9 @@ pub struct Restored {
 /// verified before anything is written, and after a crash the node starts with either all old
 /// groups or all new ones.
 ///
+/// A directory that does not exist is created for the calling user only. If root restores into an
+/// existing directory, the new files belong to that directory's owner.
+///
 /// ```no_run
 /// # use mosaik_driver::backup::{self, RestoreOptions};
 /// let options = RestoreOptions::default().with_replace(true);
