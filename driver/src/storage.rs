@@ -51,6 +51,7 @@ mod hash_chain;
 mod hint_file;
 mod lock_holder;
 mod memory;
+pub(crate) mod pinned_file;
 mod quarantine;
 mod queue;
 mod record;

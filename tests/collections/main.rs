@@ -9,6 +9,8 @@ mod deployment_helpers;
 mod error_causes;
 mod eventual;
 mod leases;
+#[cfg(unix)]
+mod lost_directory;
 mod map_transactions;
 mod map_versions;
 mod membership;

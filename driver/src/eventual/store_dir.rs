@@ -39,6 +39,7 @@ impl StoreDir {
 impl Owner for StoreDir {
     /// Warns if a new collection has the name of a stored one with other type names.
     fn settle(&self) -> io::Result<()> {
+        crate::shared::data_dir::check_in_place(&self.data_dir)?;
         if self.data_dir.join(self.label.name()).exists() {
             return Ok(());
         }

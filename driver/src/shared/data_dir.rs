@@ -30,6 +30,7 @@ use std::{
 
 use mosaik_proto::{PeerId, crypto::SecretKey};
 
+pub(crate) use self::lock::check_in_place;
 use self::{
     lock::{Busy, Lock},
     lock_owner::Holder,
@@ -113,7 +114,7 @@ impl DataDirectory {
         dir: &Path,
         given: Option<&SecretKey>,
     ) -> Result<(Arc<Self>, SecretKey), OpenError> {
-        let failed = |error| OpenError::Io { data_dir: dir.to_owned(), error };
+        let failed = |error| OpenError::Io { data_dir: dir.to_owned(), error: advise(error, dir) };
         create_private_dir(dir).map_err(failed)?;
         let path = fs::canonicalize(dir).map_err(failed)?;
         let me = Holder::me();
@@ -259,6 +260,18 @@ fn describe_conflict(dir: &Path, busy: &Busy) -> String {
         format!("; if that process no longer exists, remove {dir}/holder")
     };
     format!("{dir} is in use by {who}: the node starts when the lock is released{hint}")
+}
+
+/// Adds the remedy to an error that the owner of an existing directory may have caused.
+fn advise(error: io::Error, dir: &Path) -> io::Error {
+    if !cfg!(unix) || error.kind() != io::ErrorKind::PermissionDenied || !dir.exists() {
+        return error;
+    }
+    let remedy = format!(
+        "if another user created or restored the directory, run `chown -R USER: {dir:?}` as root, \
+         where USER runs this program"
+    );
+    io::Error::new(error.kind(), format!("{error}; {remedy}"))
 }
 
 /// Creates the directory, readable by its owner only.

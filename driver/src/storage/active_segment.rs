@@ -31,15 +31,7 @@ pub(super) struct Open {
 }
 
 impl Open {
-    pub(super) fn put(
-        &mut self,
-        records: impl Iterator<Item = Record>,
-        segment_bytes: u64,
-        disk: &dyn Disk,
-    ) -> Result<(), StoreError> {
-        if !self.active.dirty && self.active.buffer_at >= segment_bytes {
-            self.roll(disk)?;
-        }
+    pub(super) fn put(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
         let mut records = records.peekable();
         while let Some(record) = records.next() {
             record.apply_to(&mut self.state).map_err(StoreError::Misfit)?;
@@ -64,15 +56,6 @@ impl Open {
         self.stale.extend(self.state.file.as_ref().map(|file| file.name()));
     }
 
-    /// Makes all records durable with one append and one sync, then deletes obsolete files.
-    pub(super) fn sync(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
-        if self.active.dirty {
-            self.active.sync()?;
-            self.sweep(disk);
-        }
-        Ok(())
-    }
-
     /// STORE-11: deletes files that nothing durable refers to any more, oldest segments first.
     pub(super) fn sweep(&mut self, disk: &dyn Disk) {
         let base = self.state.base.last.index;
@@ -83,7 +66,7 @@ impl Open {
     }
 
     /// Seals the active segment and creates the next.
-    fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+    pub(super) fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         self.active.finish()?;
         let Header { number, seat, .. } = self.active.header;
         let header = Header { founding: false, number: number + 1, seat, chain: self.active.chain };
@@ -149,6 +132,7 @@ impl Active {
         }
     }
 
+    /// Makes all records durable with one append and one sync.
     pub(super) fn sync(&mut self) -> Result<(), StoreError> {
         let end = self.buffer_at + self.buffer.len() as u64;
         self.pad();

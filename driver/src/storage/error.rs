@@ -33,8 +33,8 @@ pub enum StoreError {
     /// The directory is locked by another process, or by another store in this process.
     #[error("the directory is in use by another store")]
     Locked,
-    /// The directory holds data of another group, or data whose owner is unclear. Nothing was
-    /// changed; the message says what to do.
+    /// The directory holds data of another group or of an unclear owner, or it was deleted, moved or
+    /// replaced while in use. Nothing was changed; the message says what to do.
     #[error("{0}")]
     Misplaced(String),
     /// Like [`Locked`](Self::Locked), when the holder of the lock is known.

@@ -20,8 +20,9 @@ use super::{
     commit_file::CommitFile,
     copy_detection::{self, Copied},
     directory::{Directory, Owner},
-    disk::{Disk, remove},
+    disk::{Disk, DiskFile, remove},
     memory::seat_of,
+    pinned_file::PinnedFile,
     quarantine,
     record::Record,
     recovery,
@@ -41,6 +42,10 @@ pub struct Wal {
     path: Option<PathBuf>,
     segment_bytes: u64,
     open: Option<Open>,
+    /// The active segment in `path`. It stays pinned after a failure, so that only the same files are
+    /// reopened, and `failed` keeps it open meanwhile.
+    pinned: Option<PinnedFile>,
+    failed: Option<Box<dyn DiskFile>>,
     /// A durable snapshot that the log does not use yet. It is kept when the log is reopened.
     staged: Option<Staged>,
     /// True if a record that may not be durable yet refers to the staged snapshot.
@@ -81,6 +86,8 @@ impl Wal {
             path: None,
             segment_bytes,
             open: None,
+            pinned: None,
+            failed: None,
             staged: None,
             spent: false,
             commit: CommitFile::default(),
@@ -105,13 +112,52 @@ impl Wal {
         let result = act(&mut open, &*self.disk);
         if result.is_ok() {
             self.open = Some(open);
+        } else if self.pinned.is_some() {
+            self.failed = Some(open.active.file);
         }
         result
     }
 
+    /// STORE-35: pins the active segment.
+    fn pin(&mut self) -> Result<(), StoreError> {
+        let (Some(dir), Some(open)) = (&self.path, &self.open) else { return Ok(()) };
+        match PinnedFile::new(&dir.join(segment::name(open.active.header.number))) {
+            Ok(pinned) => (self.pinned, self.failed) = (Some(pinned), None),
+            Err(error) => self.run(|_, _| Err(StoreError::io("opening the log")(error)))?,
+        }
+        Ok(())
+    }
+
+    /// STORE-35: poisons the store if its active segment has lost its name. This precedes every
+    /// acknowledgement, and every change by path, which would hit whatever has replaced the directory.
+    fn check_pinned(&mut self) -> Result<(), StoreError> {
+        match self.pinned.as_ref().map_or(Ok(()), PinnedFile::check) {
+            Err(error) if self.open.is_some() => self.run(|_, _| Err(error)),
+            checked => checked,
+        }
+    }
+
+    /// Makes all records durable, then deletes obsolete files.
+    fn sync_log(&mut self) -> Result<(), StoreError> {
+        let dirty = self.open.as_ref().ok_or(StoreError::Poisoned)?.active.dirty;
+        if dirty {
+            self.run(|open, _| open.active.sync())?;
+        }
+        self.check_pinned()?;
+        if let Some(open) = self.open.as_mut().filter(|_| dirty) {
+            open.sweep(&*self.disk);
+        }
+        Ok(())
+    }
+
     fn put(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
-        let segment_bytes = self.segment_bytes;
-        self.run(|open, disk| open.put(records, segment_bytes, disk))
+        let active = &self.open.as_ref().ok_or(StoreError::Poisoned)?.active;
+        if !active.dirty && active.buffer_at >= self.segment_bytes {
+            self.check_pinned()?;
+            self.run(Open::roll)?;
+            self.pin()?;
+        }
+        self.run(|open, _| open.put(records))
     }
 
     fn lock(&mut self) -> Result<(), StoreError> {
@@ -127,7 +173,9 @@ impl Wal {
     /// Replaces the store with an empty one. If `lost` is true, the old files are kept for
     /// inspection.
     fn reinitialize(&mut self, lost: bool) -> Result<(), StoreError> {
+        self.check_pinned()?;
         (self.open, self.staged, self.spent) = (None, None, false);
+        (self.pinned, self.failed) = (None, None);
         self.lock()?;
         let names = self.disk.list().map_err(StoreError::io("listing the directory"))?;
         let numbers = names.iter().filter_map(|name| segment::number_of(name, ".wal"));
@@ -144,9 +192,9 @@ impl Wal {
     }
 
     fn close(&mut self) {
+        // Errors can be ignored, because everything acknowledged is already durable.
+        let _ = self.sync_log();
         if let Some(mut open) = self.open.take() {
-            // Errors can be ignored, because everything acknowledged is already durable.
-            let _ = open.sync(&*self.disk);
             let _ = open.active.finish();
         }
         self.sync_commit();
@@ -162,6 +210,7 @@ impl Wal {
 
 impl LogStore for Wal {
     fn load(&mut self) -> Result<Loaded, StoreError> {
+        self.check_pinned()?;
         self.close();
         self.lock()?;
         let staged = self.staged.as_ref().map(|staged| staged.file.name());
@@ -175,6 +224,7 @@ impl LogStore for Wal {
                 copy_detection::detect(dir, loaded.seat, loaded.last_command(), SystemTime::now());
         }
         self.open = Some(open);
+        self.pin()?;
         Ok(loaded)
     }
 
@@ -201,7 +251,7 @@ impl LogStore for Wal {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.run(Open::sync)?;
+        self.sync_log()?;
         self.staged.take_if(|_| take(&mut self.spent));
         Ok(())
     }
@@ -210,6 +260,7 @@ impl LogStore for Wal {
         if self.spent {
             self.sync()?;
         }
+        self.check_pinned()?;
         let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
         if let Some(writer) = open.writing.take() {
             Writer::discard(&*self.disk, writer.number());
@@ -234,6 +285,7 @@ impl LogStore for Wal {
     }
 
     fn finish_snapshot(&mut self) -> Result<(), StoreError> {
+        self.check_pinned()?;
         let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
         let writer = open.writing.take().ok_or_else(none_begun)?;
         let number = writer.number();
@@ -253,6 +305,7 @@ impl LogStore for Wal {
     }
 
     fn open_snapshot(&mut self) -> Result<Option<Box<dyn SnapshotReader>>, StoreError> {
+        self.check_pinned()?;
         let State { seat, base, file, .. } = &self.open.as_ref().ok_or(StoreError::Poisoned)?.state;
         let Some(file) = file else { return Ok(None) };
         let (reader, _) = Reader::open(&*self.disk, *seat, base, file)?;
@@ -260,7 +313,8 @@ impl LogStore for Wal {
     }
 
     fn save_commit(&mut self, point: CommitPoint) {
-        let Some(open) = &self.open else { return };
+        let in_place = self.pinned.as_ref().is_none_or(|pinned| pinned.check().is_ok());
+        let Some(open) = self.open.as_ref().filter(|_| in_place) else { return };
         if let Err(error) = self.commit.write(&*self.disk, open.state.seat, point) {
             tracing::debug!(%error, "cannot store the commit index");
         }
@@ -276,10 +330,8 @@ impl LogStore for Wal {
 
     fn settle(&mut self) -> Result<(), StoreError> {
         self.sync_commit();
-        self.run(|open, disk| {
-            open.sync(disk)?;
-            open.active.sync_mark()
-        })
+        self.sync_log()?;
+        self.run(|open, _| open.active.sync_mark())
     }
 
     fn wipe(&mut self) -> Result<(), StoreError> {

@@ -160,3 +160,39 @@ fn a_snapshot_is_readable_while_it_is_replaced() {
     let chunks = (0..).map_while(|number| reader.chunk(number).unwrap());
     assert_eq!(chunks.flatten().collect::<Vec<u8>>(), expected);
 }
+
+/// STORE-35: whatever happens to the active segment's name, no later step is acknowledged, and a
+/// replacement is left as it is.
+#[test]
+#[cfg(unix)]
+fn a_store_that_has_lost_its_name_acknowledges_nothing() {
+    let contents = |dir: &TempDir| {
+        let read = |name: String| (fs::read(dir.join(&name)).unwrap(), name);
+        Vec::from_iter(file_names(dir).into_iter().map(read))
+    };
+    let steps = Vec::from_iter(workload().into_iter().filter(|it| !matches!(it, Step::Reopen)));
+    for (at, next) in steps.iter().enumerate() {
+        let (dir, moved) = (store_dir(), store_dir());
+        let (mut store, mut model) = (wal(&dir), Model::default());
+        store.load().unwrap();
+        for step in &steps[..at] {
+            model.step(step, &mut store).unwrap();
+        }
+        store.sync().unwrap();
+        let copied = copy(&dir);
+        match at % 3 {
+            0 => fs::rename(dir.path(), moved.path()).unwrap(),
+            1 => fs::remove_dir_all(dir.path()).unwrap(),
+            _ => file_names(&dir).iter().for_each(|name| fs::remove_file(dir.join(name)).unwrap()),
+        }
+        let replacement = (at % 2 == 0).then(|| {
+            fs::rename(copied.path(), dir.path()).unwrap();
+            contents(&dir)
+        });
+        assert!(model.step(next, &mut store).is_err() || store.sync().is_err(), "step {at}");
+        assert!(matches!(store.load(), Err(StoreError::Misplaced(_))), "step {at}");
+        assert!(matches!(store.set_aside(), Err(StoreError::Misplaced(_))), "step {at}");
+        drop(store);
+        assert!(replacement.is_none_or(|before| before == contents(&dir)), "step {at}");
+    }
+}

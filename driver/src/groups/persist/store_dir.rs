@@ -249,6 +249,7 @@ impl Owner for StoreDir {
     /// Adopts the store that an earlier version left under another name. Fails with `WouldBlock`
     /// while that is in use, and with an explanation if it is unclear which store is this group's.
     fn settle(&self) -> io::Result<()> {
+        crate::shared::data_dir::check_in_place(&self.data_dir)?;
         if self.path().exists() {
             return Ok(());
         }

@@ -6,7 +6,7 @@
 //! because some systems let a process take its own lock again.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, btree_map::Entry},
     fs::{self, File, OpenOptions, TryLockError},
     hash::{BuildHasher, RandomState},
     io::{self, Write as _},
@@ -17,7 +17,7 @@ use std::{
 };
 
 use super::lock_owner::{Holder, Liveness};
-use crate::sync::watch::lock;
+use crate::{storage::pinned_file::PinnedFile, sync::watch::lock};
 
 pub(super) const LOCK: &str = "lock";
 pub(super) const HOLDER: &str = "holder";
@@ -26,8 +26,15 @@ pub(super) const HOLDER: &str = "holder";
 const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The directories that this process has locked.
-static HELD: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+/// The directories that this process has locked, each with its `lock` file once it is acquired.
+static HELD: Mutex<BTreeMap<PathBuf, Option<PinnedFile>>> = Mutex::new(BTreeMap::new());
+
+/// STORE-35: fails if this process has locked `dir`, and the directory is no longer at that path. A
+/// store created there would lack the node's key and lock.
+pub(crate) fn check_in_place(dir: &Path) -> io::Result<()> {
+    let pinned = lock(&HELD).get(dir).cloned().flatten();
+    pinned.map_or(Ok(()), |pinned| pinned.check().map_err(io::Error::other))
+}
 
 /// The lock on a data directory. Dropping it releases the lock.
 #[derive(Debug)]
@@ -51,9 +58,12 @@ pub(super) struct Busy {
 impl Lock {
     /// Tries to lock a directory. `dir` must be a canonical path.
     pub(super) fn take(dir: &Path, me: &Holder) -> io::Result<Result<Self, Busy>> {
-        if !lock(&HELD).insert(dir.to_owned()) {
-            return Ok(Err(Busy { holder: Some(me.clone()), here: true, locked: true }));
-        }
+        match lock(&HELD).entry(dir.to_owned()) {
+            Entry::Vacant(entry) => entry.insert(None),
+            Entry::Occupied(_) => {
+                return Ok(Err(Busy { holder: Some(me.clone()), here: true, locked: true }));
+            }
+        };
         let mut this = Self { dir: dir.to_owned(), file: None };
         let mut options = OpenOptions::new();
         let file =
@@ -73,6 +83,8 @@ impl Lock {
             return Ok(Err(busy));
         }
         this.file = Some(file);
+        let pinned = PinnedFile::new(&dir.join(LOCK))?;
+        lock(&HELD).insert(dir.to_owned(), Some(pinned));
         Ok(Ok(this))
     }
 
@@ -94,7 +106,10 @@ impl Lock {
 impl Drop for Lock {
     fn drop(&mut self) {
         if let Some(file) = self.file.take() {
-            let _ = fs::remove_file(self.dir.join(HOLDER));
+            // A directory that has replaced this one has its own holder.
+            if check_in_place(&self.dir).is_ok() {
+                let _ = fs::remove_file(self.dir.join(HOLDER));
+            }
             drop(file);
         }
         lock(&HELD).remove(&self.dir);
