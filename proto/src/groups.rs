@@ -268,6 +268,9 @@ impl Groups {
             Fact::Probe { group, peer } => {
                 self.with_group(env, group, out, |group, cx| group.probe_writer(peer, cx));
             }
+            Fact::SkipPast { group, request, index } => {
+                self.with_group(env, group, out, |group, cx| group.skip_past(request, index, cx));
+            }
             Fact::CheckUpgraded { group, request } => {
                 self.with_group(env, group, out, |group, cx| group.check_upgraded(request, cx));
             }

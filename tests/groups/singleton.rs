@@ -130,3 +130,33 @@ async fn fencing_tokens_increase_across_in_memory_runs() {
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
+
+/// STORE-36: a restore moves tokens to about 10^15. A new log follows them in one step.
+#[tokio::test(flavor = "multi_thread")]
+async fn fencing_tokens_increase_in_a_new_log_after_a_restore() -> anyhow::Result<()> {
+    let (id, dir) = (NetworkId::random(), TempDir::new());
+    let start = |name: &str| {
+        let builder = Network::builder(id).with_discovery(no_auto_bootstrap());
+        builder.with_data_dir(dir.join(name)).build()
+    };
+    let run = async |node: &Network, key: &str| {
+        let run = node.groups().singleton(GroupKey::from_secret(key), async |token| token);
+        soon(run).await.expect("the node runs")
+    };
+    let node = start("first").await?;
+    let mut tokens = vec![run(&node, "migrate").await];
+    node.backup(dir.join("file")).await?;
+    node.shutdown().await;
+    backup::restore(dir.join("file"), dir.join("restored"), &Default::default(), |_| {})?;
+
+    let node = start("restored").await?;
+    for key in ["migrate", "report", "migrate", "report"] {
+        tokens.push(run(&node, key).await);
+    }
+    node.shutdown().await;
+    // The token is in the log, not only in the memory of the node.
+    tokens.push(run(&start("restored").await?, "report").await);
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+    assert!(tokens[5].0 - tokens[1].0 < 100, "{tokens:?}");
+    Ok(())
+}

@@ -189,7 +189,7 @@ impl Admin {
         self.request(|request| Message::Input(Input::Yield { request, to: lineage }))
     }
 
-    fn request(
+    pub(super) fn request(
         &self,
         message: impl FnOnce(RequestId) -> Message,
     ) -> GroupFuture<Result<(), OperatorError>> {

@@ -10,9 +10,12 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_proto::groups::{GroupKey, Index};
+use mosaik_proto::groups::{Fact, GroupKey, Index, OperatorError};
 
-use super::{Group, Groups, NoOp, builder::GroupBuilder};
+use super::{Group, Groups, NoOp, builder::GroupBuilder, member::outbox::Message};
+
+/// The longest distance that a log is advanced by commands, which members of all versions understand.
+const PADDING_MAX: u64 = 4_096;
 
 impl Groups {
     /// Runs a task on one of the nodes that call this with the same key, and fails over to another
@@ -76,12 +79,8 @@ impl GroupBuilder<'_, NoOp> {
             if let Either::Right(_) = select(leads, pin!(group.when().closed())).await {
                 return None;
             }
-            // A committed command proves that this member leads, and its index is the token. A new
-            // log is first advanced past the tokens of the logs before it.
-            let behind =
-                registry.last_token.load(Ordering::Relaxed).saturating_sub(group.committed().0);
-            let Ok(range) = group.execute_many((0..=behind).map(drop)).await else { continue };
-            let fence = *range.end();
+            let seen = Index(registry.last_token.load(Ordering::Relaxed));
+            let Some(fence) = next_token(&group, seen).await else { continue };
             if !group.is_leader() {
                 continue;
             }
@@ -93,6 +92,33 @@ impl GroupBuilder<'_, NoOp> {
             }
             tracing::info!(%fence, "lost leadership: the singleton task was stopped and restarts on the new leader");
         }
+    }
+}
+
+/// Commits a command, which proves that this member leads, and returns its index. A log that is behind
+/// `seen` is advanced first. Returns `None` if the attempt has to be repeated.
+async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
+    let commit = |count: u64| {
+        let executed = group.execute_many((0..count).map(drop));
+        async { executed.await.ok().map(|range| *range.end()) }
+    };
+    // Only a committed command shows where the log ends.
+    let token = commit(1).await?;
+    if token > seen {
+        return Some(token);
+    }
+    if seen.0 - token.0 < PADDING_MAX {
+        return commit(seen.0 - token.0 + 1).await;
+    }
+    let id = *group.id();
+    let skip = |request| Message::Fact(Fact::SkipPast { group: id, request, index: seen });
+    match group.admin().request(skip).await {
+        Ok(()) => commit(1).await.filter(|token| *token > seen),
+        Err(OperatorError::Outdated(peer)) => {
+            tracing::warn!(%token, %seen, %peer, "the fencing token is lower than an earlier one of this node, because a member runs a version that cannot skip indexes; upgrade it");
+            Some(token)
+        }
+        Err(_) => None,
     }
 }
 

@@ -79,6 +79,16 @@ pub enum Fact {
         /// The id of the barrier.
         barrier: u64,
     },
+    /// Asks the leader to skip command indexes, so that later commands get higher ones than `index`
+    /// (STORE-36). The reply comes when the entry is appended, not when it is committed.
+    SkipPast {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+        /// The last index to skip.
+        index: Index,
+    },
     /// Sets whether the log and the snapshots hold data that older versions cannot read. If so, the
     /// log is not replicated to members that run such a version (COL-12).
     RequireUpgraded {
