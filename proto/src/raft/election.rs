@@ -211,9 +211,18 @@ impl Raft {
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        let granted =
-            term > self.hard.term && !self.has_recent_leader(now) && self.is_up_to_date(last);
-        let granted = granted && !self.awaits_winner(from, now);
+        let later = term > self.hard.term;
+        if later && self.leader == Some(from) {
+            // RAFT-03: the leader itself asks, so it has stepped down.
+            self.step_down(self.hard.term, now);
+        }
+        if let (State::Candidate(tally), true) = (&mut self.state, last > self.log.last()) {
+            // RAFT-31: a voter with a longer log will refuse this candidate.
+            tally.refused.insert(from);
+            self.count_votes(now, out);
+        }
+        let free = !self.has_recent_leader(now) && !self.awaits_winner(from, now);
+        let granted = later && free && self.is_up_to_date(last);
         let term = if granted { term } else { self.hard.term };
         self.send(from, Message::PreVoteReply { term, granted }, out);
     }
@@ -261,6 +270,10 @@ impl Raft {
                 self.count_votes(now, out);
             }
             return;
+        }
+        // RAFT-30: late replies to this member's own pre-vote must not start another election.
+        if matches!(self.state, State::PreCandidate(_)) {
+            self.state = State::Follower;
         }
         self.reset_election_timer(now);
         self.voted = Some(now);

@@ -104,6 +104,36 @@ fn raft_30_a_disconnected_candidate_is_not_awaited() {
 }
 
 #[test]
+fn raft_30_a_vote_ends_the_voters_own_pre_vote() {
+    let mut voter = Voter::new(3, 3);
+    voter.hear(1, Message::PreVoteReply { term: Term(1), granted: false });
+    voter.now = voter.raft.deadline().unwrap();
+    voter.feed(Event::Timeout);
+    voter.asked_by(1);
+    voter.hear(2, Message::PreVoteReply { term: Term(2), granted: true });
+    assert_eq!((voter.raft.role(), voter.raft.term()), (Role::Follower, Term(1)));
+}
+
+#[test]
+fn raft_03_a_leader_that_has_stepped_down_gets_a_pre_vote() {
+    let mut voter = Voter::new(3, 3);
+    voter.hear(1, Message::Behind { term: Term(1), round: 0, base: LAST });
+    assert!(!voter.grants_pre_vote(2));
+    assert!(voter.grants_pre_vote(1));
+}
+
+#[test]
+fn raft_31_a_candidate_gives_way_to_a_longer_log_that_it_needs() {
+    for connected in [2, 3] {
+        let last = Position { term: Term(1), index: LogIndex(1) };
+        let replies =
+            Voter::candidate(3, connected).hear(1, Message::PreVote { term: Term(2), last });
+        let granted = matches!(replies[..], [Message::PreVoteReply { granted: true, .. }]);
+        assert_eq!(granted, connected == 2);
+    }
+}
+
+#[test]
 fn raft_31_a_voter_that_connects_during_an_election_is_asked() {
     let mut candidate = Voter::candidate(3, 2);
     assert!(matches!(candidate.connect(2)[..], [Message::Vote { term: Term(1), .. }]));
