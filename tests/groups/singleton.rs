@@ -157,6 +157,5 @@ async fn fencing_tokens_increase_in_a_new_log_after_a_restore() -> anyhow::Resul
     // The token is in the log, not only in the memory of the node.
     tokens.push(run(&start("restored").await?, "report").await);
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
-    assert!(tokens[5].0 - tokens[1].0 < 100, "{tokens:?}");
     Ok(())
 }

@@ -22,7 +22,6 @@ mod readiness;
 mod redundancy_checks;
 mod rollback;
 mod schemas;
-mod token_gap;
 mod transitions;
 mod version_check;
 

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use super::Group;
 use crate::{
     groups::{
-        Notice, bonds::frames::Frame, context::Cx, restore::next_index, split_brain::Negotiation,
+        Index, Notice, OperatorError, bonds::frames::Frame, context::Cx, restore::next_index,
+        split_brain::Negotiation,
     },
+    ids::RequestId,
     limits,
     raft::{self, Kind, Lineage, Origin},
 };
@@ -33,6 +35,22 @@ impl Group {
         let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
         let event = raft::Event::Propose { kind, count: 1, origin, data, asker: None };
         gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
+    }
+
+    /// STORE-36: appends a gap on request, after which commands have higher indexes than `index`.
+    pub(in crate::groups) fn skip_past(
+        &mut self,
+        request: RequestId,
+        index: Index,
+        cx: &mut Cx<'_>,
+    ) {
+        let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|peer| cx.is_outdated(peer));
+        let result = match outdated {
+            Some(peer) => Err(OperatorError::Outdated(peer)),
+            None if self.append_gap(index.0, cx) => Ok(()),
+            None => Err(OperatorError::NotLeader),
+        };
+        self.reply(request, result, cx);
     }
 
     /// Skips the indexes of the lineages that are being discarded in favour of this one.
