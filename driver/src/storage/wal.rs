@@ -121,7 +121,7 @@ impl Wal {
     /// STORE-35: pins the active segment.
     fn pin(&mut self) -> Result<(), StoreError> {
         let (Some(dir), Some(open)) = (&self.path, &self.open) else { return Ok(()) };
-        match PinnedFile::new(&dir.join(segment::name(open.active.header.number))) {
+        match PinnedFile::synced(&dir.join(segment::name(open.active.header.number))) {
             Ok(pinned) => (self.pinned, self.failed) = (Some(pinned), None),
             Err(error) => self.run(|_, _| Err(StoreError::io("opening the log")(error)))?,
         }
