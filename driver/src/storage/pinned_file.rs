@@ -5,6 +5,7 @@
 use std::{
     fs, io,
     path::{Path, PathBuf, absolute},
+    time::{Duration, SystemTime},
 };
 
 use super::StoreError;
@@ -16,6 +17,8 @@ pub(crate) struct PinnedFile {
     path: PathBuf,
     id: FileId,
     identify: fn(&Path) -> io::Result<FileId>,
+    /// The state of the directory at the last successful check, if any later change would alter it.
+    checked: Option<(FileId, SystemTime)>,
 }
 
 /// The device and inode number, where the system has them.
@@ -34,11 +37,21 @@ impl PinnedFile {
 
     fn by(path: &Path, identify: fn(&Path) -> io::Result<FileId>) -> io::Result<Self> {
         let path = absolute(path)?;
-        Ok(Self { id: identify(&path)?, path, identify })
+        Ok(Self { id: identify(&path)?, path, identify, checked: None })
     }
 
     /// Fails unless the path still names the file.
-    pub(crate) fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&mut self) -> Result<(), StoreError> {
+        // Names change only with their directory, whose state is much cheaper to read than its listing.
+        let state = self.path.parent().and_then(settled_state);
+        if state.is_none() || state != self.checked {
+            self.check_name()?;
+            self.checked = state;
+        }
+        Ok(())
+    }
+
+    fn check_name(&self) -> Result<(), StoreError> {
         use io::ErrorKind::{NotADirectory, NotFound};
         match (self.identify)(&self.path) {
             Ok(id) if id == self.id => Ok(()),
@@ -55,10 +68,18 @@ impl PinnedFile {
     }
 }
 
-#[cfg(unix)]
+/// Returns the id and modification time of a directory, unless that time is so recent that the file
+/// system's clock could give a further change the same one.
+fn settled_state(dir: &Path) -> Option<(FileId, SystemTime)> {
+    let metadata = fs::metadata(dir).ok()?;
+    let modified = metadata.modified().ok()?;
+    let whole_seconds = modified.duration_since(SystemTime::UNIX_EPOCH).ok()?.subsec_nanos() == 0;
+    let resolution = Duration::from_millis(if whole_seconds { 2_000 } else { 50 });
+    (modified.elapsed().ok()? > resolution).then(|| (id_of(&metadata), modified))
+}
+
 fn file_id(path: &Path) -> io::Result<FileId> {
-    use std::os::unix::fs::MetadataExt as _;
-    fs::metadata(path).map(|metadata| Some((metadata.dev(), metadata.ino())))
+    fs::metadata(path).map(|metadata| id_of(&metadata))
 }
 
 #[cfg(unix)]
@@ -77,7 +98,13 @@ fn listed_id(path: &Path) -> io::Result<FileId> {
 #[cfg(not(unix))]
 use self::file_id as listed_id;
 
-#[cfg(not(unix))]
-fn file_id(path: &Path) -> io::Result<FileId> {
-    fs::metadata(path).map(|_| None)
+fn id_of(metadata: &fs::Metadata) -> FileId {
+    #[cfg(unix)]
+    let id = {
+        use std::os::unix::fs::MetadataExt as _;
+        Some((metadata.dev(), metadata.ino()))
+    };
+    #[cfg(not(unix))]
+    let (id, _) = (None, metadata);
+    id
 }

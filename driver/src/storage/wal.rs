@@ -131,7 +131,7 @@ impl Wal {
     /// STORE-35: poisons the store if its active segment has lost its name. This precedes every
     /// acknowledgement, and every change by path, which would hit whatever has replaced the directory.
     fn check_pinned(&mut self) -> Result<(), StoreError> {
-        match self.pinned.as_ref().map_or(Ok(()), PinnedFile::check) {
+        match self.pinned.as_mut().map_or(Ok(()), PinnedFile::check) {
             Err(error) if self.open.is_some() => self.run(|_, _| Err(error)),
             checked => checked,
         }
@@ -313,7 +313,7 @@ impl LogStore for Wal {
     }
 
     fn save_commit(&mut self, point: CommitPoint) {
-        let in_place = self.pinned.as_ref().is_none_or(|pinned| pinned.check().is_ok());
+        let in_place = self.pinned.as_mut().is_none_or(|pinned| pinned.check().is_ok());
         let Some(open) = self.open.as_ref().filter(|_| in_place) else { return };
         if let Err(error) = self.commit.write(&*self.disk, open.state.seat, point) {
             tracing::debug!(%error, "cannot store the commit index");

@@ -33,7 +33,7 @@ static HELD: Mutex<BTreeMap<PathBuf, Option<PinnedFile>>> = Mutex::new(BTreeMap:
 /// store created there would lack the node's key and lock.
 pub(crate) fn check_in_place(dir: &Path) -> io::Result<()> {
     let pinned = lock(&HELD).get(dir).cloned().flatten();
-    pinned.map_or(Ok(()), |pinned| pinned.check().map_err(io::Error::other))
+    pinned.map_or(Ok(()), |mut pinned| pinned.check().map_err(io::Error::other))
 }
 
 /// The lock on a data directory. Dropping it releases the lock.
