@@ -106,7 +106,7 @@ impl Published {
             let (usable_voters, lag) = health;
             cx.shared.reports.push_back(Report::Health { group, usable_voters, lag });
         }
-        let mut status = view.status();
+        let mut status = view.status(self.status.as_ref());
         status.blocked = status.blocked.map(|it| cause.of(it, cx));
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
@@ -155,7 +155,7 @@ impl View<'_> {
         self.cluster.seats(self.bonds).is_linked(seat) && self.bonds.is_usable(&seat.peer)
     }
 
-    fn status(&self) -> Status {
+    fn status(&self, before: Option<&Status>) -> Status {
         let blocked = self.blocked();
         let mut status = Status {
             role: Role::Follower,
@@ -186,7 +186,10 @@ impl View<'_> {
             status.lineage = Some(replica.lineage());
             status.forked_from = replica.parent();
             status.committed = Index(replica.committed());
-            status.durable = durable(raft);
+            // Until a snapshot has replaced the stored log, a crash brings that log back.
+            let before = before.filter(|it| (it.seat, it.lineage) == (status.seat, status.lineage));
+            let kept = before.map_or(Index::ZERO, |it| it.durable.min(status.log.index()));
+            status.durable = durable(raft).unwrap_or(kept);
             self.list_members(raft, &mut status);
         }
         status
@@ -364,10 +367,13 @@ fn can_elect(
     membership.has_majority(has, superseded)
 }
 
-/// Returns the index of the last durable command. Scans from the end of the log, where the few
-/// unsynced entries are.
-fn durable(raft: &Raft) -> Index {
+/// Returns the index of the last durable command, unless the start of the log is not durable yet.
+/// Scans from the end of the log, where the few unsynced entries are.
+fn durable(raft: &Raft) -> Option<Index> {
     let (log, durable) = (raft.log(), raft.durable());
+    if durable < log.base().index {
+        return None;
+    }
     let mut lost = 0;
     for run in log.runs_from_the_end() {
         if run.end().index <= durable {
@@ -376,5 +382,5 @@ fn durable(raft: &Raft) -> Index {
         let kept = (durable.0 + 1).saturating_sub(run.first.0);
         lost += run.commands().saturating_sub(kept);
     }
-    Index(log.commands() - lost)
+    Some(Index(log.commands() - lost))
 }
