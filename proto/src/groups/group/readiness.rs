@@ -174,6 +174,7 @@ impl Group {
 
     /// Forgets what was expected on a bond that has closed.
     pub(super) fn on_bond_down(&mut self, peer: &PeerId, now: Instant) {
+        self.forget_evidence(peer);
         let led = self.cluster.leader() == Some(*peer);
         if let Some(replica) = self.cluster.replica_mut() {
             replica.responses.forget(peer);

@@ -28,7 +28,7 @@ impl Group {
                 this.on_check(peer, id);
             } else if cx.reports_health(&peer) {
                 this.bonds.signal(&peer, Signal::Check(id), cx);
-            } else {
+            } else if this.bonds.get(&peer).is_some() {
                 return Evidence::Pong(this.bonds.ping(&peer, cx).unwrap_or(0), commit);
             }
             Evidence::Response
@@ -55,6 +55,13 @@ impl Group {
     pub(super) fn on_checked(&mut self, peer: PeerId, id: u64) {
         for check in self.checks.iter_mut().filter(|check| check.id <= id) {
             check.voters.entry(peer).and_modify(|evidence| *evidence = Evidence::Complete);
+        }
+    }
+
+    /// Discards what a member has shown. It may return with other storage or another version.
+    pub(super) fn forget_evidence(&mut self, peer: &PeerId) {
+        for check in &mut self.checks {
+            check.voters.remove(peer);
         }
     }
 
