@@ -113,10 +113,10 @@ impl Group {
     fn start_probe(&mut self, commit: LogIndex, cx: &mut Cx<'_>) {
         let stage = match self.cluster.leader().filter(|leader| *leader != cx.me) {
             Some(_) if self.freshness() == State::Unconfirmed => Stage::ReadIndex(read_id(cx)),
-            // The oldest versions cannot be pinged. What they last sent is then all that is known.
+            // The oldest versions cannot be pinged.
             Some(leader) => match self.bonds.ping(&leader, cx) {
                 Some(ping) => Stage::Pong(leader, ping),
-                None => Stage::Dispatch(commit),
+                None => Stage::ReadIndex(read_id(cx)),
             },
             None => Stage::Dispatch(commit),
         };
