@@ -255,6 +255,7 @@ impl Group {
         commands.on_bond(&event, &step);
         match event {
             BondEvent::Up(peer) => {
+                self.bonds.on_usable(&peer, !cx.reports_health(&peer));
                 self.declare_writes(&peer, cx);
                 self.ping_in_memory_writers(peer, cx);
                 self.warn_if_outdated(&peer, cx);

@@ -11,10 +11,10 @@ pub(super) struct Health {
     /// Pongs arrive in the order of their pings, so the counts match them.
     pub(super) pings: u64,
     pongs: u64,
-    /// GRP-72: true if the peer last said that it is not usable.
-    unusable: bool,
-    /// True if this member last said so.
-    told_unusable: bool,
+    /// GRP-72: true if the peer last said that it is usable, or runs a version that cannot say.
+    usable: bool,
+    /// What this member last said about itself.
+    told: Option<bool>,
 }
 
 impl Bonds {
@@ -34,28 +34,29 @@ impl Bonds {
         self.bond(peer).is_some_and(|bond| bond.health.pongs >= ping)
     }
 
-    /// Returns true if a member is connected and has not said that it is unusable.
+    /// Returns true if a member is connected and usable.
     pub(in crate::groups) fn is_usable(&self, peer: &PeerId) -> bool {
-        self.bond(peer).is_some_and(|bond| !bond.health.unusable)
+        self.bond(peer).is_some_and(|bond| bond.health.usable)
     }
 
     pub(in crate::groups) fn on_usable(&mut self, peer: &PeerId, usable: bool) {
         if let Some(bond) = self.bond_mut(peer) {
-            bond.health.unusable = !usable;
+            bond.health.usable = usable;
         }
     }
 
-    /// Tells the members that do not know it yet whether this one is usable.
-    pub(in crate::groups) fn announce_usable(&mut self, usable: bool, cx: &mut Cx<'_>) {
+    /// Tells the members that do not know it yet whether this one is usable. Only voters are
+    /// counted, so a member that has never been able to vote saves the messages.
+    pub(in crate::groups) fn announce_usable(&mut self, usable: bool, can_vote: bool, cx: &mut Cx<'_>) {
         let outdated = |peer: &PeerId| {
-            self.bond(peer).is_some_and(|bond| bond.health.told_unusable == usable)
+            self.bond(peer).is_some_and(|bond| bond.health.told.map_or(can_vote, |told| told != usable))
                 && cx.reports_health(peer)
         };
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
             if self.signal(&peer, Signal::Usable(usable), cx)
                 && let Some(bond) = self.bond_mut(&peer)
             {
-                bond.health.told_unusable = !usable;
+                bond.health.told = Some(usable);
             }
         }
     }

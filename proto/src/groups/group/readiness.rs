@@ -37,8 +37,7 @@ impl Group {
         self.usable = self.is_usable();
         let changed = self.changes.take(Changes::STATUS) || changed || usable != self.usable;
         if changed {
-            // Only voters are counted, so the others save the messages.
-            self.bonds.announce_usable(self.usable || !self.config.can_vote, cx);
+            self.bonds.announce_usable(self.usable, self.config.can_vote, cx);
         }
         let seeds = cx.shared.seeds.clone();
         let view = View {
