@@ -9,6 +9,7 @@
 //! | [`stream_signals`] | level 2 | the conditions and counters of stream handles are true |
 //! | [`presence`] | every step | no node removes a peer that it is connected to |
 //! | [`bounds`] | every step | send queues, producer windows and actions per step are bounded |
+//! | [`signals`] | when a signal of a group fires | its definition holds |
 //! | [`catalog`] | after faults end | every catalog lists exactly the running peers |
 //! | [`links`] | after faults end | each pair of hosts has at most one connection |
 //! | [`determinism`] | two runs | the same seed produces the same trace |
@@ -23,6 +24,7 @@ pub mod groups;
 pub mod links;
 pub mod order;
 pub mod presence;
+pub mod signals;
 pub mod stream_signals;
 pub mod versions;
 

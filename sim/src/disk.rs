@@ -22,6 +22,7 @@
 //! | fault | call |
 //! |---|---|
 //! | latency and stalls | [`Habits`] |
+//! | no response for a period | [`Disk::hang`] |
 //! | completions reported out of order | [`Habits::shuffled`] |
 //! | process crash or power loss | [`Disk::crash`] |
 //! | disk full or I/O errors, until repaired | [`Disk::fail`], [`Disk::mend`] |
@@ -39,6 +40,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, VecDeque},
     mem::take,
+    ops::Range,
     time::Duration,
 };
 
@@ -55,6 +57,7 @@ pub use self::{
     contents::Contents,
     events::{Busy, DiskError, Loaded, Report, Task},
 };
+use crate::slowdown::Hangs;
 
 /// The latency and completion order of a working disk.
 #[derive(Clone, Copy, Debug)]
@@ -119,6 +122,7 @@ pub struct Disk {
     rng: Rng,
     /// The disk's behaviour, which may be changed at any time.
     pub habits: Habits,
+    hangs: Hangs,
     tally: Tally,
     is_open: bool,
     /// Contents that survive a crash; `None` if there is no store.
@@ -149,6 +153,7 @@ impl Disk {
         Self {
             rng,
             habits,
+            hangs: Hangs::default(),
             tally: Tally::default(),
             is_open: false,
             synced: None,
@@ -180,7 +185,7 @@ impl Disk {
         if take(&mut self.deleted) {
             (self.synced, self.flipped) = (None, None);
         }
-        self.work = Some((now + self.delay(), Work::Load));
+        self.work = Some((self.end_of_work(now), Work::Load));
     }
 
     /// True if a process uses the store.
@@ -282,6 +287,11 @@ impl Disk {
         self.broken = Some(error);
     }
 
+    /// Makes operations that would end within a period end after it.
+    pub fn hang(&mut self, period: Range<Instant>) {
+        self.hangs.add(period);
+    }
+
     /// Repairs the device. The store recovers the next time that it is reopened.
     pub const fn mend(&mut self) {
         self.broken = None;
@@ -328,6 +338,11 @@ impl Disk {
 
     // --- the disk --------------------------------------------------------------------------
 
+    fn end_of_work(&mut self, now: Instant) -> Instant {
+        let delay = self.delay();
+        self.hangs.end_of(now, delay)
+    }
+
     fn delay(&mut self) -> Duration {
         let (least, most) = self.habits.delay;
         let span = most.saturating_sub(least).as_nanos() as u64;
@@ -364,14 +379,14 @@ impl Disk {
                 }
                 Some(Task::RememberBoot(..)) | None => {}
                 Some(task) => {
-                    let done = now + self.delay();
+                    let done = self.end_of_work(now);
                     self.work = Some((done, Work::Other(task)));
                     return;
                 }
             }
         }
         if !tickets.is_empty() {
-            let done = now + self.delay();
+            let done = self.end_of_work(now);
             self.work = Some((done, Work::Sync(tickets)));
         }
     }
@@ -425,7 +440,7 @@ impl Disk {
             self.report(at, if opens { Report::Loaded(Err(error)) } else { failed });
         }
         self.trouble = Some((error, pause));
-        self.work = Some((at + pause, work));
+        self.work = Some((self.hangs.end_of(at, pause), work));
     }
 
     /// Makes the first `changes` unsynced changes durable.

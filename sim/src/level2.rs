@@ -70,6 +70,7 @@ mod runtime;
 mod scenario;
 mod setup;
 mod shared_state;
+mod signals;
 mod socket;
 mod stream_program;
 mod transport;

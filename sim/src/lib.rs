@@ -87,6 +87,8 @@ pub mod netns;
 mod queue;
 mod releases;
 pub mod scenario;
+mod slowdown;
+mod slowdown_plan;
 pub mod soak;
 mod swarm;
 mod timeline;
@@ -99,6 +101,7 @@ pub use self::{
     host::{ConsumerSpec, GroupSpec, NodeSpec, Op, ProducerSpec},
     hostile::HostileSpec,
     net::HostId,
+    slowdown::Slowdown,
     swarm::Swarm,
     timeline::Timeline,
     trace::Trace,

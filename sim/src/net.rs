@@ -14,6 +14,7 @@ mod half_close;
 mod keep_alive;
 mod link;
 mod path;
+mod slow_link;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,7 +34,7 @@ use mosaik_proto::{
     wire::CloseCode,
 };
 
-use self::{dial::Dial, link::Link};
+use self::{dial::Dial, link::Link, slow_link::SlowLinks};
 
 /// A host: an address with a key, on which processes start and die.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -205,8 +206,9 @@ pub struct Net {
     hosts: Vec<NetHost>,
     by_addr: BTreeMap<SocketAddr, HostId>,
     latencies: BTreeMap<(HostId, HostId), Duration>,
-    /// How many faults cut each path at the moment.
-    cuts: BTreeMap<(HostId, HostId), u32>,
+    /// How many faults cut each path at the moment, and since when it is cut.
+    cuts: BTreeMap<(HostId, HostId), (u32, Instant)>,
+    pub(crate) slow_links: SlowLinks,
     links: BTreeMap<LinkKey, Link>,
     dials: BTreeMap<DialKey, Dial>,
     by_link: BTreeMap<(HostId, LinkId), (LinkKey, End)>,
@@ -228,6 +230,7 @@ impl Net {
             by_addr: BTreeMap::new(),
             latencies: BTreeMap::new(),
             cuts: BTreeMap::new(),
+            slow_links: SlowLinks::default(),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
             by_link: BTreeMap::new(),

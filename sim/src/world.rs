@@ -17,7 +17,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::Draft,
     groups::Report,
-    ids::{ConsumerId, GroupId, ProducerId, StreamId},
+    ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
     limits,
     node::{Event, Output},
     rng::Rng,
@@ -29,10 +29,10 @@ use self::execute::Book;
 pub use self::faults::{DiskFault, Fault};
 pub use self::groups::Answer;
 use crate::{
-    checkers::Checkers,
+    checkers::{Checkers, signals::Signals},
     failure::Failure,
     fault_triggers::Traps,
-    host::{ConsumerSpec, Host, NodeSpec, ProducerSpec, Running},
+    host::{ConsumerSpec, Host, Job, NodeSpec, ProducerSpec, Running},
     net::{self, Effect, HostId, Net, Packet, Process},
     queue::Queue,
     trace::Trace,
@@ -69,6 +69,9 @@ enum Task {
     Disk(Process, GroupId),
     Machine(Process, GroupId),
     Clients(Process, GroupId),
+    Status(Process, GroupId),
+    /// A successful reply, which is checked after the step that made it.
+    Confirmed(Process, GroupId, RequestId),
     Sync(Process, u64),
     Hostile(Process),
     Fault(Fault),
@@ -85,6 +88,7 @@ pub struct World {
     replicas: eventual::Replicas,
     trace: Trace,
     checkers: Checkers,
+    signals: Signals,
     out: Outbox<Output>,
     traps: Traps<Fault>,
     failure: Option<Failure>,
@@ -116,6 +120,7 @@ impl World {
             replicas: eventual::Replicas::default(),
             trace: Trace::new(options.trace),
             checkers: Checkers::default(),
+            signals: Signals::default(),
             out: Outbox::new(),
             traps: Traps::default(),
             failure: None,
@@ -254,6 +259,8 @@ impl World {
             Task::Disk(process, group) => self.on_disk(process, group),
             Task::Machine(process, group) => self.on_machine(process, group),
             Task::Clients(process, group) => self.on_clients(process, group),
+            Task::Status(process, group) => self.watch_status(process, group),
+            Task::Confirmed(process, group, reply) => self.check_redundant(process, group, reply),
             Task::Sync(process, ticket) => self.on_sync(process, ticket),
             Task::Hostile(process) => self.on_hostile(process),
             Task::Fault(fault) => self.inject(fault),
@@ -343,6 +350,7 @@ impl World {
             return running.inbox.push(event);
         }
         self.trace.event(self.now, process.host, &event);
+        self.signals.event(self.now, process.host, &event);
         let checked = self.checkers.event(process, &event);
         let mut out = mem::take(&mut self.out);
         running.node.step(host.clock.read(self.now), event, &mut out);
@@ -352,9 +360,13 @@ impl World {
             _ => None,
         });
         self.checkers.groups.step(process, actions);
+        let mut barriers = Vec::new();
         for output in out.drain() {
             if let Output::Groups(Report::Committed { group, point }) = output {
                 self.hosts[process.host.0].commit_points.insert(group, point);
+            }
+            if let Output::Groups(Report::Barrier { group, barrier }) = output {
+                barriers.push((group, barrier));
             }
             if let Output::Eventual { report, .. } = output {
                 self.on_replica_report(process, report);
@@ -365,6 +377,7 @@ impl World {
             }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);
+            self.signals.action(self.now, process.host, &action);
             let checked = self.checkers.action(self.now, process, &action);
             self.check(checked);
             self.execute(process, action);
@@ -372,6 +385,10 @@ impl World {
                 // The process died in the middle of the step.
                 break;
             }
+        }
+        // A barrier follows the jobs of its step, although reports precede actions.
+        for (group, barrier) in barriers {
+            self.enqueue(process, group, Job::Barrier(barrier));
         }
         self.out = out;
         self.arm(process);

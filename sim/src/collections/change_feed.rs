@@ -8,7 +8,13 @@ use std::{
 use futures_util::StreamExt;
 use mosaik_proto::rng::Rng;
 
-use super::{changes::Told, history::Event, member::Member, operations::Entry, workload::Site};
+use super::{
+    changes::Told,
+    history::Event,
+    member::Member,
+    operations::Entry,
+    workload::{Site, wait_if_slow},
+};
 
 /// The last version and contents that a follower reached. It survives the follower's restarts.
 pub type Bookmark = Mutex<Option<(u64, Vec<Entry>)>>;
@@ -29,6 +35,7 @@ pub async fn follow<const IS_WRITER: bool>(
         copy.retain(|entry| part.is_none_or(|part| entry.1.rem_euclid(2) == part));
         let mut changes = member.told_since(version, part.unwrap_or(0));
         for _ in 0..=rng.below(30) {
+            wait_if_slow(site).await;
             let Some(told) = changes.next().await else { return pending().await };
             let (next, over) = match take(&mut copy, version, told) {
                 Ok(taken) => taken,

@@ -2,7 +2,10 @@
 
 use mosaik_collections as real;
 use mosaik_collections::{CollectionFromDef, StoreId, Version, When};
-use mosaik_driver::Network;
+use mosaik_driver::{
+    Network,
+    groups::{Admin, GroupFuture, SyncError},
+};
 
 use super::{
     changes::{Following, behind, told},
@@ -51,6 +54,14 @@ impl<const IS_WRITER: bool> Maps<IS_WRITER> {
 
     fn version(&self) -> Version {
         self.store.version()
+    }
+
+    fn admin(&self) -> Admin {
+        self.store.admin()
+    }
+
+    fn sync(&self) -> GroupFuture<Result<Version, SyncError>> {
+        self.store.sync()
     }
 }
 
@@ -114,6 +125,14 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
     #[must_use]
     pub fn version(&self) -> u64 {
         each!(self, it => it.version()).0.0
+    }
+
+    pub(crate) fn admin(&self) -> Admin {
+        each!(self, it => it.admin())
+    }
+
+    pub(crate) fn sync(&self) -> GroupFuture<Result<Version, SyncError>> {
+        each!(self, it => it.sync())
     }
 
     /// Returns the version and contents of the local replica.

@@ -25,6 +25,11 @@ pub trait Site: Send + Sync {
     /// Returns true once writers should stop.
     fn is_over(&self) -> bool;
 
+    /// Returns how much longer watchers must not read, because they are slow.
+    fn pause(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Identifies the present opening of the collection, to which ephemeral entries are bound.
     fn session(&self) -> u64 {
         0
@@ -85,6 +90,15 @@ pub async fn watch<const IS_WRITER: bool>(member: &Member<IS_WRITER>, site: &imp
             site.tell(Event::Saw { version, entries });
         }
         last = Some(version);
+        wait_if_slow(site).await;
         updated.await;
+    }
+}
+
+/// Waits while the site's watchers are paused.
+pub(super) async fn wait_if_slow(site: &impl Site) {
+    let pause = site.pause();
+    if !pause.is_zero() {
+        site.sleep(pause).await;
     }
 }

@@ -4,11 +4,12 @@ mod clients;
 mod executor;
 mod machine;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     groups::{GroupConfig, SnapshotDigest, Status, StoreFault, head_length},
+    ids::RequestId,
     raft::Snapshot,
     rng::Rng,
     time::Instant,
@@ -109,6 +110,10 @@ pub(crate) struct GroupApp {
     /// A snapshot that the store has not confirmed.
     pub(crate) staging: Option<Frozen>,
     pub(crate) status: Option<Status>,
+    /// The pending requests to confirm redundancy, with the times of their calls.
+    pub(crate) redundancy: BTreeMap<RequestId, Instant>,
+    /// The number of bytes that are added to each snapshot.
+    pub(crate) ballast: usize,
     pub(crate) leaving: bool,
     /// True if the host rejoins the group as soon as it has left.
     pub(crate) again: bool,
@@ -132,6 +137,8 @@ impl GroupApp {
             fetched: None,
             staging: None,
             status: None,
+            redundancy: BTreeMap::new(),
+            ballast: 0,
             leaving: false,
             again: false,
             paused_until: Instant::ZERO,

@@ -12,17 +12,21 @@ use std::{
 
 use futures_util::{
     FutureExt,
-    future::{Either, join, join4, select},
+    future::{Either, join, join3, join5, select},
 };
-use mosaik_collections::StoreId;
+use mosaik_collections::{StoreId, Version};
 use mosaik_driver::{
     conformance::Stores,
     discovery::ConfigBuilder,
+    groups::{Admin, GroupFuture, SyncError},
     storage::{LogStore, Wal},
 };
-use mosaik_proto::{Digest, ids::GroupId, rng::Rng, time::Instant};
+use mosaik_proto::{Digest, groups::Index, ids::GroupId, rng::Rng, time::Instant};
 
-use super::{Host, Network, Options, World};
+use super::{
+    Host, Network, Options, World,
+    signals::{self, Handle},
+};
 use crate::{
     collections::{
         Bookmark, Checked, Entry, Event, History, Kind, Member, Settled, Site, follow, watch, write,
@@ -37,6 +41,8 @@ const WRITERS: usize = 3;
 const MEMBERS: usize = 6;
 /// The writer and the reader that repeatedly close and reopen the collection without restarting.
 const LEAVING: [usize; 2] = [WRITERS - 1, MEMBERS - 1];
+/// The share of the starts after which a node opens the collection late.
+const LATE_PPM: u32 = 300_000;
 /// The log size that triggers a snapshot and the size retained, in bytes. Both are small so that
 /// lagging members must fetch snapshots.
 pub(super) const LOG: (u64, u64) = (2_048, 512);
@@ -106,13 +112,18 @@ impl Collections {
         let options = Options { net, trace: self.trace, ..Options::default() };
         let mut world = World::with_options(self.seed, options);
         let kind = self.kind;
+        world.check_signals();
         world.spawn_nodes("member", MEMBERS, &ledger, move |host, ledger| run(host, kind, ledger));
         let calm = Instant::ZERO + self.faults;
+        if self.swarm.is_none() {
+            world.plan_slowdowns(&mut rng.fork("slowdowns"), calm);
+        }
         world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
         ledger.book().calm = true;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
         // The faults may have prevented every write so far.
         world.run_for(4 * PAUSE)?;
+        world.await_signals(RECOVERY)?;
         ledger.book().over = true;
         world.run_for(SHUTDOWN_TIMEOUT)?;
         if matches!(self.kind, Kind::Leases | Kind::Store) {
@@ -237,6 +248,10 @@ impl Site for Place {
         self.ledger.book().over
     }
 
+    fn pause(&self) -> Duration {
+        self.host.pause()
+    }
+
     fn session(&self) -> u64 {
         self.ledger.book().sessions.get(&self.host.id()).copied().unwrap_or(0)
     }
@@ -252,6 +267,14 @@ async fn run(host: Host, kind: Kind, ledger: Arc<Ledger>) {
         network.with_stores(Arc::new(Disks { host: host.clone(), log_bytes: LOG })).build().await;
     let network = network.expect("no other node is running");
     let place = Place { host: host.clone(), ledger: Arc::clone(&ledger) };
+    // Hosts open the collection late. The first two writers do so only after a restart, because
+    // without founders, writers that have never met in the group may each create a cluster.
+    let mut rng = host.rng(&format!("opening at {:?}", host.world_now()));
+    let may_wait = host.id().0 >= LEAVING[0] || ledger.book().sessions.contains_key(&host.id());
+    if may_wait && rng.chance(LATE_PPM) {
+        ledger.enter(host.id(), None);
+        select(pin!(host.sleep(millis(&mut rng, 100, 8_000))), pin!(host.stopping())).await;
+    }
     loop {
         // Each session needs a different generator, because writes are identified by random ids.
         let mut rng = host.rng(&format!("member since {:?}", host.world_now()));
@@ -285,14 +308,16 @@ async fn take_part(network: &Network, kind: Kind, place: &Place, rng: &Rng) {
     if id.0 >= WRITERS {
         let member = Arc::new(Member::reader(kind, network, store));
         place.ledger.enter(id, Some(look(&member)));
-        join(watch(&*member, place), follow_all(&member, kind, place, rng)).await;
+        let signals = signals::watch(&place.host, &*member, rng);
+        join3(watch(&*member, place), follow_all(&member, kind, place, rng), signals).await;
         return;
     }
     let member = Arc::new(Member::writer(kind, network, store));
     place.ledger.enter(id, Some(look(&member)));
     let player = |name| write(&member, kind, place, rng.fork(name), PAUSE);
     let follower = follow_all(&member, kind, place, rng);
-    join4(player("one"), player("two"), watch(&*member, place), follower).await;
+    let signals = signals::watch(&place.host, &*member, rng);
+    join5(player("one"), player("two"), watch(&*member, place), follower, signals).await;
 }
 
 /// Follows the collection, or each map of a store.
@@ -317,6 +342,40 @@ async fn follow_all<const IS_WRITER: bool>(
 fn look<const IS_WRITER: bool>(member: &Arc<Member<IS_WRITER>>) -> Look {
     let member = Arc::clone(member);
     Arc::new(move || member.when().online().now_or_never().map(|()| member.look()))
+}
+
+impl<const IS_WRITER: bool> Handle for Member<IS_WRITER> {
+    fn admin(&self) -> Admin {
+        Self::admin(self)
+    }
+
+    fn applied(&self) -> Index {
+        Index(self.version())
+    }
+
+    fn online(&self) -> GroupFuture<()> {
+        self.when().online()
+    }
+
+    fn offline(&self) -> GroupFuture<()> {
+        self.when().offline()
+    }
+
+    fn loaded(&self) -> GroupFuture<()> {
+        self.when().loaded()
+    }
+
+    fn updated(&self) -> GroupFuture<Index> {
+        Box::pin(self.when().updated().map(|version| version.0))
+    }
+
+    fn reaches(&self, index: Index) -> GroupFuture<()> {
+        self.when().reaches(Version(index))
+    }
+
+    fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
+        Box::pin(Self::sync(self).map(|synced| synced.map(|version| version.0)))
+    }
 }
 
 impl fmt::Display for CollectionsReport {

@@ -4,10 +4,13 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
 };
 
 use mosaik_driver::storage::disk::{Disk, DiskFile};
 use mosaik_proto::rng::Rng;
+
+use crate::slowdown::Hangs;
 
 /// A directory on a host's simulated disk. Its contents survive crashes, but handles opened before
 /// a crash fail afterwards.
@@ -17,6 +20,23 @@ pub struct SimDisk {
     /// The host's crash count when this handle was opened.
     life: u64,
     lock: Option<Arc<()>>,
+    error: Arc<Mutex<Option<io::ErrorKind>>>,
+}
+
+/// The faults of the device that holds all directories of a host.
+#[derive(Debug, Default)]
+pub(super) struct Device {
+    /// The error with which every write fails.
+    error: Arc<Mutex<Option<io::ErrorKind>>>,
+    /// The maximum time that is added to each batch of operations.
+    pub(super) latency: Duration,
+    pub(super) hangs: Hangs,
+}
+
+impl Device {
+    pub(super) fn set_error(&self, error: Option<io::ErrorKind>) {
+        *lock(&self.error) = error;
+    }
 }
 
 /// The contents of a simulated directory.
@@ -43,10 +63,10 @@ enum Change {
 }
 
 impl SimDisk {
-    pub(super) fn open(directory: &Arc<Mutex<Directory>>) -> Self {
+    pub(super) fn open(directory: &Arc<Mutex<Directory>>, device: &Device) -> Self {
         let directory = Arc::clone(directory);
         let life = lock(&directory).life;
-        Self { directory, life, lock: None }
+        Self { directory, life, lock: None, error: Arc::clone(&device.error) }
     }
 
     /// Locks the directory's contents. Fails if the host has crashed since this was opened.
@@ -54,6 +74,12 @@ impl SimDisk {
         let directory = lock(&self.directory);
         let lives = directory.life == self.life;
         lives.then_some(directory).ok_or_else(|| io::Error::other("the process is dead"))
+    }
+
+    /// Like [`directory`](Self::directory), for an operation that needs space.
+    fn writable(&self) -> io::Result<MutexGuard<'_, Directory>> {
+        let error = *lock(&self.error);
+        error.map_or_else(|| self.directory(), |error| Err(error.into()))
     }
 
     fn file(&self, file: u64) -> Box<dyn DiskFile> {
@@ -142,7 +168,7 @@ impl Disk for SimDisk {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let directory = &mut *self.directory()?;
+        let directory = &mut *self.writable()?;
         directory.next += 1;
         directory.files.insert(directory.next, File::default());
         directory.names.insert(name.to_owned(), directory.next);
@@ -174,7 +200,7 @@ struct Handle {
 
 impl Handle {
     fn change(&self, change: Change) -> io::Result<()> {
-        let mut directory = self.disk.directory()?;
+        let mut directory = self.disk.writable()?;
         let file = directory.of(self.file)?;
         change.apply(&mut file.now);
         file.changes.push(change);
@@ -205,15 +231,15 @@ impl DiskFile for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut directory = self.disk.directory()?;
+        let mut directory = self.disk.writable()?;
         let File { synced, changes, .. } = directory.of(self.file)?;
         std::mem::take(changes).iter().for_each(|change| change.apply(synced));
         Ok(())
     }
 }
 
-fn lock(directory: &Mutex<Directory>) -> MutexGuard<'_, Directory> {
-    directory.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for SimDisk {

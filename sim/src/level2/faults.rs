@@ -1,9 +1,12 @@
 //! Effects of faults on the state of a world.
 
-use std::task::Waker;
+use std::{io::ErrorKind, task::Waker, time::Duration};
 
 use super::shared_state::{Due, State};
-use crate::world::Fault;
+use crate::{
+    disk::DiskError,
+    world::{DiskFault, Fault},
+};
 
 impl State {
     /// Injects a fault that does not start, stop or wake tasks.
@@ -35,6 +38,15 @@ impl State {
                 let wakers: Vec<Waker> = std::mem::take(&mut host.wakers);
                 self.wakes.extend(wakers);
             }
+            Fault::Disk(host, DiskFault::Fail(error)) => {
+                let is_full = error == DiskError::Full;
+                let error = if is_full { ErrorKind::StorageFull } else { ErrorKind::Other };
+                self.hosts[host.0].device.set_error(Some(error));
+            }
+            Fault::Disk(host, DiskFault::Mend) => self.hosts[host.0].device.set_error(None),
+            Fault::Disk(host, DiskFault::Habits(habits)) => {
+                self.hosts[host.0].device.latency = habits.delay.1;
+            }
             // At this level, programs own their state machines, stores and group memberships.
             Fault::CrashAtWrite(..)
             | Fault::Disk(..)
@@ -46,7 +58,7 @@ impl State {
         }
     }
 
-    /// Ends all faults: heals partitions, stops packet loss and resumes paused hosts.
+    /// Ends all faults: heals partitions, stops packet loss, repairs disks and resumes paused hosts.
     pub(super) fn calm(&mut self) {
         self.net.options.loss_ppm = 0;
         self.net.options.dial_failure_ppm = 0;
@@ -54,6 +66,8 @@ impl State {
         for host in &mut self.hosts {
             host.frozen_until = self.now.min(host.frozen_until);
             host.paused_until = self.now.min(host.paused_until);
+            host.device.set_error(None);
+            host.device.latency = Duration::ZERO;
         }
     }
 }

@@ -10,17 +10,23 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
+use futures_util::{
+    FutureExt as _,
+    future::{Either, select},
+};
 use mosaik_driver::{
     discovery::ConfigBuilder,
     groups::{
-        ApplyContext, CommandError, Consistency, Group, GroupKey, Image, SnapshotMachine,
-        SnapshotSync, StateMachine, Wal,
+        Admin, ApplyContext, CommandError, Consistency, Group, GroupFuture, GroupKey, Image,
+        SnapshotMachine, SnapshotSync, StateMachine, SyncError, Wal,
     },
 };
-use mosaik_proto::{Digest, PeerId, ids::UniqueId, time::Instant};
+use mosaik_proto::{Digest, PeerId, groups::Index, ids::UniqueId, time::Instant};
 
-use super::{Host, Options, World};
+use super::{
+    Host, Options, World,
+    signals::{self, Handle},
+};
 use crate::{
     failure::Failure,
     net::{self, HostId},
@@ -94,10 +100,15 @@ impl Groups {
         let net = net::Options::random(&mut rng, 300_000);
         let options = Options { net, trace: self.trace, ..Options::default() };
         let mut world = World::with_options(self.seed, options);
+        world.check_signals();
         world.spawn_nodes("member", MEMBERS, &ledger, run);
         let calm = Instant::ZERO + self.faults;
+        if self.swarm.is_none() {
+            world.plan_slowdowns(&mut rng.fork("slowdowns"), calm);
+        }
         world.run_faults(swarm, &mut rng, Duration::ZERO, calm)?;
         let online = world.run_until_holds(calm + RECOVERY, |_| ledger.online())?;
+        world.await_signals(RECOVERY)?;
         ledger.book().over = true;
         let last = Arc::clone(&ledger);
         let limit = world.now() + RECOVERY;
@@ -159,6 +170,40 @@ impl SnapshotMachine for Journal {
             return Err("the snapshot ends with a truncated command".into());
         }
         Ok(Self(commands.iter().map(|command| u64::from_be_bytes(*command)).collect()))
+    }
+}
+
+impl Handle for Group<Journal> {
+    fn admin(&self) -> Admin {
+        Self::admin(self)
+    }
+
+    fn applied(&self) -> Index {
+        self.read(|journal| Index(journal.0.len() as u64))
+    }
+
+    fn online(&self) -> GroupFuture<()> {
+        self.when().online()
+    }
+
+    fn offline(&self) -> GroupFuture<()> {
+        self.when().offline()
+    }
+
+    fn loaded(&self) -> GroupFuture<()> {
+        self.when().loaded()
+    }
+
+    fn updated(&self) -> GroupFuture<Index> {
+        self.when().committed().advanced()
+    }
+
+    fn reaches(&self, index: Index) -> GroupFuture<()> {
+        Box::pin(self.when().committed().reaches(index).map(drop))
+    }
+
+    fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
+        Self::admin(self).sync()
     }
 }
 
@@ -270,9 +315,15 @@ async fn run(host: Host, ledger: Arc<Ledger>) {
     for client in 0..CLIENTS {
         host.spawn(write(host.clone(), Arc::clone(&ledger), group.clone(), client));
     }
+    let (watcher, watched) = (host.clone(), group.clone());
+    host.spawn(async move { signals::watch(&watcher, &watched, &watcher.rng("signals")).await });
+    let closed = group.when().closed();
     host.spawn(read(host.clone(), Arc::clone(&ledger), group));
     host.stopping().await;
     network.shutdown().await;
+    if closed.now_or_never().is_none() {
+        host.fail("`closed` does not fire after the shutdown");
+    }
 }
 
 /// Executes commands one at a time. Some are cancelled and may still commit.

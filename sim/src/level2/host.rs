@@ -229,13 +229,13 @@ impl Host {
     /// `with_log_storage(Wal::on(Box::new(host.disk("group"))))`.
     #[must_use]
     pub fn disk(&self, name: &str) -> SimDisk {
-        let directory = self.kernel.with(|state| {
+        self.kernel.with(|state| {
             let rng = state.rng.fork(&format!("disk {} {name}", self.id));
-            let disks = &mut state.hosts[self.id.0].disks;
-            let disk = disks.entry(name.to_owned());
-            Arc::clone(disk.or_insert_with(|| Arc::new(Mutex::new(Directory::new(rng)))))
-        });
-        SimDisk::open(&directory)
+            let host = &mut state.hosts[self.id.0];
+            let directory = host.disks.entry(name.to_owned());
+            let directory = directory.or_insert_with(|| Arc::new(Mutex::new(Directory::new(rng))));
+            SimDisk::open(directory, &host.device)
+        })
     }
 
     /// Random numbers of this host. The same label gives the same numbers.

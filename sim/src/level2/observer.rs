@@ -25,6 +25,9 @@ impl Tap for Recorder {
             if let Event::LocalEntry(entry) = event {
                 state.trace.bytes(entry.digest().as_bytes());
             }
+            if let Some(oracles) = &mut state.oracles {
+                oracles.signals.event(state.now, self.process.host, event);
+            }
             state.checkers.versions.event(self.process, event);
             let checked = match event {
                 event if state.options.stamped => state.checkers.event(self.process, event),
@@ -46,6 +49,9 @@ impl Tap for Recorder {
         self.kernel.with(|state| {
             state.trace.action(state.now, self.process.host, action);
             let (now, process) = (state.now, self.process);
+            if let Some(oracles) = &mut state.oracles {
+                oracles.action(now, process.host, action);
+            }
             let checked = match action {
                 action if state.options.stamped => state.checkers.action(now, process, action),
                 Action::Catalog(Change::Entry { entry, .. }) => {

@@ -37,10 +37,20 @@ impl Runtime for SimRuntime {
 
     /// Runs `work` as a task after a random delay, which simulates busy threads and slow disks.
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
-        let delay = self.kernel.with(|state| match state.delays.below(20) {
-            0 => Duration::from_micros(state.delays.below(60_000)),
-            1..10 => Duration::from_micros(state.delays.below(4_000)),
-            _ => Duration::ZERO,
+        let delay = self.kernel.with(|state| {
+            let mut delay = match state.delays.below(20) {
+                0 => Duration::from_micros(state.delays.below(60_000)),
+                1..10 => Duration::from_micros(state.delays.below(4_000)),
+                _ => Duration::ZERO,
+            };
+            // State machines run in tasks, so blocking work is disk I/O.
+            let device = &state.hosts[self.process.host.0].device;
+            if !device.latency.is_zero() {
+                delay += Duration::from_micros(
+                    state.delays.below(device.latency.as_micros() as u64 + 1),
+                );
+            }
+            device.hangs.end_of(state.now, delay).since(state.now)
         });
         let mut timer = self.timer();
         timer.arm(Some(self.now().mono + delay));

@@ -20,8 +20,9 @@ use mosaik_proto::{
 
 use super::{
     Options,
-    disk::Directory,
+    disk::{Device, Directory},
     packets::{Datagram, Packets},
+    signals::Oracles,
     transport_state::Port,
 };
 use crate::{
@@ -107,6 +108,7 @@ pub(super) struct HostState {
     pub(super) wakers: Vec<Waker>,
     /// Directories, by their names.
     pub(super) disks: BTreeMap<String, Arc<Mutex<Directory>>>,
+    pub(super) device: Device,
 }
 
 /// The state behind the kernel's lock.
@@ -120,6 +122,8 @@ pub(super) struct State {
     pub(super) spawned: VecDeque<Spawned>,
     pub(super) trace: Trace,
     pub(super) checkers: Checkers,
+    /// The oracles of group signals, if the scenario checks them.
+    pub(super) oracles: Option<Oracles>,
     pub(super) failure: Option<Failure>,
     pub(super) rng: Rng,
     /// The generator for the simulated latency of blocking work.
@@ -156,6 +160,7 @@ impl Kernel {
             spawned: VecDeque::new(),
             trace: Trace::new(options.trace),
             checkers,
+            oracles: None,
             failure: None,
             delays: rng.fork("delays"),
             rng,
@@ -204,6 +209,7 @@ impl Kernel {
                 port: None,
                 wakers: Vec::new(),
                 disks: BTreeMap::new(),
+                device: Device::default(),
             });
             state.net.add_host(key.public(), addr)
         })
@@ -332,6 +338,9 @@ impl State {
             directory.lock().unwrap_or_else(PoisonError::into_inner).lose();
         }
         self.net.die(self.now, host);
+        if let Some(oracles) = &mut self.oracles {
+            oracles.signals.ended(self.now, host);
+        }
         self.packets.iter_mut().for_each(|packets| packets.unplug(host));
         if let Some(port) = self.hosts[host.0].port.take() {
             self.wakes.extend(port.into_wakers());

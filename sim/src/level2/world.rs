@@ -475,8 +475,11 @@ impl World {
 
     /// Fails if a driver still has tasks [`TASK_EXIT_TIMEOUT`] after the end of its network.
     fn swept(&mut self, process: Process) {
-        let thawed =
-            self.kernel.with(|state| state.hosts[process.host.0].frozen_until + TASK_EXIT_TIMEOUT);
+        let thawed = self.kernel.with(|state| {
+            // Blocking work cannot end while its disk hangs.
+            let host = &state.hosts[process.host.0];
+            host.frozen_until.max(host.device.hangs.last_end(state.now)) + TASK_EXIT_TIMEOUT
+        });
         if thawed > self.now() && thawed > Instant::ZERO + TASK_EXIT_TIMEOUT {
             return self.kernel.with(|state| state.queue.push(thawed, Due::Swept(process)));
         }

@@ -105,17 +105,17 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
-    /// Takes up to [`BURST`] bytes, or the end.
-    fn take(&mut self) -> Option<Burst> {
+    /// Takes up to `most` bytes, or the end.
+    fn take(&mut self, most: usize) -> Option<Burst> {
         let Some(first) = self.queue.front_mut() else {
             return std::mem::take(&mut self.finished).then_some(Burst::Fin);
         };
-        if first.len() > BURST {
-            return Some(Burst::Data(first.split_to(BURST)));
+        if first.len() > most {
+            return Some(Burst::Data(first.split_to(most)));
         }
         let mut bytes = BytesMut::new();
         while let Some(next) = self.queue.front() {
-            if bytes.len() + next.len() > BURST && !bytes.is_empty() {
+            if bytes.len() + next.len() > most && !bytes.is_empty() {
                 break;
             }
             bytes.extend_from_slice(&self.queue.pop_front().unwrap_or_default());
@@ -201,16 +201,18 @@ impl Net {
     }
 
     fn pump(&mut self, now: Instant, key: LinkKey, end: End) {
-        let window = self.options.window;
         let Some(link) = self.links.get_mut(&key) else { return };
         if link.ends[end].state != State::Up {
             return;
         }
+        let slow = self.slow_links.window(now, link.ends[1 - end].process.host);
+        let window = slow.unwrap_or(self.options.window);
+        let most = slow.map_or(BURST, |window| window.min(BURST));
         let mut bursts = Vec::new();
         for (number, channel) in &mut link.channels {
             let pipe = &mut channel.sides[end];
             while pipe.in_flight < window {
-                let Some(burst) = pipe.take() else { break };
+                let Some(burst) = pipe.take(most) else { break };
                 if let Burst::Data(bytes) = &burst {
                     pipe.in_flight += bytes.len();
                 }
@@ -249,7 +251,8 @@ impl Net {
             let (delay, again) = self.loss(sender, receiver, packets);
             self.charge_again(sender, again, payload);
             self.charge_acks(receiver, packets);
-            let at = departs + delay + self.flight(sender, receiver);
+            let passed = self.slow_links.pass(departs, (sender, receiver), payload);
+            let at = passed + delay + self.flight(sender, receiver);
             for (channel, number, burst) in group {
                 if let Burst::Data(bytes) = &burst {
                     let bytes = bytes.len();

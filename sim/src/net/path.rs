@@ -129,9 +129,14 @@ impl Net {
         self.cuts.contains_key(&(from, to))
     }
 
+    /// Returns since when the path between two hosts has been cut, in at least one direction.
+    pub(crate) fn cut_since(&self, a: HostId, b: HostId) -> Option<Instant> {
+        [(a, b), (b, a)].iter().filter_map(|path| Some(self.cuts.get(path)?.1)).min()
+    }
+
     /// Cuts the path from `from` to `to`. Cuts add up.
     pub(crate) fn cut(&mut self, now: Instant, from: HostId, to: HostId) {
-        let cuts = self.cuts.entry((from, to)).or_insert(0);
+        let (cuts, _) = self.cuts.entry((from, to)).or_insert((0, now));
         *cuts += 1;
         if *cuts == 1 {
             for (key, end) in self.ends_at(to, from) {
@@ -142,7 +147,7 @@ impl Net {
 
     /// Undoes one cut of a path. The path heals once all of its cuts are undone.
     pub(crate) fn mend(&mut self, now: Instant, from: HostId, to: HostId) {
-        let Some(cuts) = self.cuts.get_mut(&(from, to)) else { return };
+        let Some((cuts, _)) = self.cuts.get_mut(&(from, to)) else { return };
         *cuts -= 1;
         if *cuts == 0 {
             self.cuts.remove(&(from, to));
@@ -154,7 +159,7 @@ impl Net {
 
     /// Heals all paths.
     pub(crate) fn mend_all(&mut self, now: Instant) {
-        for ((from, to), cuts) in self.cuts.clone() {
+        for ((from, to), (cuts, _)) in self.cuts.clone() {
             for _ in 0..cuts {
                 self.mend(now, from, to);
             }

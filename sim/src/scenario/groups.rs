@@ -6,6 +6,7 @@ mod fault_tolerance;
 mod final_checks;
 mod operator;
 mod rollback;
+mod slow_snapshot;
 mod swarm;
 
 use std::{fmt, time::Duration};
@@ -26,6 +27,9 @@ use crate::{
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for new commands to commit and for all pending requests to complete.
 const FRESH: Duration = Duration::from_secs(40);
+
+/// The share of the runs with slow links that end with a slow snapshot, which simulates minutes.
+const SLOW_SNAPSHOTS_PPM: u32 = 400_000;
 
 /// Parameters of a run.
 #[derive(Clone, Debug)]
@@ -102,9 +106,16 @@ impl Groups {
         let (mut world, group) = config::build(self.seed, &rng, swarm, self.trace);
         let calm = Instant::ZERO + self.faults;
         let copies = self.copies.then(|| Copies::new(rng.fork("copies")));
-        let faults = swarm.run(&mut world, &mut rng.fork("faults"), copies, group, calm)?;
+        let mut faults = swarm.run(&mut world, &mut rng.fork("faults"), copies, group, calm)?;
         let end = final_checks::end(&mut world, group, self.strict)?;
         Copies::check(&world, group)?;
+        let mut last = rng.fork("slow snapshot");
+        if swarm.slow_links
+            && last.chance(SLOW_SNAPSHOTS_PPM)
+            && slow_snapshot::run(&mut world, group, &mut last)?
+        {
+            faults.count("slow snapshot");
+        }
         Ok(GroupReport {
             swarm,
             faults,

@@ -144,6 +144,7 @@ impl World {
         }
         self.net.die(self.now, process.host);
         self.checkers.ended(process);
+        self.signals.ended(self.now, process.host);
         self.trace.note(self.now, format_args!("{} has stopped", process.host));
     }
 

@@ -1,13 +1,14 @@
 //! Faults of hosts and paths.
 
-use std::{mem, time::Duration};
+use std::{mem, ops::Range, time::Duration};
 
-use mosaik_proto::node::Event;
+use mosaik_proto::{node::Event, time::Instant};
 
 use super::{Task, World};
 use crate::{
     disk::{Disk, DiskError, Habits, Part},
     net::HostId,
+    slowdown::Slowdown,
 };
 
 /// A fault, or the repair of one.
@@ -117,6 +118,17 @@ impl World {
         self.absorb();
     }
 
+    /// Slows a host down for a period, which [`Fault::Calm`] does not shorten.
+    pub fn slow_down(&mut self, host: HostId, slowdown: Slowdown, period: Range<Instant>) {
+        self.trace.note(self.now, format_args!("{slowdown:?} at {host} in {period:?}"));
+        match slowdown {
+            Slowdown::HungDisk => {
+                self.hosts[host.0].disks.values_mut().for_each(|disk| disk.hang(period.clone()));
+            }
+            Slowdown::SlowLink(rate) => self.net.slow_links.add(host, rate, period),
+        }
+    }
+
     /// Starts a host that does not run; one that is about to end starts again after its end.
     fn revive(&mut self, host: HostId) {
         let this = &mut self.hosts[host.0];
@@ -143,6 +155,7 @@ impl World {
             self.net.die(self.now, host);
             crate::Timeline::with(|timeline| timeline.ended(self.now, host));
             self.checkers.ended(process);
+            self.signals.ended(self.now, host);
         }
     }
 

@@ -4,12 +4,13 @@ mod clients;
 mod faults;
 mod machine;
 mod queries;
+mod signals;
 
 pub use self::clients::Answer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    groups::{Fact, FrozenHead, Input, Output},
+    groups::{Fact, FrozenHead, Input, MemberOptions, Output},
     ids::{GroupId, RequestId},
     limits,
     node::Event,
@@ -65,8 +66,12 @@ impl World {
         }
         self.announce_groups(id);
         self.feed_group(process, group, Input::Join(Box::new(spec.config)));
+        let mut options = MemberOptions::default();
+        options.confirms_barriers = true;
+        self.tell_groups(process, Fact::Options { group, options });
         self.arm_disk(process, group);
         self.queue.push(self.now, Task::Clients(process, group));
+        self.queue.push(self.now, Task::Status(process, group));
     }
 
     /// Makes a host leave its groups gracefully.
@@ -122,6 +127,11 @@ impl World {
         self.queue.push(self.now, Task::Feed(process, event));
     }
 
+    /// Like [`feed_group`](Self::feed_group), for an optional input.
+    fn tell_groups(&mut self, process: Process, fact: Fact) {
+        self.queue.push(self.now, Task::Feed(process, Event::Groups(fact)));
+    }
+
     // --- what the core asks for ------------------------------------------------------------
 
     /// Carries out an output of a group.
@@ -175,10 +185,16 @@ impl World {
                 (app.window.commands, app.window.bytes) = (commands, bytes);
             }
             Output::Reply { request, result } => {
+                if result.is_ok() {
+                    self.queue.push(self.now, Task::Confirmed(process, group, request));
+                }
                 let Some(running) = self.running(process) else { return };
                 running.group_replies.insert(request, result);
             }
-            Output::Status(status) => app.status = Some(*status),
+            Output::Status(status) => {
+                app.status = Some(*status);
+                self.check_status(process, group);
+            }
             Output::Closed => self.group_closed(process, group),
             Output::Compact(_)
             | Output::Taken { .. }
@@ -306,8 +322,7 @@ impl World {
     fn restore_commit_point(&mut self, process: Process, group: GroupId) {
         let host = &self.hosts[process.host.0];
         if let (Some(&point), false) = (host.commit_points.get(&group), host.is_before_0b3a626()) {
-            let event = Event::Groups(Fact::Committed { group, point });
-            self.queue.push(self.now, Task::Feed(process, event));
+            self.tell_groups(process, Fact::Committed { group, point });
         }
     }
 }

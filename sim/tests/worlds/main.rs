@@ -23,6 +23,7 @@ mod quic;
 mod restarts;
 mod scale;
 mod scale_quic;
+mod signal_checkers;
 mod slow_consumers;
 mod soak;
 mod stream_signals;

@@ -23,6 +23,7 @@ pub(crate) struct Waiting {
     pub(crate) op: Option<Op>,
     /// The id of the request in the linearizability history.
     pub(crate) asked: Asked,
+    pub(crate) called: Instant,
     /// The id of the command, if it is one.
     pub(crate) command: u64,
     /// Whether the command changed the register, once this node has applied it.

@@ -25,6 +25,8 @@ pub(crate) enum Job {
     Install { snapshot: Box<Snapshot>, bytes: u64, digest: Digest },
     /// Report the digest of the machine's state.
     Digest(LogIndex),
+    /// Report that all earlier jobs are done.
+    Barrier(u64),
     /// Reset the state machine to its initial state.
     Reset,
 }
@@ -43,6 +45,7 @@ impl Job {
             | Self::Freeze(..)
             | Self::Install { .. }
             | Self::Digest(_)
+            | Self::Barrier(_)
             | Self::Reset => 0,
         }
     }

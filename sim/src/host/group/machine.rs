@@ -127,7 +127,8 @@ impl Machine {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (registers, applied, chain, ids) = wire::decode(bytes).ok()?;
+        // Ballast may follow the state.
+        let ((registers, applied, chain, ids), _) = wire::decode_first(bytes).ok()?;
         Some(Self { registers, applied, chain, ids })
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn end(world: &mut World, group: GroupId, strict: bool) -> Result<End
             waiting => Err(format!("{waiting} clients have no answer")),
         }
     })?;
+    redundant(world, group)?;
     // The check stops at the first lost command.
     world.nothing_is_lost(group).map_err(|what| Failure::Lost { commands: 1, what })?;
     let lineage =
@@ -88,6 +89,33 @@ fn fresh(world: &mut World, group: GroupId) -> Result<(), Failure> {
         Ok(())
     })?;
     Ok(())
+}
+
+/// Waits until every member tolerates as many failures as its voters allow, and confirms that.
+fn redundant(world: &mut World, group: GroupId) -> Result<(), Failure> {
+    let limit = world.now() + FRESH;
+    for host in world.hosts() {
+        let mut most = 0;
+        world.run_until_holds(limit, |world| {
+            let status = world.group_status(host, group).ok_or("a member has no status")?;
+            let (voters, tolerates) = (status.voters.len(), status.tolerates);
+            most = voters.saturating_sub(1) / 2;
+            let few = format!("{host} tolerates {tolerates} failures of {voters} voters");
+            if tolerates == most { Ok(()) } else { Err(few) }
+        })?;
+        // A released version has no such request.
+        while most > 0 && !world.is_outdated(host) {
+            let request = world.ask_redundant(host, group);
+            let reply = |world: &World| world.group_reply(host, request).ok_or("no reply");
+            world.run_until_holds(limit, |world| Ok(reply(world).map(drop)?))?;
+            match reply(world) {
+                Ok(Ok(())) => break,
+                _ if world.now() < limit => {}
+                reply => return Err(Failure::Liveness(format!("{host}, redundant: {reply:?}"))),
+            }
+        }
+    }
+    world.run_until_holds(limit, |world| world.group_serves(group)).map(drop)
 }
 
 fn lineage(world: &World, group: GroupId) -> Option<Lineage> {

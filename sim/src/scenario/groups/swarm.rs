@@ -11,6 +11,8 @@ use crate::{
     disk::{DiskError, Part},
     failure::Failure,
     net::HostId,
+    slowdown::Slowdown,
+    slowdown_plan::{hung_disks, slow_links},
     swarm::{both_ways, cut, millis, one_way, parts},
     world::{DiskFault, Fault, World},
 };
@@ -79,6 +81,10 @@ kinds! {
     /// Disks refuse to write, once or for a while, and work again: the disk of one host, or all at
     /// once.
     full_disks,
+    /// Disks do not respond for up to 20 s.
+    hung_disks,
+    /// Hosts receive only a few kilobytes per second.
+    slow_links,
 }
 
 /// Faults with their repairs, each after its delay.
@@ -110,7 +116,12 @@ impl GroupSwarm {
         if self.full_disks {
             fill_disks(world, &mut rng.fork("disks"), &hosts, calm, &mut counts);
         }
+        self.slow_down(world, &mut rng.fork("slowdowns"), calm, &mut counts);
+        let mut operator = rng.fork("operator");
         while world.now() < calm {
+            if let Some(host) = pick(&mut operator, &hosts).filter(|it| !world.is_outdated(*it)) {
+                world.ask_redundant(host, group);
+            }
             if let Some((kind, faults)) = self.one(world, rng, group, &hosts) {
                 counts.count(kind);
                 for (delay, fault) in faults {
@@ -128,6 +139,21 @@ impl GroupSwarm {
         }
         world.inject(Fault::Calm);
         Ok(counts)
+    }
+
+    fn slow_down(self, world: &mut World, rng: &mut Rng, calm: Instant, counts: &mut FaultCounts) {
+        let hosts: Vec<_> = world.hosts().collect();
+        let mut plan = Vec::new();
+        if self.hung_disks {
+            plan.extend(hung_disks(rng, &hosts, calm));
+        }
+        if self.slow_links {
+            plan.extend(slow_links(rng, &hosts, calm));
+        }
+        for (host, slowdown, period) in plan {
+            counts.count(if slowdown == Slowdown::HungDisk { "hung disk" } else { "slow link" });
+            world.slow_down(host, slowdown, period);
+        }
     }
 
     fn one(
@@ -211,7 +237,11 @@ fn fill_disks(
     while at < calm {
         let all = rng.chance(400_000);
         let error = if rng.chance(500_000) { DiskError::Full } else { DiskError::Io };
-        let time = if rng.chance(500_000) { millis(rng, 1, 20) } else { millis(rng, 20, 6_000) };
+        let time = match rng.below(5) {
+            0 | 1 => millis(rng, 1, 20),
+            2 | 3 => millis(rng, 20, 6_000),
+            _ => millis(rng, 6_000, 20_000),
+        };
         let one = pick(rng, hosts);
         for host in hosts.iter().filter(|host| all || one == Some(**host)) {
             // Disks that refuse together begin within a millisecond, not in the same moment.

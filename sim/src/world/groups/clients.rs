@@ -99,7 +99,8 @@ impl World {
         };
         let who = self.checkers.groups.history.client();
         let asked = self.checkers.groups.history.asked((group, key), who, asked, now);
-        let waiting = Waiting { client, key, op: Some(op), asked, command, answer: None };
+        let waiting =
+            Waiting { client, key, op: Some(op), asked, called: now, command, answer: None };
         self.group(process, group)?.clients.writes.insert(number, waiting);
         Some(Command { id: command, key, op }.encode(padding))
     }
@@ -136,7 +137,7 @@ impl World {
         let asked = self.checkers.groups.history.asked((group, key), who, RegisterOp::Get, now);
         let Some(app) = self.group(process, group) else { return };
         let read = app.clients.next_read();
-        let waiting = Waiting { client, key, op: None, asked, command, answer: None };
+        let waiting = Waiting { client, key, op: None, asked, called: now, command, answer: None };
         app.clients.reading.insert(read, waiting);
         self.feed_group(process, group, Input::Read(read));
     }
@@ -157,7 +158,7 @@ impl World {
             );
             return self.fail(Failure::safety(what));
         };
-        let value = app.machine.read(waiting.key);
+        let (value, applied) = (app.machine.read(waiting.key), app.machine.applied());
         self.told(&waiting, Answer::Value(value));
         let Some(app) = self.group(process, group) else { return };
         app.clients.rest(waiting.client, now);
@@ -165,6 +166,8 @@ impl World {
         if let Some(of) = of {
             let answer = RegisterRet::Value(value);
             self.checkers.groups.history.answered(waiting.asked, now, answer, of);
+            let checked = self.signals.synced(waiting.called, of, applied);
+            self.check(checked.map_err(|what| format!("{}: {what}", process.host)));
         }
     }
 
@@ -204,6 +207,7 @@ impl World {
             Outcome::Committed { index } => {
                 let at = Index(index.0 + number);
                 self.checkers.groups.acknowledged(of, waiting.command, at).map(|of| {
+                    self.signals.acknowledged(now, of, at);
                     if let Some(answer) = waiting.heard() {
                         let history = &mut self.checkers.groups.history;
                         history.answered(waiting.asked, now, answer, of);

@@ -45,6 +45,14 @@ impl World {
         }
     }
 
+    /// Adds `ballast` bytes to every later snapshot, and up to `padding` to every later command.
+    pub(crate) fn inflate(&mut self, ballast: usize, padding: u64) {
+        let running = self.hosts.iter_mut().filter_map(|host| host.running.as_mut());
+        for app in running.flat_map(|running| running.groups.values_mut()) {
+            (app.ballast, app.spec.padding) = (ballast, padding);
+        }
+    }
+
     /// Ends a host's group faults: repairs disks, removes slowdowns and rejoins its groups.
     pub(in crate::world) fn calm_groups(&mut self, id: HostId) {
         let host = &mut self.hosts[id.0];

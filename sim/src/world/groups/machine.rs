@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use mosaik_proto::{
-    groups::{Applying, Index, Input, InstallFault},
+    groups::{Applying, Fact, Index, Input, InstallFault},
     ids::GroupId,
     limits,
     raft::{Lineage, Snapshot},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl World {
-    pub(super) fn enqueue(&mut self, process: Process, group: GroupId, job: Job) {
+    pub(in crate::world) fn enqueue(&mut self, process: Process, group: GroupId, job: Job) {
         let Some(app) = self.group(process, group) else { return };
         app.executor.push(job);
         if let Err(what) = app.executor.check() {
@@ -93,6 +93,10 @@ impl World {
                 let digest = app.machine.digest();
                 self.feed_group(process, group, Input::StateDigest { at, digest });
             }
+            Some(Job::Barrier(barrier)) => {
+                app.executor.pop();
+                self.tell_groups(process, Fact::BarrierReached { group, barrier });
+            }
             Some(Job::Reset) => {
                 app.executor.pop();
                 (app.machine, app.frozen) = (Machine::default(), None);
@@ -140,6 +144,7 @@ impl World {
         let Some(app) = self.group(process, group) else { return };
         let mut bytes = BytesMut::from(head);
         bytes.extend_from_slice(&app.machine.encode());
+        bytes.resize(bytes.len() + app.ballast, 0);
         self.stage(process, group, Frozen { snapshot, bytes: bytes.freeze() });
     }
 

@@ -27,6 +27,12 @@ impl World {
         parts.any(|spec| spec.config.id == group && spec.config.durable)
     }
 
+    /// Returns the log size in bytes that triggers a snapshot, if the member takes any.
+    pub(crate) fn snapshot_after(&self, host: HostId, group: GroupId) -> Option<u64> {
+        let config = &self.part(host, group)?.spec.config;
+        config.snapshots.then_some(config.snapshot_after)
+    }
+
     /// Returns the replica id and lineage in a host's store, if the store is readable.
     #[must_use]
     pub fn group_stored(&self, host: HostId, group: GroupId) -> Option<(SeatId, Lineage)> {
