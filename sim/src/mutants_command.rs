@@ -1,7 +1,7 @@
 //! The `mutants` command, which exists only in the build that `cargo xtask mutants` makes.
 
 use mosaik_proto::mutant::{Mutant, select};
-use mosaik_sim::scenario::mutants::{Caught, hunt};
+use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_signals};
 
 /// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
@@ -20,12 +20,18 @@ impl Mutants {
         // A panic is one way of detecting a bug, so do not print it.
         std::panic::set_hook(Box::new(|_| {}));
         println!("{:<22} {:<15} {:>8}  complaint", "mutant", "caught by", "seeds");
+        self.run_list(Mutant::NODES, hunt).max(self.run_list(Mutant::SIGNALS, hunt_signals))
+    }
+
+    fn run_list(&self, mutants: &[Mutant], hunt: fn(u64) -> Option<Caught>) -> u8 {
+        let is_selected = |mutant: &&Mutant| format!("{mutant:?}").contains(&self.only);
+        let mutants: Vec<_> = mutants.iter().filter(is_selected).collect();
+        if mutants.is_empty() {
+            return 0;
+        }
         let (mut survivors, mut most) = (0, 20);
-        for mutant in Mutant::NODES {
+        for mutant in mutants {
             let name = format!("{mutant:?}");
-            if !name.contains(&self.only) {
-                continue;
-            }
             select(Some(*mutant));
             match hunt(self.seeds) {
                 Some(Caught { seed, program, failure }) => {

@@ -11,8 +11,9 @@ use std::{
     },
 };
 
-use super::{Faults, cuts, single};
+use super::{Faults, cuts, groups::Groups, single};
 use crate::{
+    checkers::signals::FALSE_SIGNAL,
     failure::{Failure, catch},
     level2::{Functions, Workers},
 };
@@ -71,6 +72,20 @@ pub fn seed(seed: u64) -> Option<Caught> {
 /// Runs seeds from 1 on, on all processors, until one fails; returns the lowest that does.
 #[must_use]
 pub fn hunt(seeds: u64) -> Option<Caught> {
+    search(seeds, seed)
+}
+
+/// Like [`hunt`], in the random group scenario. Only the oracles of signals count.
+#[must_use]
+pub fn hunt_signals(seeds: u64) -> Option<Caught> {
+    search(seeds, |seed| {
+        let failure = catch(|| Groups::new(seed).run()).err()?;
+        let is_signal = failure.to_string().contains(FALSE_SIGNAL);
+        is_signal.then_some(Caught { seed, program: "groups", failure })
+    })
+}
+
+fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {
     let (next, limit) = (AtomicU64::new(1), AtomicU64::new(seeds));
     let found = Mutex::new(None::<Caught>);
     let work = || {
