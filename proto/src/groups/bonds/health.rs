@@ -47,9 +47,15 @@ impl Bonds {
 
     /// Tells the members that do not know it yet whether this one is usable. Only voters are
     /// counted, so a member that has never been able to vote saves the messages.
-    pub(in crate::groups) fn announce_usable(&mut self, usable: bool, can_vote: bool, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn announce_usable(
+        &mut self,
+        usable: bool,
+        can_vote: bool,
+        cx: &mut Cx<'_>,
+    ) {
         let outdated = |peer: &PeerId| {
-            self.bond(peer).is_some_and(|bond| bond.health.told.map_or(can_vote, |told| told != usable))
+            self.bond(peer)
+                .is_some_and(|bond| bond.health.told.map_or(can_vote, |told| told != usable))
                 && cx.reports_health(peer)
         };
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
