@@ -158,8 +158,9 @@ fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
     cluster.execute(leader);
     cluster.run(SECOND);
     let groups = cluster.hosts[leader].groups.as_mut().unwrap();
-    let Some(Report::Committed { group, point }) = std::iter::from_fn(|| groups.report()).last()
-    else {
+    let reports = std::iter::from_fn(|| groups.report());
+    let commits = reports.filter(|report| matches!(report, Report::Committed { .. }));
+    let Some(Report::Committed { group, point }) = commits.last() else {
         panic!("no commit point was reported");
     };
     cluster.restart_all([leader]);
