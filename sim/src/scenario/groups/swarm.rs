@@ -85,6 +85,8 @@ kinds! {
     hung_disks,
     /// Hosts receive only a few kilobytes per second.
     slow_links,
+    /// Hosts that start out partitioned bootstrap without their seeds, which causes split brains.
+    solo,
 }
 
 /// Faults with their repairs, each after its delay.
@@ -118,7 +120,11 @@ impl GroupSwarm {
         }
         self.slow_down(world, &mut rng.fork("slowdowns"), calm, &mut counts);
         let mut operator = rng.fork("operator");
+        let mut solo = if self.apart && self.solo { hosts.clone() } else { Vec::new() };
         while world.now() < calm {
+            for host in solo.extract_if(.., |host| world.is_running(*host)).collect::<Vec<_>>() {
+                world.allow_solo_bootstrap(host);
+            }
             if let Some(host) = pick(&mut operator, &hosts).filter(|it| !world.is_outdated(*it)) {
                 world.ask_redundant(host, group);
             }
