@@ -65,6 +65,20 @@ impl Open {
         self.stale.drain(..).for_each(|name| disk::remove(disk, &name));
     }
 
+    /// STORE-40: fails unless the disk has room for the log to grow. The log's own writes succeed
+    /// on a full disk until they have used the preallocated zeros.
+    pub(super) fn check_space(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+        // More than any preallocation, which reopening the store may give back.
+        let bytes = (self.active.length / 8).min(AHEAD) + 2 * limits::SEGMENT_STEP;
+        let name = format!("{}.tmp", segment::name(self.active.header.number + 1));
+        let checking = || StoreError::io("checking for free space");
+        let file = disk.create(&name).map_err(checking())?;
+        let written = write_full(&*file, &vec![0; bytes as usize], 0);
+        drop(file);
+        disk::remove(disk, &name);
+        written.map_err(checking())
+    }
+
     /// Seals the active segment and creates the next.
     pub(super) fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         self.active.finish()?;

@@ -240,6 +240,11 @@ impl LogStore for Wal {
     }
 
     fn write(&mut self, write: &Write) -> Result<(), StoreError> {
+        // A write that changes nothing is a redundancy check's test of the storage (GRP-73).
+        let hard = self.open.as_ref().map(|open| open.state.hard);
+        if hard.is_some() && *write == (Write { hard, ..Write::default() }) {
+            self.run(Open::check_space)?;
+        }
         let mut file = None;
         if let Some(reset) = &write.reset {
             let staged = self.staged.as_ref().filter(|it| it.snapshot == *reset && !self.spent);

@@ -3,7 +3,7 @@
 
 use std::sync::mpsc::Receiver;
 
-use mosaik_driver::storage::{Report, StoreThread, Task};
+use mosaik_driver::storage::{LogStore, Report, StoreThread, Task};
 use mosaik_proto::raft::{HardState, LogIndex, Term, Ticket, Write};
 
 use crate::{
@@ -115,4 +115,25 @@ fn store_07_a_briefly_full_disk_loses_nothing() {
 #[test]
 fn store_07_a_single_io_error_loses_nothing() {
     fail_everywhere(Fault::Io);
+}
+
+/// STORE-40: the log has preallocated space, so only a write to a new file shows a full disk.
+#[test]
+fn store_40_restating_the_term_and_vote_needs_free_space() {
+    let hard = Some(HardState { term: Term(1), vote: Some(seat(1)) });
+    let write = Write { hard, ..Write::default() };
+    for full in [false, true] {
+        let disk = SimDisk::default();
+        let mut store = wal(&disk);
+        store.load().unwrap();
+        store.write(&write).and_then(|()| store.sync()).unwrap();
+        let files = disk.contents();
+        if full {
+            // The call after the one that creates the file.
+            disk.fail_at(1, Fault::Full);
+        }
+        let error = store.write(&write).err().map(|error| error.to_string());
+        assert_eq!(error.is_some_and(|error| error.contains("free space")), full);
+        assert_eq!(disk.contents(), files, "the test leaves no file");
+    }
 }
