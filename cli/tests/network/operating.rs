@@ -60,6 +60,19 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
     cluster.check(|_| false);
 }
 
+/// GRP-73: the connection to a killed voter stays open for seconds.
+#[tokio::test]
+async fn a_killed_voter_does_not_count_as_redundancy() {
+    let mut cluster = three().await;
+    cluster.kill("c");
+    let command = "groups a --wait redundant --timeout 100ms -g ";
+    for group in ["orders", "unused"] {
+        cluster.host.expect_output(&format!("{command}{group}"), 1, &["Timed out"]).await;
+    }
+    cluster.start("c");
+    cluster.host.expect_output("groups a --wait redundant --timeout 1m", 0, &["3/3"]).await;
+}
+
 #[tokio::test]
 async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     let mut cluster = three().await;
