@@ -181,7 +181,8 @@ pub enum Report {
         /// The id of the barrier.
         barrier: u64,
     },
-    /// Figures for monitoring changed. Reports are rate-limited like the status (GRP-27).
+    /// Figures for monitoring changed. Needs [`MemberOptions::reports_health`], and is rate-limited
+    /// like the status (GRP-27).
     Health {
         /// The id of the group.
         group: GroupId,
@@ -221,6 +222,8 @@ pub struct MemberOptions {
     /// The driver responds to [`Report::Barrier`]. Otherwise the member is online however long its
     /// state machine takes for the commands that it has been given (GRP-71).
     pub confirms_barriers: bool,
+    /// The driver gets [`Report::Health`].
+    pub reports_health: bool,
 }
 
 /// The configured seeds that a node has not reached yet.

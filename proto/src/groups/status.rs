@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    limits,
     raft::{Founders, Lag, LogIndex, Membership, Raft, Role, Seat, Term, Voters},
     time::Instant,
 };
@@ -55,6 +54,7 @@ pub(super) struct View<'a> {
     pub(super) usable: bool,
     /// The last entry dispatched to the state machine.
     pub(super) dispatched: LogIndex,
+    pub(super) reports_health: bool,
 }
 
 impl Published {
@@ -100,8 +100,7 @@ impl Published {
         // The progress of other members sets no dirty flag either.
         self.due = view.replicates().then_some(next);
         let health = view.health();
-        // A driver does not have to drain reports, so the queue is bounded here.
-        if health != self.health && cx.shared.reports.len() < limits::GROUPS {
+        if view.reports_health && health != self.health {
             self.health = health;
             let (usable_voters, lag) = health;
             cx.shared.reports.push_back(Report::Health { group, usable_voters, lag });

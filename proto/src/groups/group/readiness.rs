@@ -54,6 +54,7 @@ impl Group {
             stopped: self.commands.split_brain().stopped,
             usable: self.usable,
             dispatched: self.commands.dispatched(),
+            reports_health: self.options.reports_health,
         };
         self.published.publish(&view, changed, cx);
         self.advance_checks(cx);
