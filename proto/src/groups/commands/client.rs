@@ -194,11 +194,12 @@ impl Client {
     }
 
     /// Extends the host's command window as outcomes are reported, a quarter of the window at a
-    /// time.
+    /// time. Smaller steps while no command is in flight give a burst nearly the whole window.
     pub(super) fn open_window(&mut self, out: &mut Outbox<Output>) {
         let commands = self.reported.0 + limits::COMMANDS_IN_FLIGHT;
         let bytes = (self.reported.1 + self.window_bytes).max(self.announced.1);
-        if commands - self.announced.0 >= limits::COMMANDS_IN_FLIGHT / 4
+        let step = limits::COMMANDS_IN_FLIGHT / if self.is_idle() { 64 } else { 4 };
+        if commands - self.announced.0 >= step
             || bytes - self.announced.1 >= limits::COMMANDS_BYTES / 4
         {
             self.announced = (commands, bytes);
