@@ -329,7 +329,7 @@ impl ClusterState {
             verdict = Verdict::Stay;
         }
         match verdict {
-            Verdict::Wait => self.wait(&config.timing, cx),
+            Verdict::Wait => self.wait(&config.timing, bonds, cx),
             Verdict::Stay if awaits && !claim.holds && !claim.follows || bonds.awaits_store() => {
                 self.bootstrap_timer = BootstrapTimer::Delayed(cx.now() + limits::MEETING);
             }

@@ -49,7 +49,7 @@ impl BootstrapTimer {
 
 impl ClusterState {
     /// GRP-10: starts the wait before a bootstrap, unless it is running.
-    pub(super) fn wait(&mut self, timing: &ConsensusConfig, cx: &Cx<'_>) {
+    pub(super) fn wait(&mut self, timing: &ConsensusConfig, bonds: &Bonds, cx: &Cx<'_>) {
         if matches!(self.bootstrap_timer, BootstrapTimer::Until(_) | BootstrapTimer::Due) {
             return;
         }
@@ -60,9 +60,13 @@ impl ClusterState {
         } else {
             let jitter =
                 u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
-            timing.bootstrap_delay
-                + timing.election_timeout
-                + Duration::from_nanos(self.rng.below(jitter))
+            // Connected members that lose their leader together take turns. Two random times can
+            // lie within one message delay, and both members would then lead.
+            let rivals = || bonds.peers().filter(|(_, announced)| announced.can_vote);
+            let turn = rivals().filter(|(peer, _)| *peer < self.me).count() as u64;
+            let slot = jitter / (rivals().count() as u64 + 1);
+            let offset = turn * slot + self.rng.below(if slot < jitter { slot / 2 } else { slot });
+            timing.bootstrap_delay + timing.election_timeout + Duration::from_nanos(offset)
         };
         self.bootstrap_timer = BootstrapTimer::Until(cx.now() + wait);
     }
