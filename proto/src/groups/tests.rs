@@ -326,7 +326,8 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
         let raft = |action: &&Action| matches!(action, Action::Write { head, .. } if head.as_slice()[0] == 4);
         actions.iter().filter(raft).count()
     };
-    assert_eq!(answers(&harness.step(Event::Data { channel, chunk: append(0) })), 1, "it follows");
+    let first = answers(&harness.step(Event::Data { channel, chunk: append(0) }));
+    assert_eq!(first, 2, "it follows, and requests a read index (GRP-71)");
     let large = append(100_000);
     for step in 0..10 {
         harness.now.mono = harness.now.mono + Duration::from_millis(500);
