@@ -90,7 +90,7 @@ fn fail_at(call: u64, fault: Fault) -> bool {
     disk.fail_at(0, Fault::Crash);
     drop(thread);
     disk.crash(&mut Rng(call));
-    let loaded = mosaik_driver::storage::LogStore::load(&mut wal(&disk)).unwrap();
+    let loaded = LogStore::load(&mut wal(&disk)).unwrap();
     assert_eq!(loaded.stored.base, snapshot(30), "call {call}");
     let last = loaded.stored.runs.last().map(|run| run.end().index);
     assert_eq!(last, Some(LogIndex(40)), "call {call}: {:?}", loaded.stored.runs);
