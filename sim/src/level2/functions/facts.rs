@@ -110,6 +110,11 @@ impl Facts {
         }
     }
 
+    /// Forgets the signals that fired in a host's previous process.
+    pub(super) fn on_restart(&self, host: HostId) {
+        self.state().signals.retain(|(at, _), _| *at != host);
+    }
+
     /// Records a signal of a caller that has existed since `built`, and checks its handlers.
     pub(super) fn report(
         &self,

@@ -77,6 +77,7 @@ pub(super) async fn call(host: Host, ledger: Arc<Ledger>) {
     let plain: Arc<Work> = Arc::new(caller().with_call_timeout(time).build());
     let hedged = caller().with_hedging(millis(&mut rng, 5, 400)).with_call_timeout(time);
     let callers = [plain, Arc::new(hedged.online_when(|it| it.minimum_of(2)).build())];
+    ledger.facts.on_restart(host.id());
     Observer::spawn(&host, &network, &ledger, &callers[0], 1);
     Observer::spawn(&host, &network, &ledger, &callers[1], 2);
     for player in 0..PLAYERS {
