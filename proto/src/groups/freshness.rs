@@ -44,7 +44,7 @@ impl Freshness {
     /// Returns when the next probe starts, or the state expires. A probe needs a leader.
     pub(super) fn deadline(&self, timing: &ConsensusConfig, led: bool) -> Option<Instant> {
         let expiry = self.expiry(timing);
-        earliest([expiry, expiry.and(self.next_probe()).filter(|_| led)])
+        earliest([expiry, self.next_probe().filter(|_| led && expiry.is_some())])
     }
 
     /// Returns true if a probe should start now.

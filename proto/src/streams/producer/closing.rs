@@ -127,7 +127,7 @@ impl Producer {
     /// Reports the items that a disconnected consumer missed. It may still reconnect to an open
     /// producer.
     pub(super) fn report_missed(&self, peer: PeerId, first: u64, cx: &mut Cx<'_>) {
-        let end = self.total.unwrap_or(self.log.next());
+        let end = self.total.unwrap_or_else(|| self.log.next());
         if self.closing && first < end {
             let (producer, last) = (self.id, end - 1);
             cx.shared.reports.push(Report::Missed { producer, peer, first, last });
