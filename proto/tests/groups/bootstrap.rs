@@ -61,3 +61,18 @@ fn grp_65_a_partition_around_the_first_write_loses_nothing() {
         );
     }
 }
+
+#[test]
+fn grp_15_an_empty_member_joins_a_voter_that_has_no_leader() {
+    let mut cluster = Cluster::without(1, 4, &[3], |_| durable());
+    cluster.until("a leader", 10 * SECOND, Cluster::is_formed);
+    cluster.commit(0);
+    cluster.until("all vote", 5 * SECOND, Cluster::is_settled);
+    cluster.run(SECOND);
+    cluster.crash_all([1, 2]);
+    cluster.run(10 * SECOND);
+    cluster.start(3);
+    cluster.run(20 * SECOND);
+    assert!(!cluster.has_leader());
+    assert_eq!(cluster.hosts[3].lineage(), cluster.hosts[0].lineage());
+}
