@@ -82,7 +82,9 @@ pub(super) fn visitors(cluster: &mut Cluster) -> Result<(), Failure> {
         cluster.write(&[visitor])?;
         let ms_max = if cluster.rng.chance(500_000) { 20 } else { 3_000 };
         cluster.idle(0, ms_max)?;
-        if role == Role::Voter && durable && alone {
+        // GRP-62: with two founders, a sole voter also promotes a visitor without a disk.
+        let promoted = durable || cluster.node(cluster.voters[0]).founders.is_some();
+        if role == Role::Voter && promoted && alone {
             // Killing one of two voters loses the quorum.
             cluster.shut_down(visitor)?;
         } else {

@@ -27,6 +27,7 @@ use crate::{
 
 /// A running node.
 pub(super) struct Node {
+    pub(super) founders: Option<usize>,
     pub(super) network: Network,
     pub(super) admin: Admin,
     replica: Replica,
@@ -169,13 +170,13 @@ impl Node {
     fn open(network: Network, role: Role, founders: Option<usize>) -> Self {
         if role == Role::Reader {
             let map = Map::<u64, u64>::reader(&network, "map");
-            return Self { network, admin: map.admin(), replica: Replica::Reader(map) };
+            return Self { founders, network, admin: map.admin(), replica: Replica::Reader(map) };
         }
         let config =
             founders.into_iter().fold(CollectionConfig::default(), CollectionConfig::with_founders);
         let config = if role == Role::NonVoting { config.non_voting() } else { config };
         let map = Map::<u64, u64>::writer_with_config(&network, "map", config);
-        Self { network, admin: map.admin(), replica: Replica::Writer(map) }
+        Self { founders, network, admin: map.admin(), replica: Replica::Writer(map) }
     }
 
     async fn client(self: Arc<Self>, host: Host, shared: Shared) {
