@@ -110,7 +110,7 @@ impl Member {
             Output::Persist { ticket, write } => {
                 self.synced = self.stored();
                 let appended = write.runs.last().map(|run| run.end().index);
-                let entry = appended.or(write.reset.as_ref().map(|base| base.last.index));
+                let entry = appended.or_else(|| write.reset.as_ref().map(|base| base.last.index));
                 let entry = entry.unwrap_or(LogIndex(0));
                 self.pending.push_back(Write {
                     ticket: *ticket,

@@ -98,9 +98,9 @@ impl Run {
     fn start(runs: &Arc<Runs>, ask: &Ask) -> Self {
         let Runs { host, ledger, running, .. } = &**runs;
         running.fetch_add(1, Relaxed);
-        if let Err(what) =
-            ledger.run(ask).and(ledger.facts.start(ask.call, ask.unhedged_from, host.id()))
-        {
+        let run = ledger.run(ask);
+        let start = ledger.facts.start(ask.call, ask.unhedged_from, host.id());
+        if let Err(what) = run.and(start) {
             host.fail(what);
         }
         Self { runs: Arc::clone(runs), call: ask.call, returned: false }
