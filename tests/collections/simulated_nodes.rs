@@ -37,7 +37,7 @@ impl Nodes {
             async move {
                 let network = builder.build().await.expect("a node");
                 started.send(network.clone()).expect("a node is started once");
-                // The process goes on after a shutdown, until the node's last tasks have ended.
+                // The process continues after a shutdown, until the node's last tasks have ended.
                 std::future::pending::<()>().await;
             }
         });

@@ -105,7 +105,7 @@ impl<D: Datum> Producer<D> {
     ///
     /// A gap that is reported again is counted once. The count can be inexact if several consumers
     /// on one node reconnect together, or after a subscription request has timed out. A consumer
-    /// that was disconnected for good before the producer closed is not counted.
+    /// that was permanently disconnected before the producer closed is not counted.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.state.subscriptions.missed()

@@ -21,7 +21,7 @@ const DETECTION: Duration = Duration::from_secs(8);
 /// The interval at which values that are read rather than awaited are checked.
 pub(super) const SAMPLING: Duration = Duration::from_millis(50);
 
-/// Who really serves the function, and who can reach whom.
+/// The hosts that serve the function, and the paths that are cut.
 #[derive(Default)]
 pub(super) struct Facts(Mutex<State>);
 
