@@ -102,7 +102,7 @@ impl Binding {
                 binding.upgrade().inspect(|binding| binding.review());
                 return Err(Error::Unavailable(input, why));
             }
-            // A snapshot from a released version has another response for this command.
+            // A snapshot from release R2 has another response for this command.
             result(version, answer.strip_prefix(&[DECLARED]), input)
         }))
     }

@@ -99,7 +99,7 @@ impl When {
     ///
     /// From this call on, the replica keeps that many members with a data directory as neighbors,
     /// however large the collection is. It stays pending while fewer are reachable. Members that run
-    /// version `0b3a626` do not count.
+    /// release R3 do not count.
     ///
     /// # Examples
     /// ```

@@ -71,7 +71,7 @@ impl Admin {
         self.when().redundant()
     }
 
-    /// Checks that all voters are reachable and that no member runs a released version.
+    /// Checks that all voters are reachable and that no member runs release R2 or older.
     #[doc(hidden)]
     pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();

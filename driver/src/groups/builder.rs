@@ -342,7 +342,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
-    /// Returns the settings from which the first release derived the group's id. That release had
+    /// Returns the settings from which release R1 derived the group's id. That release had
     /// no node-wide default for founders.
     fn former(&self, sync: &M::StateSync) -> LegacyId {
         LegacyId {

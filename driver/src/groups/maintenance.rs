@@ -49,7 +49,7 @@ impl Here<'_> {
         published.probes.probe(peer, self.now(), send)
     }
 
-    /// Declares that released versions cannot read this state machine's log or snapshots.
+    /// Declares that releases R1 and R2 cannot read this state machine's log or snapshots.
     #[doc(hidden)]
     pub fn require_upgraded(&self) {
         if !self.1.swap(true, Ordering::Relaxed) {

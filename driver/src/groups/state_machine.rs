@@ -224,7 +224,7 @@ pub trait StateSync: Send + Sync + 'static {
     /// The state machine that this strategy is for.
     type Machine: StateMachine;
 
-    /// Identifies this strategy and its configuration. Only the first release included it in a
+    /// Identifies this strategy and its configuration. Only release R1 included it in a
     /// group's id, so it is used to recognize that release's members and stores.
     fn signature(&self) -> UniqueId;
 
