@@ -163,6 +163,15 @@ macro_rules! collection {
             }
         }
 
+        /// Clones are handles to the same replica.
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> Clone
+            for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            fn clone(&self) -> Self {
+                Self(self.0.clone())
+            }
+        }
+
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool> std::fmt::Debug
             for $name<$($type,)* $($constant,)? IS_WRITER>
         {

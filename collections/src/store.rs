@@ -38,14 +38,14 @@ use crate::{
 ///
 /// All writes to a store have a single order, a transaction can change several collections
 /// atomically, and the whole store costs a node as much as one standalone collection. Nodes do not
-/// have to open the same collections.
+/// have to open the same collections. Clones are handles to the same replica.
 ///
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik_collections::Store;
 ///
-/// let shop = <Store>::new(&network, "shop");
+/// let shop = Store::new(&network, "shop");
 /// let (stock, orders) = (shop.map::<String, u64>("stock"), shop.vec::<String>("orders"));
 /// shop.when().online().await;
 /// stock.insert("apples".into(), 3).await?;
@@ -53,14 +53,17 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
+#[derive(Clone)]
 pub struct Store<const IS_WRITER: bool = true> {
     peer: PeerId,
     group: Group<StoreMachine>,
     when: When,
     renames: Vec<(String, String)>,
     /// The collections that were opened and have data or handles, by name and type.
-    bindings: Mutex<HashMap<(StoreId, TypeId), Arc<Binding>>>,
+    bindings: Arc<Mutex<Bindings>>,
 }
+
+type Bindings = HashMap<(StoreId, TypeId), Arc<Binding>>;
 
 /// A [`Store`] with read and write access.
 pub type StoreWriter = Store<true>;
@@ -157,7 +160,8 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Self::open_writer(network, id, config)
     }
 
-    /// Opens a read-only replica of the store, which does not vote.
+    /// Opens a read-only replica of the store, which does not vote. Call it as
+    /// `StoreReader::reader`, so that the compiler knows `IS_WRITER`.
     pub fn reader(network: &Network, store: impl Into<StoreId>) -> StoreReader {
         Self::reader_with_config(network, store, CollectionConfig::default())
     }
@@ -285,7 +289,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
         group.on_delete_collection(delete_for_cli);
         let (peer, when) = (network.local().id(), When::new(group.when()));
-        Self { peer, group, when, renames, bindings: Mutex::default() }
+        Self { peer, group, when, renames, bindings: Arc::default() }
     }
 }
 

@@ -3,6 +3,7 @@
 mod accessors;
 mod backup;
 mod basic_operations;
+mod clones;
 mod cluster;
 mod config;
 mod deletion;
