@@ -4,14 +4,13 @@
 //! raw bytes, and converts one to its types when the application opens it.
 
 mod deletion;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
 use std::{
     any::Any,
     collections::BTreeMap,
-    io::BufRead,
-    iter,
     sync::{Arc, PoisonError, RwLock},
     vec::Vec,
 };
@@ -20,8 +19,8 @@ use bytes::Bytes;
 use mosaik_driver::{
     Datum,
     groups::{
-        Answering, ApplyContext, Here, Image, Index, LeadershipPreference, SnapshotMachine,
-        SnapshotSync, StateMachine, Upkeep, Versioned,
+        Answering, ApplyContext, Here, Index, LeadershipPreference, SnapshotSync, StateMachine,
+        Upkeep, Versioned,
     },
     journal::HistoryBudget,
 };
@@ -44,7 +43,7 @@ use crate::{
     },
     key::Raw,
     part_id::Part,
-    replica::{BoxError, Recent, Replica, decode_from},
+    replica::{Recent, Replica},
     store_handles::StoreHandles,
     types::Types,
 };
@@ -538,60 +537,4 @@ impl StateMachine for StoreMachine {
 
 impl Answering for StoreMachine {
     type Answer = Bytes;
-}
-
-impl SnapshotMachine for StoreMachine {
-    fn freeze(&self) -> Image {
-        Image::from_pieces(self.pieces())
-    }
-
-    fn restore(&self, mut bytes: &[u8]) -> Result<Self, BoxError> {
-        self.restore_from(&mut bytes)
-    }
-
-    fn restore_from(&self, reader: &mut dyn BufRead) -> Result<Self, BoxError> {
-        decode_from(reader, |from| self.restored(from))
-    }
-}
-
-impl StoreMachine {
-    /// Snapshots the collections in order. Those that were never written are skipped, because
-    /// members differ in which they have opened.
-    fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
-        let session = self.session;
-        parts.into_iter().flat_map(move |(part, content)| {
-            // The length and the bytes together encode a byte string.
-            let length = content.count_bytes();
-            let empty = bytes_of(&*part.kind.untyped(0, session));
-            let written = length != empty.len() as u64 || content.clone().flatten().ne(empty);
-            let pieces = || iter::once(wire::encode(&(part, length)).into()).chain(content);
-            written.then(pieces).into_iter().flatten()
-        })
-    }
-
-    fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        let (generation, session) = (self.generation, self.session);
-        let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        let mut parts = Parts::new();
-        while from.has_more() {
-            let (part, length) = from.decode::<(Part, u64)>()?;
-            let replica = from.section(length, |content| match known.get(&part) {
-                Some(replica) => replica.restore(content),
-                None => part.kind.untyped(generation, session).restore(content),
-            })?;
-            parts.insert(part, replica);
-        }
-        for (part, replica) in &*known {
-            if !parts.contains_key(part) {
-                parts.insert(
-                    *part,
-                    replica
-                        .restore(&mut Decoder::of(&bytes_of(&*part.kind.untyped(0, session))))?,
-                );
-            }
-        }
-        Ok(Self { unchanged_since: None, restores: self.restores + 1, ..self.with_parts(parts) })
-    }
 }

@@ -1,0 +1,71 @@
+//! Writes and restores the snapshots of a store.
+
+use std::{io::BufRead, iter, sync::PoisonError, vec::Vec};
+
+use mosaik_driver::groups::{Image, SnapshotMachine};
+use mosaik_proto::{
+    collections::{Decoder, RestoreError},
+    wire,
+};
+
+use super::{Parts, StoreMachine, bytes_of};
+use crate::{
+    part_id::Part,
+    replica::{BoxError, decode_from},
+};
+
+impl SnapshotMachine for StoreMachine {
+    fn freeze(&self) -> Image {
+        Image::from_pieces(self.pieces())
+    }
+
+    fn restore(&self, mut bytes: &[u8]) -> Result<Self, BoxError> {
+        self.restore_from(&mut bytes)
+    }
+
+    fn restore_from(&self, reader: &mut dyn BufRead) -> Result<Self, BoxError> {
+        decode_from(reader, |from| self.restored(from))
+    }
+}
+
+impl StoreMachine {
+    /// Snapshots the collections in order. Those that were never written are skipped, because
+    /// members differ in which they have opened.
+    fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
+        let session = self.session;
+        parts.into_iter().flat_map(move |(part, content)| {
+            // The length and the bytes together encode a byte string.
+            let length = content.count_bytes();
+            let empty = bytes_of(&*part.kind.untyped(0, session));
+            let written = length != empty.len() as u64 || content.clone().flatten().ne(empty);
+            let pieces = || iter::once(wire::encode(&(part, length)).into()).chain(content);
+            written.then(pieces).into_iter().flatten()
+        })
+    }
+
+    fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let (generation, session) = (self.generation, self.session);
+        let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = Parts::new();
+        while from.has_more() {
+            let (part, length) = from.decode::<(Part, u64)>()?;
+            let replica = from.section(length, |content| match known.get(&part) {
+                Some(replica) => replica.restore(content),
+                None => part.kind.untyped(generation, session).restore(content),
+            })?;
+            parts.insert(part, replica);
+        }
+        for (part, replica) in &*known {
+            if !parts.contains_key(part) {
+                parts.insert(
+                    *part,
+                    replica
+                        .restore(&mut Decoder::of(&bytes_of(&*part.kind.untyped(0, session))))?,
+                );
+            }
+        }
+        Ok(Self { unchanged_since: None, restores: self.restores + 1, ..self.with_parts(parts) })
+    }
+}
