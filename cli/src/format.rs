@@ -9,6 +9,8 @@ use ratatui_core::text::Span;
 const TEXT_CHARS: usize = 1_000;
 /// The maximum number of names shown in a list.
 const MAX_LISTED: usize = 4;
+/// The same for a list from which the user chooses a name.
+const MAX_LISTED_LONG: usize = 30;
 
 /// Truncates a string from a peer and replaces its terminal control characters.
 pub(crate) fn clean(text: &str) -> String {
@@ -66,8 +68,17 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
 
 /// Joins the first few names with commas, followed by the number of remaining ones.
 pub(crate) fn list(names: impl IntoIterator<Item = impl Display>) -> String {
+    list_at_most(MAX_LISTED, names)
+}
+
+/// Like [`list`], with room for more names.
+pub(crate) fn long_list(names: impl IntoIterator<Item = impl Display>) -> String {
+    list_at_most(MAX_LISTED_LONG, names)
+}
+
+fn list_at_most(limit: usize, names: impl IntoIterator<Item = impl Display>) -> String {
     let mut names = names.into_iter();
-    let first: Vec<_> = names.by_ref().take(MAX_LISTED).map(|name| name.to_string()).collect();
+    let first: Vec<_> = names.by_ref().take(limit).map(|name| name.to_string()).collect();
     match names.count() {
         _ if first.is_empty() => "none".into(),
         0 => first.join(", "),

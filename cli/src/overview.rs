@@ -5,8 +5,10 @@ mod diagnosis;
 mod network_index;
 mod node;
 mod problem;
+mod queue_summary;
 mod topic_summary;
 
+use mosaik::PeerId;
 use serde::Serialize;
 
 use self::network_index::NetworkIndex;
@@ -14,6 +16,7 @@ pub(crate) use self::{
     network_index::Kind,
     node::Node,
     problem::Problem,
+    queue_summary::QueueSummary,
     topic_summary::{Part, TopicSummary},
 };
 use crate::monitor::NetworkReports;
@@ -28,6 +31,7 @@ pub(crate) struct Overview {
     pub(crate) groups: Vec<TopicSummary>,
     pub(crate) collections: Vec<TopicSummary>,
     pub(crate) calls: Vec<TopicSummary>,
+    pub(crate) queues: Vec<QueueSummary>,
 }
 
 impl Overview {
@@ -44,12 +48,14 @@ impl Overview {
                 let troubles = diagnosis::of_topic(index, &indexes, key, &subject);
                 subject.set_state(troubles.iter().map(|trouble| trouble.cause).min());
                 overview.troubles.extend(troubles);
+                overview.queues.extend(QueueSummary::of(&subject, ends));
                 overview.topics_mut(key.kind).push(subject);
             }
         }
         // Rows with problems sort first, so that they are visible in a small terminal.
         overview.troubles.sort_by(|a, b| (a.cause, &a.text).cmp(&(b.cause, &b.text)));
         overview.nodes.sort_unstable_by(|a, b| a.order().cmp(&b.order()));
+        overview.queues.sort_by_cached_key(|it| (!it.lacks_workers(), it.topic.clone()));
         for kind in Kind::ALL {
             overview.topics_mut(kind).sort_by(|a, b| a.order().cmp(&b.order()));
         }
@@ -63,6 +69,14 @@ impl Overview {
             Kind::Collection => &self.collections,
             Kind::Function => &self.calls,
         }
+    }
+
+    /// Describes a topic with its job queues, and its nodes or `only` that node.
+    pub(crate) fn describe(&self, topic: &TopicSummary, only: Option<PeerId>) -> Vec<String> {
+        let mut lines = topic.describe(only);
+        let queues = self.queues.iter().filter(|queue| queue.belongs_to(topic));
+        lines.extend(queues.map(QueueSummary::describe));
+        lines
     }
 
     const fn topics_mut(&mut self, kind: Kind) -> &mut Vec<TopicSummary> {

@@ -15,13 +15,14 @@ use serde::Serialize;
 use crate::{
     format, input,
     monitor::{self, Clients, State},
-    overview::{Kind, Node, Overview, Part, Problem, TopicSummary},
+    overview::{Kind, Node, Overview, Part, Problem, QueueSummary, TopicSummary},
     process::{self, NO_ANSWER, Outcome},
 };
 
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The name, type or id of a stream, function or collection, the secret of a group, or a node
+    /// The name, type or id of a stream, function or collection, a consumer group, the secret of a
+    /// group, or a node
     #[arg(value_parser = input::name)]
     name: String,
     /// Explain only for this node: its name, its id, or a prefix of its id
@@ -41,6 +42,8 @@ struct Answer<'a> {
     summary: String,
     troubles: Vec<&'a Problem>,
     subjects: Vec<&'a TopicSummary>,
+    /// The job queues of the subjects.
+    queues: Vec<&'a QueueSummary>,
     /// The nodes that match the name, if no topic does.
     nodes: Vec<&'a Node>,
 }
@@ -70,7 +73,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     } else {
         let size = io::stdout().is_terminal().then(crossterm::terminal::size).and_then(Result::ok);
         let columns = size.map_or(usize::MAX, |(columns, _)| usize::from(columns).max(40));
-        for line in answer.describe(&overview, from.map(|node| node.id)) {
+        for line in answer.describe(&overview, &arguments.name, from.map(|node| node.id)) {
             outln!("{}", format::wrap(&line, columns).join("\n"));
         }
     }
@@ -100,7 +103,13 @@ fn one_node<'a>(overview: &'a Overview, text: &str) -> Result<&'a Node, String> 
 impl<'a> Answer<'a> {
     fn of(overview: &'a Overview, name: &str, from: Option<&Node>) -> Self {
         let all = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
-        let subjects: Vec<_> = all.filter(|subject| subject.matches_name(name)).collect();
+        let has_queue = |subject: &TopicSummary| {
+            overview.queues.iter().any(|it| it.jobs.name == name && it.belongs_to(subject))
+        };
+        let subjects: Vec<_> = all.filter(|it| it.matches_name(name) || has_queue(it)).collect();
+        let queues = overview.queues.iter();
+        let queues =
+            queues.filter(|it| subjects.iter().any(|topic| it.belongs_to(topic))).collect();
         let nodes =
             overview.nodes.iter().filter(|node| subjects.is_empty() && node.matches_name(name));
         let nodes: Vec<_> = nodes.collect();
@@ -135,13 +144,20 @@ impl<'a> Answer<'a> {
             _ if troubles.is_empty() => (Verdict::Trouble, idle(name, &subjects, &parts)),
             _ => (Verdict::Trouble, format!("`{name}` does not work.")),
         };
-        Self { verdict, summary, troubles, subjects, nodes }
+        Self { verdict, summary, troubles, subjects, queues, nodes }
     }
 
-    fn describe(&self, overview: &Overview, from: Option<PeerId>) -> Vec<String> {
-        let mut paragraphs = vec![vec![self.summary.clone()]];
+    fn describe(&self, overview: &Overview, name: &str, from: Option<PeerId>) -> Vec<String> {
+        let mut head = vec![self.summary.clone()];
+        for store in &self.subjects {
+            head.extend(store.collections_named(name).map(|it| {
+                let name = it.name.as_deref().unwrap_or("A collection");
+                format!("{name} is a {} in the store {}.", it.type_name, store.name)
+            }));
+        }
+        let mut paragraphs = vec![head];
         paragraphs.extend(self.troubles.iter().map(|trouble| trouble.describe().to_vec()));
-        paragraphs.extend(self.subjects.iter().map(|subject| subject.describe(from)));
+        paragraphs.extend(self.subjects.iter().map(|subject| overview.describe(subject, from)));
         paragraphs.extend(self.nodes.iter().map(|node| node.describe(&overview.nodes)));
         paragraphs.join(&String::new())
     }
@@ -204,14 +220,29 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
                 "`{name}` was not found on {nodes} of {}.",
                 format::list(&overview.networks)
             );
-            let names = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
-            let names: BTreeSet<_> = names.map(|subject| &subject.name).collect();
+            let names = known_names(overview, name);
             if !names.is_empty() {
-                text = format!("{text} Known names: {}.", format::list(names));
+                text = format!("{text} Known names: {}.", format::long_list(names));
             }
             (Verdict::Trouble, text)
         }
     }
+}
+
+/// Returns the names of all topics and collections. Those that resemble `wanted` come first.
+fn known_names<'a>(overview: &'a Overview, wanted: &str) -> Vec<&'a String> {
+    let mut names = BTreeSet::new();
+    for topic in Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind)) {
+        names.insert(&topic.name);
+        names.extend(topic.collections.iter().filter_map(|it| it.name.as_ref()));
+    }
+    let wanted = wanted.to_lowercase();
+    let mut names = Vec::from_iter(names);
+    names.sort_by_cached_key(|name| {
+        let name = name.to_lowercase();
+        !(name.contains(&wanted) || wanted.contains(&name))
+    });
+    names
 }
 
 /// Returns true if a peer record advertises a stream, function or group with this name.

@@ -154,3 +154,12 @@ pub(crate) fn entries(catalog: &Table, prefix: &Blob) -> Vec<(Blob, Part)> {
     let found = from.take_while(|(key, _)| prefix.len() >= NAME && key.starts_with(prefix));
     found.filter_map(|(key, it)| Some((key.clone(), wire::decode_first(it).ok()?.0))).collect()
 }
+
+/// Returns the family, the name and the type of each entry.
+pub(crate) fn collections(catalog: &Table) -> impl Iterator<Item = (Blob, StoreId, String)> {
+    catalog.iter().filter_map(|(key, record)| {
+        let name = StoreId::from_bytes(*key.first_chunk::<NAME>()?);
+        let ((_, type_name), _) = wire::decode_first::<(Part, String)>(record).ok()?;
+        Some((family(key), name, type_name))
+    })
+}

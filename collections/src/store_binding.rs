@@ -14,7 +14,7 @@ use mosaik_driver::{
     Datum,
     groups::{Group, Index, Versioned},
 };
-use mosaik_proto::{collections::Blob, ids::StoreId};
+use mosaik_proto::{collections::Blob, ids::StoreId, inspect::Collection};
 
 use crate::{
     catalog::{Declaration, Lookup},
@@ -25,6 +25,9 @@ use crate::{
     store_machine::{Command, StoreMachine},
     types::Types,
 };
+
+/// The longest name of a collection that inspection reports show.
+const REPORTED_NAME_BYTES: usize = 128;
 
 /// The link between a collection opened on this node and its content in the store.
 pub(crate) struct Binding {
@@ -62,6 +65,10 @@ impl Binding {
         let declaration = Declaration::new(name, &types, part);
         let (handles, generation) = group.read(|machine| {
             (Arc::clone(machine.handles()), machine.handles().generation(declaration.family()))
+        });
+        generation.description.get_or_init(|| {
+            let label = label.clone().filter(|label| label.len() <= REPORTED_NAME_BYTES);
+            Collection::new(name, label, types.name())
         });
         Self {
             handles,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use mosaik_driver::groups::{self, Index};
-use mosaik_proto::collections::Blob;
+use mosaik_proto::{collections::Blob, inspect::Collection};
 
 use crate::{Version, part_id::Part};
 
@@ -39,6 +39,8 @@ pub(crate) struct Generation {
     deleted: AtomicU64,
     /// One more than [`StoreHandles::resets`] when the collection was last found in the catalog.
     found: AtomicU64,
+    /// The name and type under which this node has opened the collection.
+    pub(crate) description: OnceLock<Collection>,
 }
 
 impl StoreHandles {
@@ -67,6 +69,15 @@ impl StoreHandles {
         let generations = lock(&self.generations);
         let found = generations.iter().filter(|(_, it)| it.upgrade().is_some_and(is_found));
         found.map(|(family, _)| family.clone()).collect()
+    }
+
+    /// Returns up to `limit` open collections, each with its prefix in the catalog.
+    pub(crate) fn opened(&self, limit: usize) -> Vec<(Blob, Collection)> {
+        let generations = lock(&self.generations);
+        let opened = generations.iter().filter_map(|(family, generation)| {
+            Some((family.clone(), generation.upgrade()?.description.get()?.clone()))
+        });
+        opened.take(limit).collect()
     }
 
     /// Returns the index of the last deletion. Every generation that it or an earlier one ends is

@@ -4,6 +4,7 @@
 //! raw bytes, and converts one to its types when the application opens it.
 
 mod deletion;
+mod inspect;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -528,6 +529,10 @@ impl StateMachine for StoreMachine {
 
     fn collection_type() -> Option<String> {
         Some("Store".into())
+    }
+
+    fn fill_topic(&self, topic: &mut mosaik_proto::inspect::Topic) {
+        inspect::fill_topic(self, topic);
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

@@ -237,6 +237,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         more |= self.on_transport();
         more |= self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono));
         self.eventual.publish(&self.node, self.clock.now.mono);
+        self.streams.sample_queues(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));
         self.requests.update_memory_gauge(if self.stopped {
             0

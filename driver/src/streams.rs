@@ -32,6 +32,7 @@ mod handle;
 mod job_queue;
 pub(crate) mod loop_handler;
 pub mod producer;
+mod queue_sampler;
 pub(crate) mod registry;
 mod stall_log;
 pub(crate) mod subscriptions;

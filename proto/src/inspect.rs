@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     obstacle::{Cause, Obstacle},
-    topic::{Membership, Partner, Role, Topic},
+    topic::{Collection, JobQueue, Membership, Partner, Role, Topic},
 };
 pub use crate::discovery::monitoring_clients::GUEST;
 use crate::ids::{Digest, FunctionId, PeerId};

@@ -42,10 +42,13 @@ pub(crate) async fn busy_network() -> SocketAddr {
     let groups = counter::counters(&nodes);
     soon(groups[0].when().online()).await;
     soon(producer.when().subscribed()).await;
+    let jobs = nodes[0].streams().produce::<u8>();
+    let worker = nodes[1].streams().consumer::<u8>().shared("workers").build();
+    soon(jobs.when().subscribed()).await;
     let visits = <collections::eventual::Counter>::new(&nodes[0], "visits");
     soon(visits.when().loaded()).await;
     tokio::spawn(async move {
-        let _held = (nodes, handler, visits);
+        let _held = (nodes, handler, visits, jobs, worker);
         loop {
             _ = tokio::join!(
                 producer.send(1),
@@ -68,7 +71,8 @@ fn rows(page: &str) -> BTreeMap<&str, String> {
             let help = behind(format!("# HELP {name} ")).unwrap_or_else(|| {
                 panic!("{name} needs a line in driver/src/telemetry/metrics/help.rs")
             });
-            let sample = behind(format!("{name}{{")).expect("a sample");
+            let sample = behind(format!("{name}{{")).or_else(|| behind(format!("{name} ")));
+            let sample = sample.expect("a sample");
             let labels = sample.split(',').filter_map(|label| Some(label.split_once('=')?.0));
             let labels: Vec<_> = labels.filter(|label| *label != "network").collect();
             (name, format!("| `{name}` | {kind} | {} | {help} |\n", labels.join(", ")))

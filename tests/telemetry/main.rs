@@ -5,6 +5,7 @@ mod clock_skew;
 mod dashboard;
 mod groups;
 mod health;
+mod job_queues;
 mod prometheus;
 mod stream_logs;
 mod traces;

@@ -201,6 +201,11 @@ fn clean(report: &mut Report) {
     for topic in &mut report.topics {
         texts.push(&mut topic.type_name);
         texts.extend(&mut topic.name);
+        texts.extend(topic.queues.iter_mut().map(|queue| &mut queue.name));
+        for collection in &mut topic.collections {
+            texts.push(&mut collection.type_name);
+            texts.extend(&mut collection.name);
+        }
         texts.extend(topic.obstacles.iter_mut().map(|obstacle| &mut obstacle.text));
         if let Some(member) = &mut topic.membership {
             texts.extend(&mut member.lineage);

@@ -119,6 +119,11 @@ impl<'a> NetworkIndex<'a> {
         self.labels.get(id).map_or_else(|| format!("#{}", format::short(id)), |it| (*it).to_owned())
     }
 
+    /// Returns the known name that has this fingerprint.
+    pub(super) fn name_of_key(&self, key: &[u8; 11]) -> Option<String> {
+        self.secrets.get(key).map(|name| (*name).to_owned())
+    }
+
     /// Returns a topic's declared name or label. Without one, returns its type, plus a short id if
     /// the type does not identify it.
     pub(super) fn title(&self, participants: &Participants<'_>) -> String {

@@ -1,10 +1,13 @@
 //! Summarizes a stream, function, group or collection across all of its nodes.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use mosaik::{
     Digest, GroupKey, PeerId,
-    inspect::{Cause, Membership, Role},
+    inspect::{Cause, Collection, Membership, Role},
     proto::limits,
 };
 use serde::Serialize;
@@ -44,6 +47,9 @@ pub(crate) struct TopicSummary {
     pub(crate) parts: Vec<Part>,
     /// The names of nodes that advertise the topic but do not provide reports.
     pub(crate) unreported: Vec<String>,
+    /// The collections of a store.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) collections: Vec<Collection>,
 }
 
 /// The Raft state of a group, as reported by its most up-to-date member.
@@ -135,6 +141,7 @@ impl TopicSummary {
             group,
             parts,
             unreported: participants.unreported.iter().map(|peer| index.name(peer)).collect(),
+            collections: collections(index, participants),
         }
     }
 
@@ -182,16 +189,27 @@ impl TopicSummary {
         trouble.subject == Some(self.id) && trouble.network == self.network
     }
 
-    /// Returns true if `text` is the topic's name, group secret, display name, type or id prefix.
+    /// Returns true if `text` is the topic's name, group secret, display name, type or id prefix, or
+    /// names one of its collections.
     pub(crate) fn matches_name(&self, text: &str) -> bool {
         let digits = text.trim_start_matches('#').to_lowercase();
-        let type_name = text.rsplit("::").next().unwrap_or(text).replace(' ', "");
         let key = GroupKey::from_secret(text).trace();
         self.id == Digest::from(text)
             || self.parts.iter().any(|part| part.member.as_ref().is_some_and(|it| it.key == key))
             || self.name.eq_ignore_ascii_case(text)
-            || self.type_name.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(&type_name))
+            || self.type_name.as_ref().is_some_and(|name| matches_type(name, text))
+            || self.collections_named(text).next().is_some()
             || digits.len() >= 6 && self.id.to_string().starts_with(&digits)
+    }
+
+    /// Returns the collections of a store whose name or type is `text`.
+    pub(crate) fn collections_named(&self, text: &str) -> impl Iterator<Item = &Collection> {
+        let key = GroupKey::from_secret(text).trace();
+        self.collections.iter().filter(move |it| {
+            it.key == key
+                || it.name.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(text))
+                || matches_type(&it.type_name, text)
+        })
     }
 
     /// Describes the topic in one line, followed by a line for each node, or for `only` that node.
@@ -201,6 +219,10 @@ impl TopicSummary {
             vec![format!("{} {name} in the network {network}: {state}", self.kind.word())];
         let parts = self.parts.iter().filter(|part| only.is_none_or(|only| only == part.id));
         lines.extend(parts.map(|part| format!("  {} {}", part.node, part.describe())));
+        if !self.collections.is_empty() {
+            let names = self.collections.iter().map(|it| it.name.as_ref().unwrap_or(&it.type_name));
+            lines.push(format!("  collections: {}", format::long_list(names)));
+        }
         if !self.unreported.is_empty() {
             lines.push(format!(
                 "  also offered by {} (no report available)",
@@ -209,6 +231,35 @@ impl TopicSummary {
         }
         lines
     }
+}
+
+/// Returns true if `text`, without its modules, is the type `name` or a type within it, as `Order`
+/// is in `Map<u64,Order>`.
+fn matches_type(name: &str, text: &str) -> bool {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let paths = text.split_inclusive(|c| !is_word(c) && c != ':');
+    let text: String = paths.filter_map(|path| path.rsplit("::").next()).collect();
+    let text = text.replace(' ', "");
+    let is_whole = |(at, _): (usize, &str)| {
+        !name[..at].ends_with(is_word) && !name[at + text.len()..].starts_with(is_word)
+    };
+    name.eq_ignore_ascii_case(&text)
+        || text.contains(is_word) && name.match_indices(&text).any(is_whole)
+}
+
+/// Merges the collections that the members of a store report, ordered by name.
+fn collections(index: &NetworkIndex<'_>, participants: &Participants<'_>) -> Vec<Collection> {
+    let mut all = BTreeMap::new();
+    for reported in participants.reported.iter().flat_map(|it| &it.topic.collections) {
+        let entry = all.entry((reported.key, &reported.type_name));
+        let merged = entry.or_insert_with(|| reported.clone());
+        if merged.name.is_none() {
+            merged.name = reported.name.clone().or_else(|| index.name_of_key(&reported.key));
+        }
+    }
+    let mut all: Vec<_> = all.into_values().collect();
+    all.sort_by_cached_key(|it| (it.name.is_none(), it.name.clone()));
+    all
 }
 
 fn lag(kind: Kind, parts: &[Part]) -> u64 {
@@ -383,5 +434,18 @@ impl Part {
         let warning = member.warning.as_ref().map(|text| format!("; warning: {text}"));
         let notes: String = blocked.into_iter().chain(warning).collect();
         format!("{does}; connected to {partners}; {store}{notes}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_type_matches_as_a_whole_or_as_a_parameter() {
+        let matches = |text| matches_type("Map<u64,Vec<Order>>", text);
+        let found = ["Order", "shop::Order", "Vec<shop::Order>", "map<u64, vec<order>>", "Map"];
+        assert_eq!(found.map(matches), [true; 5]);
+        assert_eq!(["Ord", "der", "u6", "Orders", "<", ""].map(matches), [false; 6]);
     }
 }

@@ -5,7 +5,7 @@ use mosaik::inspect::Role;
 use crate::{
     format,
     monitor::State,
-    overview::{Kind, Node, Overview, Problem, TopicSummary},
+    overview::{Kind, Node, Overview, Problem, QueueSummary, TopicSummary},
     table::{self, Column},
 };
 
@@ -15,6 +15,7 @@ pub(super) enum Section {
     Problems,
     Nodes,
     Subjects(Kind),
+    Queues,
 }
 
 /// One row of a section.
@@ -23,6 +24,7 @@ pub(super) enum Row<'a> {
     Problem(&'a Problem),
     Node(&'a Node),
     TopicSummary(&'a TopicSummary),
+    Queue(&'a QueueSummary),
 }
 
 /// The color or text attribute of a line.
@@ -37,13 +39,14 @@ pub(super) enum LineStyle {
 }
 
 impl Section {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Problems,
         Self::Nodes,
         Self::Subjects(Kind::Stream),
         Self::Subjects(Kind::Group),
         Self::Subjects(Kind::Collection),
         Self::Subjects(Kind::Function),
+        Self::Queues,
     ];
 
     pub(super) const fn title(self) -> &'static str {
@@ -54,6 +57,7 @@ impl Section {
             Self::Subjects(Kind::Group) => "Groups",
             Self::Subjects(Kind::Collection) => "Collections",
             Self::Subjects(Kind::Function) => "Calls",
+            Self::Queues => "Queues",
         }
     }
 
@@ -66,6 +70,7 @@ impl Section {
             Self::Problems => overview.troubles.iter().map(Row::Problem).collect(),
             Self::Nodes => overview.nodes.iter().map(Row::Node).collect(),
             Self::Subjects(kind) => overview.topics(kind).iter().map(Row::TopicSummary).collect(),
+            Self::Queues => overview.queues.iter().map(Row::Queue).collect(),
         }
     }
 }
@@ -131,6 +136,7 @@ impl Row<'_> {
             Self::Problem(it) => format!("{:?} {:?} {:?}", it.cause, it.subject, it.nodes.last()),
             Self::Node(it) => format!("{} {}", it.network, it.id),
             Self::TopicSummary(it) => format!("{} {}", it.network, it.name),
+            Self::Queue(it) => format!("{} {} {}", it.network, it.topic, it.jobs.name),
         }
     }
 
@@ -152,6 +158,8 @@ impl Row<'_> {
             }
             Self::TopicSummary(subject) if subject.state == "ok" => LineStyle::Plain,
             Self::TopicSummary(_) => LineStyle::Doubtful,
+            Self::Queue(queue) if queue.lacks_workers() => LineStyle::Doubtful,
+            Self::Queue(_) => LineStyle::Plain,
         }
     }
 
@@ -163,6 +171,7 @@ impl Row<'_> {
                 Self::Problem(this) => std::ptr::eq(this, trouble),
                 Self::Node(node) => trouble.nodes.contains(&node.id),
                 Self::TopicSummary(subject) => subject.has(trouble),
+                Self::Queue(queue) => trouble.subject == Some(queue.id),
             };
             if belongs {
                 lines.extend(trouble.describe().into_iter().chain([String::new()]));
@@ -179,7 +188,11 @@ impl Row<'_> {
                 let own = subjects.filter(|it| it.parts.iter().any(|part| part.id == node.id));
                 lines.extend(own.flat_map(|subject| subject.describe(Some(node.id))));
             }
-            Self::TopicSummary(subject) => lines.extend(subject.describe(None)),
+            Self::TopicSummary(subject) => lines.extend(overview.describe(subject, None)),
+            Self::Queue(queue) => {
+                let topics = subjects.filter(|it| queue.belongs_to(it));
+                lines.extend(topics.flat_map(|it| overview.describe(it, None)));
+            }
         }
         lines
     }
@@ -189,6 +202,7 @@ impl Row<'_> {
             Self::Problem(trouble) => vec![(Column::text("", 0), trouble.headline())],
             Self::Node(node) => node_cells(node),
             Self::TopicSummary(subject) => topic_cells(subject),
+            Self::Queue(queue) => queue_cells(queue),
         }
     }
 }
@@ -276,6 +290,21 @@ fn topic_cells(subject: &TopicSummary) -> Vec<(Column, String)> {
     }
     cells.push((Column::text("STATE", 0), subject.state.clone()));
     cells
+}
+
+fn queue_cells(queue: &QueueSummary) -> Vec<(Column, String)> {
+    let jobs = &queue.jobs;
+    let count = |count: u64| format::amount(count as f64);
+    vec![
+        (Column::text("", 0), queue.topic.clone()),
+        (Column::text("NETWORK", 3), queue.network.clone()),
+        (Column::text("GROUP", 0), or_dash(Some(&jobs.name), |name| name.replace(' ', "_"))),
+        (Column::number("BACKLOG", 0, 5), count(jobs.backlog)),
+        (Column::number("UNACKED", 0, 5), count(jobs.unacknowledged)),
+        (Column::number("OLDEST", 1, 6), or_dash(jobs.oldest_ms, |ms| format::millis(ms as f64))),
+        (Column::number("WORKERS", 1, 4), count(jobs.workers)),
+        (Column::number("DEAD", 2, 4), count(jobs.dead_letters)),
+    ]
 }
 
 /// Returns the mean call latency that callers measure for their handlers.

@@ -51,7 +51,7 @@ impl View {
                 (self.filter, self.typing) = Default::default()
             }
             KeyCode::Esc => self.select_tab(0),
-            KeyCode::Char(digit @ '0'..='6') => self.select_tab(digit as usize - '0' as usize),
+            KeyCode::Char(digit @ '0'..='7') => self.select_tab(digit as usize - '0' as usize),
             KeyCode::Tab | KeyCode::Right => self.select_tab((self.tab + 1) % tabs),
             KeyCode::BackTab | KeyCode::Left => self.select_tab((self.tab + tabs - 1) % tabs),
             KeyCode::Enter | KeyCode::Down if self.tab == 0 => {
@@ -88,7 +88,7 @@ impl View {
         lines.truncate(1 + room);
         lines.extend(note.into_iter().map(|line| (line, LineStyle::Doubtful)));
         lines.resize(rows.saturating_sub(1), (String::new(), LineStyle::Plain));
-        lines.push((self.keys(columns), LineStyle::Faint));
+        lines.push((self.keys(overview, columns), LineStyle::Faint));
         lines
     }
 
@@ -190,7 +190,7 @@ impl View {
     }
 
     /// Renders the bottom line, which lists the available keys.
-    fn keys(&self, columns: usize) -> String {
+    fn keys(&self, overview: &Overview, columns: usize) -> String {
         if self.typing || !self.filter.is_empty() && self.opened.is_none() {
             return format!(
                 "/{}{}  Esc show all",
@@ -203,10 +203,12 @@ impl View {
                 let tabs = Section::ALL
                     .iter()
                     .zip(1..)
+                    .filter(|(it, _)| **it != Section::Queues || !overview.queues.is_empty())
                     .map(|(it, key)| format!("[{key}] {} ", it.title()));
                 let keys = tabs.collect::<String>() + "[q] Quit";
                 let all = format!("{keys} [/] Find");
-                if all.len() <= columns { all } else { keys }
+                let fits = [all, keys.clone()].into_iter().find(|it| it.len() <= columns);
+                fits.unwrap_or_else(|| keys.replace(['[', ']'], ""))
             }
             (_, None) => {
                 "↑↓ select  Enter details  Tab next list  Esc overview  / find  q quit".into()

@@ -15,7 +15,7 @@ use crate::{
     support::{Host, soon},
 };
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order(pub(crate) u64);
 
 /// Starts two connected nodes, `till` and `stock`, on a new test host.

@@ -9,6 +9,7 @@ mod diagnosis;
 #[cfg(unix)]
 mod eventual;
 mod inspection;
+mod names_and_queues;
 #[cfg(unix)]
 mod operating;
 #[cfg(unix)]

@@ -38,7 +38,7 @@ pub struct GroupConfig {
     pub(crate) store_dir: Option<PathBuf>,
     pub(crate) clock: Clock,
     /// Creates the group's entry for monitoring reports; `None` for a group in a zone.
-    pub(crate) reported: Option<fn(GroupId) -> Topic>,
+    pub(crate) reported: Option<fn(GroupId, &dyn std::any::Any) -> Topic>,
 }
 
 impl GroupConfig {

@@ -170,6 +170,10 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     {
         None
     }
+
+    /// Adds the collections and job queues of a collection's state machine to a monitoring report.
+    #[doc(hidden)]
+    fn fill_topic(&self, _topic: &mut mosaik_proto::inspect::Topic) {}
 }
 
 /// A state machine that returns a response to each command, which

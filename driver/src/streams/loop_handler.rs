@@ -12,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     ids::{ConsumerId, ProducerId, StreamId},
     limits::BATCH_BYTES,
-    node::Event,
+    node::{Event, Node},
     streams::{Change, Counter, Delivery, Owner, Report, Request},
     time::Instant,
     wire::CloseCode,
@@ -20,7 +20,8 @@ use mosaik_proto::{
 
 use super::{
     StreamEvent, consumer::shared_state::ConsumerState, producer::shared_state::ProducerState,
-    registry::Registry, stall_log::StallMonitor, subscriptions::Subscriptions,
+    queue_sampler::QueueSampler, registry::Registry, stall_log::StallMonitor,
+    subscriptions::Subscriptions,
 };
 use crate::{sync::send_queue::Dequeued, telemetry::trace};
 
@@ -48,6 +49,7 @@ pub(crate) struct LoopHandler {
     /// Unknown gaps from the current event, whose events follow those of the changes.
     unknown_gaps: Vec<(ConsumerId, PeerId)>,
     stalls: StallMonitor,
+    queues: QueueSampler,
 }
 
 /// The progress of one producer's turn in the event loop.
@@ -81,6 +83,7 @@ impl LoopHandler {
             changes: BTreeMap::new(),
             unknown_gaps: Vec::new(),
             stalls: StallMonitor::default(),
+            queues: QueueSampler::default(),
         }
     }
 
@@ -191,7 +194,15 @@ impl LoopHandler {
 
     /// Returns when [`on_time`](Self::on_time) must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.report_at.into_iter().chain(self.stalls.next).min()
+        self.report_at.into_iter().chain(self.stalls.next).chain(self.queues.next).min()
+    }
+
+    /// Updates the metrics of job queues, if that is due.
+    #[inline]
+    pub(crate) fn sample_queues(&mut self, node: &Node, now: Instant) {
+        if self.queues.is_due(now) {
+            self.queues.sample(node, &self.producers, &self.registry.shared.metrics, now);
+        }
     }
 
     /// Checks for stalled sends and collects the progress of slow consumers, if either is due. Call
@@ -276,6 +287,7 @@ impl LoopHandler {
         let Some(state) = self.producers.remove(&producer) else { return };
         state.subscriptions.close();
         state.receipts.end();
+        self.queues.on_change(producer);
         let stream = state.subscriptions.stream;
         if self.sending.get(&stream).is_some_and(|sending| sending.id == producer) {
             // A producer that was closed before may still send under the same name.
@@ -305,6 +317,7 @@ impl LoopHandler {
                 Owner::Producer(id) => {
                     if let Some(state) = self.producers.get(&id) {
                         state.apply(changes);
+                        self.queues.on_change(id);
                     }
                 }
                 Owner::Consumer(id) => {

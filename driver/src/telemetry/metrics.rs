@@ -111,6 +111,8 @@ pub(crate) struct TicketMetrics {
     valid: Counter,
     refused: ByReason<Refusal>,
     cut: ByReason<Refusal>,
+    /// Incremented by `mosaik-tickets`. It is registered here so that it is exported from the start.
+    _known: Counter,
 }
 
 impl TicketMetrics {
@@ -126,6 +128,7 @@ impl TicketMetrics {
             valid: counter!("mosaik.tickets.valid", &[("network", network.clone())]),
             refused: by_reason("mosaik.tickets.refused"),
             cut: by_reason("mosaik.tickets.cut"),
+            _known: counter!("mosaik.tickets.known"),
         }
     }
 

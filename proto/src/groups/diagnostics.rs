@@ -36,6 +36,10 @@ impl Groups {
         let Some(raft) = self.groups.get(&topic.id).and_then(|group| group.cluster.raft()) else {
             return;
         };
+        if let Some((member, group)) = topic.membership.as_mut().zip(self.groups.get(&topic.id)) {
+            let others = group.bonds.peers().filter(|(_, announced)| announced.established);
+            member.warn_of_other_cluster(others.filter_map(|(peer, it)| Some((peer, it.lineage?))));
+        }
         for lag in raft.lags().filter(|lag| lag.linked) {
             if let Some(member) = topic.partners.iter_mut().find(|it| it.peer == lag.seat.peer) {
                 member.lag = raft.log().last().index.0.saturating_sub(lag.received.0);

@@ -1,6 +1,7 @@
 //! The status report of one stream, function or group (a *topic*) on one node.
 
 use alloc::{
+    format,
     string::{String, ToString},
     vec::Vec,
 };
@@ -9,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::obstacle::{Cause, Obstacle};
 use crate::{
-    groups::Status,
+    groups::{Blocked, GroupKey, Status},
     ids::{Digest, PeerId, TypeMark},
+    raft::Lineage,
 };
 
 /// The status of one stream, function or group on one node. Counters are totals since it was
@@ -46,6 +48,45 @@ pub struct Topic {
     /// The name that the program declared, if it is known.
     #[serde(default)]
     pub name: Option<String>,
+    /// The job queues: the consumer groups of a producer, or the queues of a collection.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<JobQueue>,
+    /// The collections of a store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub collections: Vec<Collection>,
+}
+
+/// The status of one job queue. Each producer of a stream has jobs of its own, while all replicas
+/// of a collection report the same ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JobQueue {
+    /// Distinguishes the queues of one topic. For a stream, it is the name of the consumer group.
+    pub name: String,
+    /// The number of jobs that wait for a worker.
+    pub backlog: u64,
+    /// The number of jobs that workers have and have not acknowledged.
+    pub unacknowledged: u64,
+    /// The age of the oldest waiting or unacknowledged job, in milliseconds.
+    pub oldest_ms: Option<u64>,
+    /// The number of connected workers.
+    pub workers: u64,
+    /// The number of jobs that became dead letters.
+    pub dead_letters: u64,
+}
+
+/// A collection in a store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Collection {
+    /// The one-way [fingerprint](crate::groups::GroupKey::trace) of the collection's name.
+    pub key: [u8; 11],
+    /// The name, if this node has opened the collection by it.
+    pub name: Option<String>,
+    /// The type of the collection, without modules.
+    pub type_name: String,
 }
 
 /// The role of a node in a stream, function or group.
@@ -116,6 +157,8 @@ pub struct Membership {
     /// The writes that an eventual collection's unfinished catch-up has received, and their total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catch_up: Option<(u64, u64)>,
+    /// True if the member's cluster has lost a split brain, and rejects writes.
+    pub read_only: bool,
 }
 
 impl Topic {
@@ -136,7 +179,18 @@ impl Topic {
             obstacles: Vec::new(),
             membership: None,
             name: None,
+            queues: Vec::new(),
+            collections: Vec::new(),
         }
+    }
+}
+
+impl Collection {
+    /// Describes the collection with this id. `path` is its type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(id: Digest, name: Option<String>, path: &str) -> Self {
+        Self { key: GroupKey::from_secret(id).trace(), name, type_name: TypeMark::name_of(path) }
     }
 }
 
@@ -163,6 +217,22 @@ impl Membership {
             catch_up: None,
             blocked: status.blocked.as_ref().map(|why| (Cause::of_blocked(why), why.to_string())),
             warning: None,
+            read_only: matches!(status.blocked, Some(Blocked::Stopped(_))),
+        }
+    }
+
+    /// Warns if a connected member is in another cluster. Nothing else shows a split brain on the
+    /// side that has won it.
+    pub(crate) fn warn_of_other_cluster(
+        &mut self,
+        mut peers: impl Iterator<Item = (PeerId, Lineage)>,
+    ) {
+        let Some(own) = self.lineage.as_ref().filter(|_| self.blocked.is_none()) else { return };
+        if let Some((peer, lineage)) = peers.find(|(_, lineage)| lineage.to_string() != *own) {
+            self.warning = Some(format!(
+                "split brain: {peer} is in a second cluster, with lineage {lineage}; run `mosaik \
+                 yield` on the leader of the cluster to discard"
+            ));
         }
     }
 }

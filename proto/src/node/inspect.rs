@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use super::Node;
 use crate::{
     eventual, functions, groups,
-    ids::PeerId,
-    inspect::{Link, Obstacle, Partner, Report, Role, Topic},
+    ids::{PeerId, ProducerId},
+    inspect::{JobQueue, Link, Obstacle, Partner, Report, Role, Topic},
     limits, streams,
-    time::Now,
+    time::{Instant, Now},
     why::{Findings, Question, Reason},
 };
 
@@ -39,6 +39,13 @@ impl Node {
             obstacles,
             ..Report::default()
         }
+    }
+
+    /// Returns the status of each consumer group of a producer, whose host has `unoffered` more items.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue> {
+        self.streams.job_queues(now, producer, unoffered)
     }
 
     /// Adds the peers, problems and counters that the cores know to a report's entry for a stream,

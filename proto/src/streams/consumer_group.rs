@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     ids::{PeerId, SubscriptionId},
+    inspect::JobQueue,
     limits,
     time::{Instant, earliest},
     why::Reason,
@@ -65,6 +66,8 @@ pub(super) struct ConsumerGroup {
     max_deliveries: Option<u32>,
     /// The jobs that were dead-lettered in the current step.
     pub(super) dead: Vec<DeadLetter>,
+    /// The number of jobs that were ever dead-lettered.
+    dead_letters: u64,
     workers: BTreeMap<SubscriptionId, Worker>,
     /// The workers with free capacity, ordered by fewest jobs and then longest wait.
     ready: BTreeSet<ReadyKey>,
@@ -93,6 +96,7 @@ struct Job {
     gated: bool,
     /// The number of items that were evicted right before this one (STR-44).
     skipped: u64,
+    offered_at: Instant,
     history: History,
 }
 
@@ -164,6 +168,7 @@ impl ConsumerGroup {
             check_at: None,
             max_deliveries,
             dead: Vec::new(),
+            dead_letters: 0,
             workers: BTreeMap::new(),
             ready: BTreeSet::new(),
             turns: 0,
@@ -314,7 +319,8 @@ impl ConsumerGroup {
         };
         let items = log.take(&mut self.cursor, each.clamp(1, room.items), room.bytes, true)?;
         self.lost_from = None;
-        self.store_jobs(first, &items, now);
+        self.store_jobs(first, &items, log.offered_at(items.first).unwrap_or(now));
+        self.assign_to(first, &items, now);
         if let Some(job) = gap.and_then(|_| self.jobs.get_mut(&items.first)) {
             job.skipped = items.first - asked;
         }
@@ -338,7 +344,7 @@ impl ConsumerGroup {
     }
 
     /// Stores newly assigned items as unconfirmed jobs.
-    fn store_jobs(&mut self, to: SubscriptionId, items: &Slice, now: Instant) {
+    fn store_jobs(&mut self, to: SubscriptionId, items: &Slice, offered_at: Instant) {
         let (mut at, data) = (0, &items.data);
         for number in items.first..items.first + u64::from(items.items) {
             let (start, length) =
@@ -351,12 +357,19 @@ impl ConsumerGroup {
                 Bytes::copy_from_slice(&data[whole])
             };
             let (payload, history) = (length as u32, History::default());
-            let job =
-                Job { item, payload, deliveries: 1, worker: to, gated: false, skipped: 0, history };
+            let job = Job {
+                item,
+                payload,
+                deliveries: 1,
+                worker: to,
+                gated: false,
+                skipped: 0,
+                offered_at,
+                history,
+            };
             self.jobs.insert(number, job);
         }
         self.bytes += items.payload;
-        self.assign_to(to, items, now);
     }
 
     /// Assigns jobs to a worker, and moves it to the back of the ready queue.
@@ -407,6 +420,23 @@ impl ConsumerGroup {
     /// Returns the approximate memory of the unconfirmed jobs, in bytes.
     pub(super) fn memory(&self) -> u64 {
         self.bytes + (self.jobs.len() * 2 * size_of::<Job>()) as u64
+    }
+
+    /// Returns the group's counts for an inspection report.
+    pub(super) fn inspect(&self, name: &str, log: &Log, now: Instant) -> JobQueue {
+        let next = self.cursor.seq.max(log.first());
+        let unacknowledged = self.workers.values().map(|worker| worker.jobs.len() as u64).sum();
+        // Jobs are numbered in the order in which they were offered, and precede the cursor.
+        let oldest = self.jobs.values().next().map(|job| job.offered_at);
+        let oldest = oldest.or_else(|| log.offered_at(next));
+        JobQueue {
+            name: name.into(),
+            backlog: (log.next() - next + self.jobs.len() as u64).saturating_sub(unacknowledged),
+            unacknowledged,
+            oldest_ms: oldest.map(|at| now.since(at).as_millis() as u64),
+            workers: self.workers.len() as u64,
+            dead_letters: self.dead_letters,
+        }
     }
 
     /// Returns a worker's state for diagnostics.

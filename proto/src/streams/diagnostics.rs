@@ -9,9 +9,10 @@ use super::{
 };
 use crate::{
     discovery::PeerEntry,
-    ids::{PeerId, StreamId},
-    inspect::{self, Role},
+    ids::{PeerId, ProducerId, StreamId},
+    inspect::{self, JobQueue, Role},
     refusals::By,
+    time::Instant,
     why::{Finding, Findings, Question, Reason, Topic, What},
 };
 
@@ -74,6 +75,11 @@ impl Streams {
             found.reason = ours.map_or(found.reason, Reason::Refused);
         }
         findings
+    }
+
+    /// Returns the status of each consumer group of a producer.
+    pub(crate) fn job_queues(&self, now: Instant, id: ProducerId, unoffered: u64) -> Vec<JobQueue> {
+        self.producers.get(&id).map(|it| it.job_queues(now, unoffered)).unwrap_or_default()
     }
 
     fn why_produced(&self, stream: &StreamId) -> Topic {

@@ -5,6 +5,7 @@ use alloc::collections::VecDeque;
 use bytes::Bytes;
 
 use super::item;
+use crate::time::Instant;
 
 /// Items that were offered together.
 #[derive(Clone, Debug)]
@@ -15,6 +16,7 @@ struct Batch {
     before: u64,
     payload: u64,
     data: Bytes,
+    offered_at: Instant,
 }
 
 impl Batch {
@@ -79,16 +81,22 @@ impl Log {
     ///
     /// # Panics
     /// In debug builds, if `data` is not exactly `items` complete items with `payload` bytes.
-    pub(super) fn append(&mut self, items: u32, payload: u64, data: Bytes) {
+    pub(super) fn append(&mut self, items: u32, payload: u64, data: Bytes, offered_at: Instant) {
         debug_assert_eq!(
             item::prefix(&data, 0, u64::from(items), u64::MAX, usize::MAX),
             Ok(item::Prefix { items, payload, end: data.len() }),
             "an offered batch is a sequence of whole items"
         );
         let (first, before) = (self.next, self.payload_next);
-        self.batches.push_back(Batch { first, items, before, payload, data });
+        self.batches.push_back(Batch { first, items, before, payload, data, offered_at });
         self.next += u64::from(items);
         self.payload_next += payload;
+    }
+
+    /// Returns when an item was offered, if it is in the log.
+    pub(super) fn offered_at(&self, seq: u64) -> Option<Instant> {
+        let batch = self.batches.get(self.batches.partition_point(|batch| batch.end() <= seq))?;
+        (batch.first <= seq).then_some(batch.offered_at)
     }
 
     /// Returns the position of an item, clamped to the oldest retained item and the end of the log.
@@ -202,7 +210,7 @@ mod tests {
             let mut log = Log::default();
             for b in &batches {
                 let payload = b.iter().map(|length| u64::from(*length)).sum();
-                log.append(b.len() as u32, payload, batch(b));
+                log.append(b.len() as u32, payload, batch(b), Instant::ZERO);
             }
             let all: Vec<u8> = batches.concat();
             let mut cursor = log.seek(start);
@@ -229,7 +237,7 @@ mod tests {
     #[test]
     fn trimming_keeps_what_is_needed() {
         let mut log = Log::default();
-        (0..10).for_each(|_| log.append(2, 10, batch(&[5, 5])));
+        (0..10).for_each(|_| log.append(2, 10, batch(&[5, 5]), Instant::ZERO));
         assert_eq!(log.first_within(4, 1000, 9), 8, "an item of the batch at 8 is needed");
         assert_eq!(log.first_within(4, 1000, 20), 16);
         assert_eq!(log.first_within(100, 10, 20), 18);

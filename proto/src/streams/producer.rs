@@ -239,7 +239,7 @@ impl Producer {
             "the host offers only what the window allows"
         );
         let before = self.log.next();
-        self.log.append(items, payload, data);
+        self.log.append(items, payload, data, cx.now());
         self.offered.items += u64::from(items);
         self.offered.bytes += payload;
         if let Some(unsent) = &mut self.unsent {

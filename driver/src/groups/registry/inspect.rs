@@ -1,6 +1,6 @@
 //! Describes this node's groups for monitoring reports.
 
-use std::any::type_name;
+use std::any::{Any, type_name};
 
 use mosaik_proto::{
     ids::GroupId,
@@ -9,16 +9,23 @@ use mosaik_proto::{
 
 use super::Registry;
 use crate::{
-    groups::state_machine::StateMachine, sync::watch::lock, telemetry::id_names::NAME_BYTES,
+    groups::{apply::machine_lock::MachineLock, state_machine::StateMachine},
+    sync::watch::lock,
+    telemetry::id_names::NAME_BYTES,
 };
 
 impl Registry {
     /// Creates the report entry, without statistics, of a group with the state machine `M`.
-    pub(in crate::groups) fn topic<M: StateMachine>(id: GroupId) -> Topic {
-        match M::collection_type() {
-            Some(path) => Topic::new(Role::Replica, id, &path),
-            None => Topic::new(Role::Member, id, type_name::<M>()),
+    pub(in crate::groups) fn topic<M: StateMachine>(id: GroupId, lock: &dyn Any) -> Topic {
+        // An application's state machine is not locked, because it may block for long.
+        let Some(path) = M::collection_type() else {
+            return Topic::new(Role::Member, id, type_name::<M>());
+        };
+        let mut topic = Topic::new(Role::Replica, id, &path);
+        if let Some(lock) = lock.downcast_ref::<MachineLock<M>>() {
+            lock.read().machine.fill_topic(&mut topic);
         }
+        topic
     }
 
     /// Returns a report entry for each group that is not in a zone.
@@ -26,7 +33,7 @@ impl Registry {
         let members: Vec<_> = lock(&self.groups).values().cloned().collect();
         let topics = members.iter().filter_map(|member| {
             let (settings, view) = (&member.settings, member.published.view.read(Clone::clone));
-            let mut topic = settings.reported?(settings.id);
+            let mut topic = settings.reported?(settings.id, &*member.machine_lock);
             let mut membership =
                 Membership::new(&view.status, settings.key.trace(), settings.durable);
             let fenced = view.fenced.map(|why| (Cause::Blocked, why.to_string()));

@@ -163,6 +163,11 @@ impl ProducerState {
         }
     }
 
+    /// Returns the number of accepted items that the core has had no room for yet.
+    pub(crate) fn unoffered(&self) -> u64 {
+        self.queue.waiting() as u64
+    }
+
     /// Records the counts of unconfirmed and redelivered jobs, and updates their metrics.
     pub(crate) fn record_work(&self, work: Work) {
         let before = std::mem::replace(&mut *lock(&self.work), work);

@@ -25,7 +25,10 @@ impl Registry {
             Some(topic)
         });
         let produced = self.open_producers().into_iter().filter_map(|state| {
-            Some(Topic::new(Role::Producer, state.subscriptions.stream, types.get(&state.id.0)?))
+            let mut topic =
+                Topic::new(Role::Producer, state.subscriptions.stream, types.get(&state.id.0)?);
+            topic.backlog = state.unoffered();
+            Some(topic)
         });
         produced.chain(consumed).collect()
     }

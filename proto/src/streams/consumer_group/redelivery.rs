@@ -147,6 +147,7 @@ impl ConsumerGroup {
 
     fn dead_letter(&mut self, number: u64, reason: DeadLetterReason) {
         if let Some(job) = self.remove(number) {
+            self.dead_letters += 1;
             self.dead.push(DeadLetter {
                 number,
                 deliveries: job.deliveries,

@@ -1,10 +1,11 @@
 //! Fills inspection reports with a producer's state.
 
+use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use super::Producer;
 use crate::{
-    inspect::{Partner, Topic},
+    inspect::{JobQueue, Partner, Topic},
     limits,
     streams::StreamKind,
     time::Instant,
@@ -33,5 +34,12 @@ impl Producer {
         }));
         topic.partners.sort_by_key(|partner| Reverse((partner.holds, partner.lag)));
         topic.partners.truncate(limits::FINDINGS);
+        topic.queues = self.job_queues(now, topic.backlog);
+    }
+
+    /// Returns the status of each consumer group. `unoffered` items are still in the host's queue.
+    pub(in crate::streams) fn job_queues(&self, now: Instant, unoffered: u64) -> Vec<JobQueue> {
+        let queues = self.groups.iter().map(|(name, group)| group.inspect(name, &self.log, now));
+        queues.map(|queue| JobQueue { backlog: queue.backlog + unoffered, ..queue }).collect()
     }
 }

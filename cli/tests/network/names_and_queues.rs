@@ -1,0 +1,58 @@
+//! Job queues in `top` and `why`, and the names by which `why` finds a topic.
+
+use mosaik::collections::{Map, Store, StoreReader};
+
+use crate::{
+    diagnosis::Order,
+    support::{Host, soon},
+};
+
+#[tokio::test]
+async fn a_job_queue_is_shown_with_its_jobs_and_workers() {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let stock = host.node("stock", &[&till]).await;
+    let jobs = till.streams().producer::<u8>().with_stream_id("shop.jobs");
+    let jobs = jobs.with_max_deliveries(1).build().unwrap();
+    let worker = stock.streams().consumer::<u8>().with_stream_id("shop.jobs");
+    let mut worker = worker.with_window(2, 1 << 10).shared("packers").build();
+    for job in 0..10 {
+        soon(jobs.send(job)).await.unwrap();
+    }
+    drop(soon(worker.next()).await);
+    let _running = [soon(worker.next()).await, soon(worker.next()).await];
+
+    let counts = "consumer group packers: 1 worker, 7 waiting, 2 unacknowledged, oldest";
+    let texts = [counts, "1 dead letter"];
+    let (top, json, _) = tokio::join!(
+        host.run("top --once"),
+        host.run("top --once --json"),
+        host.expect_output("why packers", 1, &texts),
+    );
+    let mut table = top.out.lines().skip_while(|line| !line.starts_with("QUEUES"));
+    let mut cells = || Vec::from_iter(table.next().expect(&top.out).split_whitespace().skip(2));
+    assert_eq!(cells(), ["GROUP", "BACKLOG", "UNACKED", "OLDEST", "WORKERS", "DEAD"]);
+    assert!(matches!(cells()[..], ["packers", "7", "2", _, "1", "1"]), "{}", top.out);
+    let queue = &json.json()["queues"][0];
+    assert!(queue["topic"] == "shop.jobs" && queue["oldest_ms"].as_u64() > Some(0), "{queue}");
+}
+
+#[tokio::test]
+async fn why_finds_the_collections_of_a_store_and_their_types() {
+    let host = Host::new();
+    let till = host.node("till", &[]).await;
+    let stock = host.node("stock", &[&till]).await;
+    let store = Store::new(&till, "depot");
+    let (_copy, _unwritten) = (StoreReader::reader(&stock, "depot"), store.counter("sales"));
+    let _others = ["a", "b", "c", "d", "shop.jobs"].map(|name| Map::<u8, i8>::new(&till, name));
+    soon(store.map::<u64, Order>("orders").insert(1, Order(1))).await.unwrap();
+
+    let in_store = ["orders is a Map<u64,Order> in the store depot", "collections: orders, sales"];
+    tokio::join!(
+        host.expect_output("why orders --from stock", 0, &in_store),
+        host.expect_output("why Order", 0, &in_store),
+        host.expect_output("why sales", 0, &["sales is a Counter"]),
+        host.expect_output("why i8", 0, &["collection shop.jobs"]),
+        host.expect_output("why jobs", 1, &["Known names: shop.jobs, a, b, c, d, depot, orders"]),
+    );
+}

@@ -1,0 +1,24 @@
+//! Lists the collections of a store for inspection reports.
+
+use std::collections::BTreeMap;
+
+use mosaik_proto::inspect::{Collection, Topic};
+
+use super::StoreMachine;
+use crate::catalog;
+
+/// The most collections that a report lists for one store. Those that this node has open come first.
+const REPORTED: usize = 256;
+
+pub(super) fn fill_topic(machine: &StoreMachine, topic: &mut Topic) {
+    let mut all: BTreeMap<_, _> = machine.handles().opened(REPORTED).into_iter().collect();
+    machine.catalog(|table| {
+        for (family, id, type_name) in catalog::collections(table) {
+            if all.len() >= REPORTED {
+                break;
+            }
+            all.entry(family).or_insert_with(|| Collection::new(id, None, &type_name));
+        }
+    });
+    topic.collections = all.into_values().collect();
+}
