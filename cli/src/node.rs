@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "MOSAIK_TAG", value_delimiter = ',', value_parser = input::name)]
     tag: Vec<String>,
     /// The name of the node in `mosaik top`
-    #[arg(long, env = "MOSAIK_NAME", default_value = "meeting-point", value_parser = input::name)]
+    #[arg(long, env = "MOSAIK_NAME", default_value = "seed", value_parser = input::name)]
     name: String,
     /// Print events as JSON lines
     #[arg(long)]

@@ -12,7 +12,7 @@ use crate::{input::DurationArg, process::Outcome};
 pub(crate) struct Arguments {
     /// The scenario to simulate
     #[arg(value_enum, ignore_case = true, default_value = "groups")]
-    world: World,
+    scenario: Scenario,
     /// The random seed; the same seed gives the same run as in `mosaik-sim`
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
     /// In the faults and streams scenarios, make some flow-control windows smaller than one item
     #[arg(long)]
     tight: bool,
-    /// The file to write [default: mosaik-WORLD-SEED.html]
+    /// The file to write [default: mosaik-SCENARIO-SEED.html]
     #[arg(short, long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Print a JSON object
@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum World {
+enum Scenario {
     Groups,
     Faults,
     Streams,
@@ -55,14 +55,14 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     if arguments.faults.is_some_and(|span| !(5..=3_600).contains(&span.0.as_secs())) {
         return Err("--for: expected a duration from 5s to 1h".into());
     }
-    let world = arguments.world.to_possible_value().unwrap_or_default();
-    let (world, seed) = (world.get_name(), arguments.seed);
+    let scenario = arguments.scenario.to_possible_value().unwrap_or_default();
+    let (scenario, seed) = (scenario.get_name(), arguments.seed);
     let path =
-        arguments.out.clone().unwrap_or_else(|| format!("mosaik-{world}-{seed}.html").into());
+        arguments.out.clone().unwrap_or_else(|| format!("mosaik-{scenario}-{seed}.html").into());
     let named = |error| format!("{}: {error}", path.display());
     let mut file = File::create(&path).map_err(named)?;
     let (result, timeline) = Timeline::record(|| catch(|| simulate(arguments)));
-    let page = timeline.to_html(&format!("{world}, seed {seed}"), &result);
+    let page = timeline.to_html(&format!("{scenario}, seed {seed}"), &result);
     file.write_all(page.as_bytes()).map_err(named)?;
     let (well, text) = (result.is_ok(), result.unwrap_or_else(|failure| failure.to_string()));
     let file = path.display().to_string();
@@ -70,7 +70,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
         outln!("{}", json!({ "well": well, "text": text, "file": file }));
     } else {
         let went = if well { "passed" } else { "failed" };
-        outln!("Seed {seed} of {world} {went}: {text}\nTimeline written to {file}");
+        outln!("Seed {seed} of {scenario} {went}: {text}\nTimeline written to {file}");
     }
     Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -79,48 +79,54 @@ fn simulate(arguments: &Arguments) -> Result<String, Failure> {
     let Arguments { seed, strict, copies, tight, .. } = *arguments;
     let faults = |default| arguments.faults.map_or(default, |span| span.0);
     let nodes = |default| arguments.nodes.map_or(default, usize::from);
-    match arguments.world {
-        World::Groups => {
-            let world = scenario::groups::Groups::new(seed);
+    match arguments.scenario {
+        Scenario::Groups => {
+            let scenario = scenario::groups::Groups::new(seed);
             to_text(
-                scenario::groups::Groups { faults: faults(world.faults), strict, copies, ..world }
+                scenario::groups::Groups {
+                    faults: faults(scenario.faults),
+                    strict,
+                    copies,
+                    ..scenario
+                }
+                .run(),
+            )
+        }
+        Scenario::Faults => {
+            let scenario = scenario::Faults::new(seed);
+            let (faults, nodes) = (faults(scenario.faults), nodes(scenario.nodes));
+            to_text(
+                scenario::Faults { faults, nodes, until: 5 * faults, strict, tight, ..scenario }
                     .run(),
             )
         }
-        World::Faults => {
-            let world = scenario::Faults::new(seed);
-            let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
-            to_text(
-                scenario::Faults { faults, nodes, until: 5 * faults, strict, tight, ..world }.run(),
-            )
-        }
-        World::Streams => {
-            let world = scenario::Streams::new(seed);
-            let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
+        Scenario::Streams => {
+            let scenario = scenario::Streams::new(seed);
+            let (faults, nodes) = (faults(scenario.faults), nodes(scenario.nodes));
             let until = faults + Duration::from_secs(100);
-            to_text(scenario::Streams { faults, nodes, until, tight, ..world }.run())
+            to_text(scenario::Streams { faults, nodes, until, tight, ..scenario }.run())
         }
-        World::Collections => {
-            let world = level2::Collections::new(seed);
-            to_text(level2::Collections { faults: faults(world.faults), ..world }.run())
+        Scenario::Collections => {
+            let scenario = level2::Collections::new(seed);
+            to_text(level2::Collections { faults: faults(scenario.faults), ..scenario }.run())
         }
-        World::Functions => {
-            let world = level2::Functions::new(seed);
-            to_text(level2::Functions { faults: faults(world.faults), ..world }.run())
+        Scenario::Functions => {
+            let scenario = level2::Functions::new(seed);
+            to_text(level2::Functions { faults: faults(scenario.faults), ..scenario }.run())
         }
-        World::Workers => {
-            let world = level2::Workers::new(seed);
-            to_text(level2::Workers { faults: faults(world.faults), ..world }.run())
+        Scenario::Workers => {
+            let scenario = level2::Workers::new(seed);
+            to_text(level2::Workers { faults: faults(scenario.faults), ..scenario }.run())
         }
-        World::DriverGroups => {
-            let world = level2::Groups::new(seed);
-            to_text(level2::Groups { faults: faults(world.faults), ..world }.run())
+        Scenario::DriverGroups => {
+            let scenario = level2::Groups::new(seed);
+            to_text(level2::Groups { faults: faults(scenario.faults), ..scenario }.run())
         }
-        World::DriverStreams => {
-            let world = level2::Scenario::new(seed);
-            let (faults, nodes) = (faults(world.faults), nodes(world.nodes));
-            let until = world.until + faults.saturating_sub(world.faults);
-            to_text(level2::Scenario { faults, nodes, until, ..world }.run())
+        Scenario::DriverStreams => {
+            let scenario = level2::Scenario::new(seed);
+            let (faults, nodes) = (faults(scenario.faults), nodes(scenario.nodes));
+            let until = scenario.until + faults.saturating_sub(scenario.faults);
+            to_text(level2::Scenario { faults, nodes, until, ..scenario }.run())
         }
     }
 }

@@ -70,7 +70,8 @@ pub(crate) enum State {
     /// The node responds with reports.
     Up,
     /// The node responds but has inspection disabled.
-    Private,
+    #[serde(rename = "private")]
+    NoReport,
     /// The node has not been polled yet.
     New,
     /// The node has left the network.
@@ -106,7 +107,7 @@ impl NetworkReports {
             (None, true) => State::Silent,
             _ if shut_out || node.refusal.is_some() => State::Refuses,
             _ if node.report.is_some() => State::Up,
-            _ if !node.gives_reports() => State::Private,
+            _ if !node.gives_reports() => State::NoReport,
             _ => State::New,
         }
     }
@@ -117,7 +118,7 @@ impl NetworkReports {
         self.nodes.iter().all(|(peer, node)| match self.state(peer, node) {
             State::New => false,
             State::Up => node.is_known(),
-            State::Private => node.due.is_none(),
+            State::NoReport => node.due.is_none(),
             _ => true,
         })
     }
@@ -228,7 +229,7 @@ impl State {
             Self::Lost => "lost",
             Self::Refuses => "refuses",
             Self::Up => "up",
-            Self::Private => "private",
+            Self::NoReport => "no-report",
             Self::New => "new",
             Self::Left => "left",
         }

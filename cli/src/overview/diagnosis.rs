@@ -296,7 +296,12 @@ impl Diagnosis<'_> {
         if lineages.len() > 1 {
             let each = lineages.iter().map(|(lineage, (commands, members))| {
                 let commands = format::count(*commands as usize, "command");
-                format!("{lineage} with {commands} at {}", self.names(members))
+                let lost = |it: &Participant<'_>| {
+                    members.contains(&it.peer)
+                        && it.topic.membership.as_ref().is_some_and(|member| member.read_only)
+                };
+                let note = if participants.live().any(lost) { " (lost, read-only)" } else { "" };
+                format!("{lineage} with {commands} at {}{note}", self.names(members))
             });
             let text = each.collect::<Vec<_>>().join("; ");
             self.add(Cause::TwoHistories, participants.providers(), text);

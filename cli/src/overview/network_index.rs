@@ -171,7 +171,7 @@ impl<'a> NetworkIndex<'a> {
         });
         let typed: Vec<_> = typed.collect();
         for node in
-            self.nodes.values().filter(|it| matches!(it.state, State::Private | State::Refuses))
+            self.nodes.values().filter(|it| matches!(it.state, State::NoReport | State::Refuses))
         {
             let entry = &node.seen.entry;
             let marks: BTreeMap<_, _> = entry.stream_types().collect();

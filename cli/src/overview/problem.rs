@@ -26,17 +26,7 @@ impl Problem {
 
     /// Returns a one-line description of the problem.
     pub(crate) fn headline(&self) -> String {
-        let title = match self.cause {
-            Cause::TwoHistories => "split brain",
-            Cause::OtherType | Cause::Undecodable => "type mismatch",
-            Cause::Version => "version mismatch",
-            Cause::Rule => "requirement not met",
-            Cause::Unreachable => "unreachable",
-            Cause::Busy => "limit reached",
-            Cause::Nobody => "no provider",
-            cause => title(cause),
-        };
-        format!("{title}: {}", self.text)
+        format!("{}: {}", title(self.cause), self.text)
     }
 
     /// Returns the headline and a line of advice.
@@ -45,18 +35,32 @@ impl Problem {
     }
 }
 
-/// Returns the short title of a cause. It appears in the STATE column, which scripts match.
+/// Returns the short title of a cause.
 pub(super) const fn title(cause: Cause) -> &'static str {
     title_and_advice(cause).0
+}
+
+/// Returns the `state` of a topic in JSON, which scripts match and which therefore cannot change.
+pub(super) const fn json_state(cause: Cause) -> &'static str {
+    match cause {
+        Cause::TwoHistories => "two histories",
+        Cause::OtherType | Cause::Undecodable => "another type",
+        Cause::Version => "another version",
+        Cause::Rule => "another rule",
+        Cause::Unreachable => "out of reach",
+        Cause::Busy => "at a limit",
+        Cause::Nobody => "nobody there",
+        cause => title(cause),
+    }
 }
 
 /// Returns the title of a cause and the advice for it.
 const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
     match cause {
         Cause::TwoHistories => (
-            "two histories",
-            "Both clusters keep their writes. Once they are connected, run `mosaik yield DATA_DIR` \
-             on the leader of the cluster to discard. See docs/operations/runbook.md.",
+            "split brain",
+            "Once the clusters are connected, one becomes read-only. Run `mosaik yield DATA_DIR` on \
+             its leader to discard its writes and join the other. See docs/operations/runbook.md.",
         ),
         Cause::Disk => (
             "disk fault",
@@ -84,7 +88,7 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "The application is not calling `next()` or not acknowledging jobs. Find out what blocks it, or drop the consumer if it is unused.",
         ),
         Cause::OtherType | Cause::Undecodable => (
-            "another type",
+            "type mismatch",
             "Build both programs with the same type, or use `Cbor` and a stream id for types that change.",
         ),
         Cause::WrongNetwork => (
@@ -92,7 +96,7 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "Use the same network name on both nodes; names are sensitive to case and spaces.",
         ),
         Cause::Secret => ("secret mismatch", SECRET_ADVICE),
-        Cause::Version => ("another version", "Update the older of the two programs."),
+        Cause::Version => ("version mismatch", "Update the older of the two programs."),
         Cause::Denied => (
             "denied key",
             "Check `admission().deny` and `with_admission` on the node that refuses the connection.",
@@ -102,7 +106,7 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "Give the refused node a ticket that the other accepts; `mosaik ticket verify` shows why a ticket is rejected.",
         ),
         Cause::Rule => (
-            "another rule",
+            "requirement not met",
             "If this is not intended, compare the `require` predicate of the refusing node with the tags of the other node.",
         ),
         Cause::Clock => (
@@ -110,12 +114,12 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "Synchronize that host's clock, for example with NTP. Each node checks ticket expiry against its own clock.",
         ),
         Cause::Unreachable => (
-            "out of reach",
+            "unreachable",
             "Allow UDP between the two nodes, or run `mosaik node` as a relay on a host that both can reach.",
         ),
-        Cause::Busy => ("at a limit", "Raise that limit, or add nodes that share the work."),
+        Cause::Busy => ("limit reached", "Raise that limit, or add nodes that share the work."),
         Cause::Nobody => (
-            "nobody there",
+            "no provider",
             "Start the missing node, and give both nodes a seed with `with_bootstrap`.",
         ),
         _ => ("refused", "See that node's log for details."),

@@ -28,7 +28,11 @@ pub(crate) struct TopicSummary {
     #[serde(rename = "type")]
     pub(crate) type_name: Option<String>,
     /// The text of the STATE column.
+    #[serde(skip)]
     pub(crate) state: String,
+    /// The same in the words that scripts match.
+    #[serde(rename = "state")]
+    json_state: String,
     /// The cause of the most severe problem, if there is one.
     pub(crate) trouble: Option<Cause>,
     /// The number of reachable producers, handlers or members.
@@ -128,6 +132,7 @@ impl TopicSummary {
                 .typical()
                 .map(|participant| participant.topic.type_name.clone()),
             state: String::new(),
+            json_state: String::new(),
             trouble: None,
             providers: participants.providers().count(),
             users: users.iter().filter(|peer| index.is_present(peer)).count(),
@@ -149,7 +154,7 @@ impl TopicSummary {
     pub(super) fn set_state(&mut self, trouble: Option<Cause>) {
         let holding = self.live().find_map(|part| {
             let holder = part.partners.iter().find(|partner| partner.holds)?;
-            Some(format!("{} holds {}", holder.node, part.node))
+            Some((holder.node.clone(), part.node.clone()))
         });
         let word = match (self.kind, &self.group) {
             _ if self.parts.is_empty() => "not reported",
@@ -165,9 +170,17 @@ impl TopicSummary {
         let catch_ups = self.live().filter_map(|part| part.member.as_ref()?.catch_up);
         let percent =
             |(received, total): (u64, u64)| (100.0 * received as f64 / total as f64) as u64;
-        let catching_up = catch_ups.map(percent).min().filter(|_| trouble.is_none());
-        let special = holding.or_else(|| catching_up.map(|it| format!("catching up, {it} %")));
-        self.state = special.unwrap_or_else(|| trouble.map_or(word, problem::title).to_owned());
+        let catching_up = catch_ups.map(percent).min();
+        let word = catching_up.map_or_else(|| word.to_owned(), |it| format!("catching up, {it} %"));
+        (self.state, self.json_state) = match (holding, trouble) {
+            (Some((consumer, producer)), _) => {
+                (format!("backpressure: {consumer}"), format!("{consumer} holds {producer}"))
+            }
+            (None, Some(cause)) => {
+                (problem::title(cause).into(), problem::json_state(cause).into())
+            }
+            (None, None) => (word.clone(), word),
+        };
         self.trouble = trouble;
     }
 

@@ -106,8 +106,7 @@ pub(super) fn plain(overview: &Overview) -> String {
     let sections = sections.map(|section| {
         let title = section.title().to_uppercase();
         let lines = match section {
-            // Scripts match this heading, which is also the key in JSON.
-            Section::Problems => ["TROUBLES".to_owned()]
+            Section::Problems => [title]
                 .into_iter()
                 .chain(overview.troubles.iter().flat_map(Problem::describe))
                 .collect(),
@@ -120,11 +119,11 @@ pub(super) fn plain(overview: &Overview) -> String {
 
 /// Returns a hint if data is missing. `no_nodes_hint` is the hint to use when no node was found.
 pub(super) fn note(overview: &Overview, no_nodes_hint: &str) -> Option<String> {
-    match overview.nodes.iter().filter(|node| node.state == State::Private).count() {
+    match overview.nodes.iter().filter(|node| node.state == State::NoReport).count() {
         _ if overview.nodes.is_empty() && overview.troubles.is_empty() => Some(no_nodes_hint.into()),
         0 => None,
         _ => Some(
-            "On private nodes inspection is disabled. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
+            "Nodes in the state no-report have inspection disabled. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
         ),
     }
 }
@@ -150,7 +149,7 @@ impl Row<'_> {
             Self::Node(node) => match node.state {
                 State::Silent | State::Lost => LineStyle::Bad,
                 State::Refuses => LineStyle::Doubtful,
-                State::Up | State::Private => LineStyle::Plain,
+                State::Up | State::NoReport => LineStyle::Plain,
                 State::New | State::Left => LineStyle::Faint,
             },
             Self::Problem(_) | Self::TopicSummary(TopicSummary { trouble: Some(_), .. }) => {

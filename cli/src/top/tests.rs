@@ -22,7 +22,8 @@ fn problems_appear_promptly_and_clear_after_recovery() {
     // The host `store-1` crashes four seconds after the demo starts.
     let before = after(&mut demo, 3_990);
     assert_eq!(Vec::from_iter(before.troubles.iter().map(|it| it.cause)), [Cause::StuckConsumer]);
-    assert_eq!(before.streams[0].state, "archive holds sensor-1");
+    assert_eq!(before.streams[0].state, "backpressure: archive");
+    assert_eq!(serde_json::json!(before.streams[0])["state"], "archive holds sensor-1");
     let text = screen(&mut View::default(), &after(&mut demo, 1_500));
     assert!(text.contains("store-1 has not responded") && text.contains("2/3"), "{text}");
     assert!(text.contains("[1] Problems [2] Nodes"), "{text}");

@@ -25,9 +25,7 @@ async fn a_seed_node_introduces_peers_and_keeps_its_id() {
     host.expect_output(words, 2, &["already running"]).await;
 
     let mut top = host.start(&format!("top --json -n shop -b {addr}"));
-    top.until(|line| {
-        line["nodes"][0]["name"] == "meeting-point" && line["nodes"][0]["state"] == "up"
-    });
+    top.until(|line| line["nodes"][0]["name"] == "seed" && line["nodes"][0]["state"] == "up");
     drop(point);
     top.until(|line| {
         line["troubles"][0]["cause"] == "silent" && line["troubles"][0]["nodes"][0] == started["id"]

@@ -56,7 +56,7 @@ async fn mismatched_types_under_one_id() {
     let mut consumer = stock.streams().consumer::<String>().with_stream_id("orders").build();
     tokio::spawn(async move { consumer.next().await });
     soon(producer.send(Order(77))).await.unwrap();
-    host.expect_output("why orders", 1, &["another type", "cannot be decoded as `String`"]).await;
+    host.expect_output("why orders", 1, &["type mismatch", "cannot be decoded as `String`"]).await;
 }
 
 #[tokio::test]
@@ -215,12 +215,12 @@ async fn split_brain() {
     let join = |node, dir| ledger(node).with_data_dir(host.0.join(dir)).join();
     let (one, other) = (join(&till, "till"), join(&stock, "stock"));
     tokio::join!(write(&one), write(&other));
-    let named = ["two histories", "1 command at till", "1 command at stock"];
+    let named = ["split brain", "1 command at till", "1 command at stock"];
     host.expect_output("why ledger", 1, &named).await;
     assert_eq!(till.discovery().catalog().peers_count(), 0);
 
     stock.discovery().dial(till.local().addr()).await;
-    host.expect_output("why ledger", 1, &["two histories", "blocked: split brain"]).await;
+    host.expect_output("why ledger", 1, &["(lost, read-only)", "blocked: split brain"]).await;
 }
 
 /// A disk that is empty and fails every write with `StorageFull`.

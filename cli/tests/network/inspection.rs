@@ -32,12 +32,12 @@ async fn ins_01_only_allowed_peers_get_reports() {
         host.expect_output(
             "top --once",
             1,
-            &["no ticket", "not allowed to inspect", "--ticket", "private"]
+            &["no ticket", "not allowed to inspect", "--ticket", "no-report"]
         ),
         host.expect_output(
             "top --once --key guest.key MOSAIK_GUEST_TICKET=ticket",
             0,
-            &["ticketed", "listed", "private"]
+            &["ticketed", "listed", "no-report"]
         ),
         host.expect_output("why Order", 3, &["is offered by", "with_inspection"]),
     );
