@@ -19,6 +19,9 @@ use crate::{
     table::{self, Column},
 };
 
+/// An index that no log reaches by counting, but that the time in microseconds has passed.
+const SKIPPED_INDEX: u64 = 1_000_000_000_000_000;
+
 #[derive(Args)]
 pub(crate) struct Groups {
     #[command(flatten)]
@@ -135,6 +138,7 @@ impl Members {
             let rows =
                 groups.iter().flat_map(|group| group.members.iter().map(|it| row(group, it)));
             print_table(["GROUP", "PEER", "ROLE", "STATE"], rows);
+            groups.iter().for_each(print_first_write_note);
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -175,8 +179,26 @@ fn print_problems(group: &GroupState) {
     if !group.missing().is_empty() {
         errln!("{}: unreachable voters: {}", title(group), join(group.missing()));
     }
-    if let Some(why) = &group.blocked {
+    if let Some(why) = group.blocked.as_ref().or(group.warning.as_ref()) {
         errln!("{}: {}", title(group), format::clean(why));
+    }
+    print_first_write_note(group);
+    if group.committed >= SKIPPED_INDEX && group.condition != Condition::Eventual {
+        errln!(
+            "{}: note: a restore, recovery or yield has advanced the index to the time in microseconds",
+            title(group)
+        );
+    }
+}
+
+/// Explains why a new group has a single voter although it has more members.
+fn print_first_write_note(group: &GroupState) {
+    if group.last == 0 && group.is_online() && group.members.len() > group.voters().count() {
+        errln!(
+            "{}: note: {} members and no write yet; the first write adds the voters",
+            title(group),
+            group.members.len()
+        );
     }
 }
 
@@ -193,6 +215,7 @@ fn print_json(me: Option<PeerId>, groups: &[GroupState]) {
             "name": group.name,
             "state": state(group),
             "blocked": group.blocked,
+            "warning": group.warning,
             "leader": group.leader,
             "lineage": group.lineage.map(|lineage| lineage.to_string()),
             "committed": group.committed,

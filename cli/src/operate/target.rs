@@ -188,5 +188,6 @@ pub(super) fn closed(group: &GroupInfo) -> GroupState {
         condition: if group.eventual { Condition::Eventual } else { Condition::Closed },
         rival: None,
         blocked: None,
+        warning: None,
     }
 }

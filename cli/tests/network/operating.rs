@@ -40,6 +40,7 @@ async fn mistakes_leave_a_healthy_cluster_as_it_is() {
         host.assert_refused(words, text).await;
     }
     assert!(!host.0.join("typo").exists());
+    host.expect_output("groups a -g unused", 0, &["1/1", "3 members and no write yet"]).await;
     // Concurrent commands take turns.
     let (members, _) =
         tokio::join!(host.run("members a --json"), host.expect_output("groups a", 0, &["3/3"]));

@@ -78,6 +78,9 @@ pub struct GroupState {
     pub rival: Option<Lineage>,
     /// The reason why the member is offline, not escaped.
     pub blocked: Option<String>,
+    /// A condition that needs attention although the member is online, not escaped.
+    #[serde(default)]
+    pub warning: Option<String>,
 }
 
 /// A member of a group.
@@ -158,6 +161,7 @@ impl GroupState {
             condition,
             rival,
             blocked: status.blocked.as_ref().map(ToString::to_string),
+            warning: None,
         }
     }
 

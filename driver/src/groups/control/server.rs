@@ -3,7 +3,12 @@
 use std::{future::poll_fn, io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
-use mosaik_proto::{groups::OperatorError, ids::GroupId, limits};
+use mosaik_proto::{
+    groups::OperatorError,
+    ids::GroupId,
+    inspect::{Membership, Role, Topic},
+    limits,
+};
 
 use super::{
     mailbox::{Mailbox, MessageId, REQUEST, RESPONSE},
@@ -97,9 +102,23 @@ impl<R: Runtime> Server<R> {
         });
         let mut results = join_all(results).await;
         results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
-        let groups =
-            self.registry.members().into_iter().map(|member| GroupState::of(&Admin { member }));
-        Response { results, groups: groups.collect() }
+        let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
+        Response { results, groups: join_all(groups).await }
+    }
+
+    async fn state(&self, admin: Admin) -> GroupState {
+        let mut state = GroupState::of(&admin);
+        // The members of another cluster are connected, and are not among the voters.
+        if state.members.iter().any(|it| !it.voter && it.id != admin.member.me) {
+            let mut topic = Topic::new(Role::Member, state.id, "");
+            topic.membership = Some(Membership::new(&admin.status(), Default::default(), false));
+            let warning = self.registry.shared.query(move |node, now| {
+                node.inspect_topic(now, &mut topic);
+                topic.membership?.warning
+            });
+            state.warning = warning.await.flatten();
+        }
+        state
     }
 
     async fn check(&self, group: GroupId) -> Result<(), String> {
