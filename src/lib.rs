@@ -143,8 +143,8 @@ pub mod smol {
 /// Peer discovery: the catalog of known peers, its events, and the local node's entry.
 pub mod discovery {
     pub use mosaik_driver::discovery::{
-        Catalog, ConfigBuilder, ConfigError, Discovery, Error, Event, Events, Lagged, RecvError,
-        SyncWith,
+        Catalog, CatalogWatch, ConfigBuilder, ConfigError, Discovery, Error, Event, Events, Lagged,
+        RecvError, SyncWith,
     };
     pub use mosaik_proto::discovery::{
         EndpointAddr, EntryError, PeerEntry, PeerEntryVersion, PeerInfo, SignedPeerEntry,

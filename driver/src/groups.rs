@@ -42,6 +42,7 @@ mod client;
 mod config;
 #[doc(hidden)]
 pub mod control;
+mod defaults;
 mod error;
 mod group;
 pub(crate) mod loop_handler;
@@ -59,8 +60,8 @@ mod wait_conditions;
 
 pub use mosaik_proto::{
     groups::{
-        Blocked, ConsensusConfig, Cursor, GroupKey, Index, IndexRange, InvalidTiming, Member,
-        MissingSeeds, Notice, OperatorError, Rejection, Status, StoreFault,
+        Blocked, ConsensusConfig, ConsensusConfigBuilder, Cursor, GroupKey, Index, IndexRange,
+        InvalidTiming, Member, MissingSeeds, Notice, OperatorError, Rejection, Status, StoreFault,
     },
     ids::GroupId,
     raft::{Founders, Lag, Lineage, LogIndex, Role, Seat, SeatId, Term},
@@ -80,6 +81,7 @@ pub use self::{
         read_barrier::SyncError,
     },
     config::GroupConfig,
+    defaults::Config,
     error::{CommandError, QueryError},
     group::{Consistency, Group},
     maintenance::{Here, Upkeep},

@@ -143,6 +143,9 @@ pub(crate) struct Shared {
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
+    /// The timing of groups and the backoff of consumers that do not set their own.
+    pub(crate) timing: mosaik_proto::groups::ConsensusConfig,
+    pub(crate) backoff: mosaik_proto::streams::Backoff,
     /// True if mistakes in the access settings are errors instead of warnings.
     pub(crate) strict: bool,
     logged_weaknesses: Mutex<BTreeSet<String>>,
@@ -192,6 +195,8 @@ impl Shared {
             metrics: NodeMetrics::new(&network),
             data_dir,
             founders,
+            timing: Default::default(),
+            backoff: Default::default(),
             strict: false,
             logged_weaknesses: Mutex::default(),
             queue: InputQueue {

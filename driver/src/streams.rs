@@ -26,6 +26,7 @@
 
 pub mod consumer;
 mod dead_letter;
+mod defaults;
 mod error;
 mod event;
 mod handle;
@@ -51,6 +52,7 @@ pub use mosaik_proto::{
 
 pub use self::{
     dead_letter::DeadLetter,
+    defaults::Config,
     handle::{StreamDef, Streams},
     subscriptions::{ChannelInfo, Lag, Stats, StreamEvent},
     wait_conditions::{ChannelConditions, When},

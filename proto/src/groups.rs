@@ -103,7 +103,7 @@ pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     cluster::LOST_STORE,
     commands::control::is_snapshot_marker,
-    config::{ConsensusConfig, GroupConfig, InvalidTiming},
+    config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
     events::{
         Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
     },

@@ -5,6 +5,7 @@ mod function_faults;
 mod function_streams;
 mod functions;
 mod ids;
+mod node_defaults;
 mod runtimes;
 mod secret_files;
 mod seed_lists;

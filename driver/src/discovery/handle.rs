@@ -15,7 +15,7 @@ use mosaik_proto::{
     tickets::Ticket,
 };
 
-use super::error::Error;
+use super::{catalog_watch::CatalogWatch, error::Error};
 use crate::{
     shared::{Shared, catalog::Catalog, catalog_event::Event, one_or_many::OneOrMany},
     sync::{broadcast::Events, reply::Reply},
@@ -91,6 +91,12 @@ impl Discovery {
             shared.catalog.version.until(|version| (*version != seen).then_some(())).await;
             shared.catalog.snapshot()
         }
+    }
+
+    /// Returns a watch that follows the catalog, starting with the changes after this call.
+    #[must_use]
+    pub fn catalog_watch(&self) -> CatalogWatch {
+        CatalogWatch::new(Arc::clone(&self.shared))
     }
 
     /// Subscribes to future changes of the catalog.

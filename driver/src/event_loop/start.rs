@@ -152,6 +152,8 @@ pub fn start<R: Runtime, T: Transport>(
     let mut shared =
         Shared::new(entry, policy, config.network, services, catalog, dir, config.founders);
     shared.strict = config.strict;
+    shared.timing = config.groups.timing;
+    shared.backoff = config.streams.backoff;
     let shared = Arc::new(shared);
     shared.change_limits(config.limits);
     guard_tickets(&shared);

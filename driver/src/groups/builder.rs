@@ -63,7 +63,7 @@ impl Groups {
             key: key.into(),
             machine: NoOp,
             store: StorageChoice::NodeDataDir,
-            timing: ConsensusConfig::default(),
+            timing: self.registry.shared.timing.clone(),
             max_voters: limits::MAX_VOTERS,
             founders: None,
             name: None,

@@ -196,6 +196,18 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Sets the defaults for all streams of the node.
+    pub fn with_streams(mut self, streams: crate::streams::Config) -> Self {
+        self.config.streams = streams;
+        self
+    }
+
+    /// Sets the defaults for all groups and Raft collections of the node.
+    pub fn with_groups(mut self, groups: crate::groups::Config) -> Self {
+        self.config.groups = groups;
+        self
+    }
+
     /// Adds one or more seed (bootstrap) peers: by id, by id and address, or by host name and port
     /// (`"seed.example:4400"`). A host name may resolve to several nodes. A string may list several
     /// seeds, separated by commas, and the default port is 4400.
@@ -278,6 +290,11 @@ impl<L: Launch> NetworkBuilder<L> {
     pub fn with_mdns(mut self, wanted: bool) -> Self {
         self.config.peer_sources.mdns = wanted;
         self
+    }
+
+    /// Alias of [`with_mdns`](Self::with_mdns).
+    pub fn with_mdns_discovery(self, wanted: bool) -> Self {
+        self.with_mdns(wanted)
     }
 
     /// Enables discovery through a Mainline DHT, both to find peers and to be found. Default:

@@ -19,10 +19,11 @@ use crate::{
         seed::{Name, ParseSeedError, Seed},
     },
     discovery::ConfigBuilder,
-    groups::persist::stored_groups::StoredGroups,
+    groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
     quic::{CongestionControl, wait_until_free},
     shared::data_dir::DataDirectory,
+    streams,
 };
 
 /// The complete configuration of a node that has not started yet. Driver crates wrap it in a
@@ -42,6 +43,8 @@ pub struct Config {
     pub(crate) strict: bool,
     pub(crate) limits: LinkLimits,
     pub(crate) founders: Founders,
+    pub(crate) streams: streams::Config,
+    pub(crate) groups: groups::Config,
     pub(crate) memory_budget: u64,
     pub(crate) congestion_control: CongestionControl,
     pub(crate) crypto_provider: Option<Arc<rustls::crypto::CryptoProvider>>,
@@ -117,6 +120,8 @@ impl Config {
             strict: false,
             limits: LinkLimits::default(),
             founders: Founders::Anybody,
+            streams: streams::Config::default(),
+            groups: groups::Config::default(),
             memory_budget: limits::MEMORY_BUDGET,
             congestion_control: CongestionControl::default(),
             crypto_provider: None,
@@ -189,6 +194,9 @@ impl Config {
             }
         }
         self.discovery = self.discovery.with_bootstrap(peers).with_tags(tags);
+        if let Some(timeout) = self.groups.handshake_timeout {
+            self.limits.handshake_timeout = timeout;
+        }
         let identity = &mut self.identity;
         if let Some(dir) = identity.data_dir.take() {
             let given = identity.given.then(|| identity.key.clone());

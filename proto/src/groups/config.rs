@@ -60,6 +60,40 @@ impl Default for ConsensusConfig {
 }
 
 impl ConsensusConfig {
+    /// Returns a builder that starts from the defaults.
+    ///
+    /// # Examples
+    /// ```
+    /// # mod mosaik { pub use mosaik_proto::groups; }
+    /// use std::time::Duration;
+    ///
+    /// use mosaik::groups::ConsensusConfig;
+    ///
+    /// let config = ConsensusConfig::builder().with_election_timeout(Duration::from_secs(5)).build()?;
+    /// # Ok::<_, mosaik::groups::InvalidTiming>(())
+    /// ```
+    pub fn builder() -> ConsensusConfigBuilder {
+        ConsensusConfigBuilder(Self::default())
+    }
+
+    /// Triples the election timeout and the bootstrap delay, so that other members usually become
+    /// the leader. This member still votes, and leads if no other can.
+    #[must_use]
+    pub const fn deprioritize_leadership(self) -> Self {
+        self.deprioritize_leadership_by(3)
+    }
+
+    /// Like [`deprioritize_leadership`](Self::deprioritize_leadership), with another factor. Zero
+    /// counts as one.
+    #[must_use]
+    pub const fn deprioritize_leadership_by(mut self, factor: u32) -> Self {
+        if factor > 1 {
+            self.election_timeout = self.election_timeout.saturating_mul(factor);
+            self.bootstrap_delay = self.bootstrap_delay.saturating_mul(factor);
+        }
+        self
+    }
+
     /// GRP-61: true if elections may start before the timeout. Explicit settings keep their meaning.
     pub(super) fn has_fast_failover(&self) -> bool {
         let default = Self::default();
@@ -83,6 +117,45 @@ impl ConsensusConfig {
         } else {
             Ok(())
         }
+    }
+}
+
+/// Builds a [`ConsensusConfig`] and checks it. Created by [`ConsensusConfig::builder`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ConsensusConfigBuilder(ConsensusConfig);
+
+macro_rules! setters {
+    ($($setter:ident($field:ident: $type:ty);)*) => {$(
+        #[doc = concat!("Sets [`ConsensusConfig::", stringify!($field), "`].")]
+        pub const fn $setter(mut self, $field: $type) -> Self {
+            self.0.$field = $field;
+            self
+        }
+    )*};
+}
+
+impl ConsensusConfigBuilder {
+    setters! {
+        with_heartbeat_interval(heartbeat_interval: Duration);
+        with_heartbeat_jitter(heartbeat_jitter: Duration);
+        with_max_missed_heartbeats(max_missed_heartbeats: u32);
+        with_election_timeout(election_timeout: Duration);
+        with_election_timeout_jitter(election_timeout_jitter: Duration);
+        with_bootstrap_delay(bootstrap_delay: Duration);
+        with_forward_timeout(forward_timeout: Duration);
+        with_query_timeout(query_timeout: Duration);
+        with_command_timeout(command_timeout: Duration);
+        with_dead_voter_timeout(dead_voter_timeout: Duration);
+        with_leave_timeout(leave_timeout: Duration);
+    }
+
+    /// Returns the configuration.
+    ///
+    /// # Errors
+    /// [`InvalidTiming`] if it fails [`ConsensusConfig::check`].
+    pub fn build(self) -> Result<ConsensusConfig, InvalidTiming> {
+        self.0.check().map(|()| self.0)
     }
 }
 

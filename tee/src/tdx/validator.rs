@@ -146,6 +146,46 @@ impl Tdx {
         self.require_rtmr(3, measurement)
     }
 
+    /// Requires MRTD to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_mrtd(self) -> Result<Self, ProviderError> {
+        Ok(self.require_mrtd(Measurements::local()?.mrtd()))
+    }
+
+    /// Requires RTMR0 to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_rtmr0(self) -> Result<Self, ProviderError> {
+        Ok(self.require_rtmr0(Measurements::local()?.rtmr0()))
+    }
+
+    /// Requires RTMR1 to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_rtmr1(self) -> Result<Self, ProviderError> {
+        Ok(self.require_rtmr1(Measurements::local()?.rtmr1()))
+    }
+
+    /// Requires RTMR2 to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_rtmr2(self) -> Result<Self, ProviderError> {
+        Ok(self.require_rtmr2(Measurements::local()?.rtmr2()))
+    }
+
+    /// Requires RTMR3 to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_rtmr3(self) -> Result<Self, ProviderError> {
+        Ok(self.require_rtmr3(Measurements::local()?.rtmr3()))
+    }
+
     fn require_rtmr(mut self, index: usize, measurement: impl IntoMeasurement) -> Self {
         self.baseline = self.baseline.require_rtmr(index, measurement);
         self

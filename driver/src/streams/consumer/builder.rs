@@ -31,7 +31,8 @@ pub struct ConsumerBuilder<'a, D: Datum> {
 
 impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     pub(in crate::streams) fn new(registry: &'a Arc<Registry>, stream: StreamId) -> Self {
-        let config = ConsumerConfig::new(stream);
+        let config =
+            ConsumerConfig { backoff: registry.shared.backoff, ..ConsumerConfig::new(stream) };
         Self { registry, config, own: false, windowed: false, zone: None, datum: PhantomData }
     }
 
