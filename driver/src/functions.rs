@@ -47,6 +47,7 @@ pub(crate) mod registry;
 mod stats;
 mod streaming_client;
 mod streaming_server;
+pub(crate) mod suspension;
 mod upload_stream;
 mod wait_conditions;
 

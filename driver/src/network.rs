@@ -73,6 +73,7 @@ impl Network {
         functions: Arc<functions::registry::Registry>,
         groups: Arc<groups::registry::Registry>,
     ) -> Self {
+        groups.functions.get_or_init(|| Arc::downgrade(&functions));
         let reporter = Arc::new(Reporter {
             inspection: inspection.unwrap_or_else(Inspection::from_env),
             shared: Arc::clone(&shared),

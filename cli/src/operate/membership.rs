@@ -84,9 +84,14 @@ impl Retire {
         if open.is_empty() {
             outln!("No open group to retire from.");
         } else {
-            let text =
-                "This node gives up its vote and closes these groups. Its files stay on disk.";
-            self.consent.ask(text, open.iter().map(|group| remaining(group, me)))?;
+            let (client, functions) = match target.group {
+                None => (client.retiring_node(), ", stops serving functions,"),
+                Some(_) => (client, ""),
+            };
+            let text = format!(
+                "This node gives up its vote{functions} and closes these groups. Its files stay on disk."
+            );
+            self.consent.ask(&text, open.iter().map(|group| remaining(group, me)))?;
             code = target.execute(&client, &plan(open, &Operation::Retire), "retired")?;
         }
         for group in closed.iter().filter(|group| me.is_some_and(|me| is_needed(group, me))) {

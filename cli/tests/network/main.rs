@@ -13,6 +13,8 @@ mod names_and_queues;
 #[cfg(unix)]
 mod operating;
 #[cfg(unix)]
+mod retiring;
+#[cfg(unix)]
 mod runbook;
 mod secrets;
 #[path = "../../../tests/support/skewed_clock.rs"]

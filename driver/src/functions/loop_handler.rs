@@ -91,7 +91,8 @@ impl<R: Runtime> LoopHandler<R> {
     pub(crate) fn report(&mut self, report: Report) {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
-                let Some(run) = self.registry.served(&function) else {
+                let run = self.registry.served(&function);
+                let Some(run) = run.filter(|run| !run.stats().is_suspended()) else {
                     let outcome = Err(CloseCode::FUNCTION_NOT_FOUND);
                     return self.registry.outbox.post(Request::Answer { invocation, outcome });
                 };

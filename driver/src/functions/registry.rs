@@ -199,16 +199,28 @@ impl Registry {
     pub(super) fn withdraw(&self, function: &FunctionId) {
         let mut served = lock(&self.served);
         if served.remove(function).is_some() {
-            if !self.shared.leave_zone(&ZoneResource::Function(*function)) {
-                let unlisted = self.shared.edit(|entry| {
-                    entry.functions().remove(function);
-                });
-                if let Err(error) = unlisted {
-                    tracing::warn!(%function, %error, "failed to stop advertising a dropped handler; calls to it are rejected");
-                }
-            }
+            self.unlist(function);
             self.outbox.post(Request::Withdraw(*function));
         }
+    }
+
+    /// Stops advertising a function.
+    pub(super) fn unlist(&self, function: &FunctionId) {
+        if !self.shared.leave_zone(&ZoneResource::Function(*function)) {
+            let unlisted = self.shared.edit(|entry| {
+                entry.functions().remove(function);
+            });
+            if let Err(error) = unlisted {
+                tracing::warn!(%function, %error, "failed to stop advertising a stopped handler; calls to it are rejected");
+            }
+        }
+    }
+
+    /// Returns the handlers of the application.
+    pub(super) fn handlers(&self) -> Vec<(FunctionId, Arc<Stats>)> {
+        let served = lock(&self.served);
+        let own = served.iter().filter(|(id, _)| **id != mosaik_proto::inspect::FUNCTION);
+        own.map(|(id, run)| (*id, Arc::clone(run.stats()))).collect()
     }
 
     pub(super) fn served(&self, function: &FunctionId) -> Option<Arc<dyn ErasedFunction>> {

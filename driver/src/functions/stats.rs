@@ -21,6 +21,8 @@ pub struct Stats {
     inflight: AtomicU64,
     /// True if the function's most recent first poll was slow.
     slow: AtomicBool,
+    /// The number of retirements for which the handler refuses calls.
+    pub(super) suspensions: AtomicU64,
     metrics: HandlerMetrics,
     /// The function's type name for inspection reports; `None` in a zone.
     pub(super) reported: Option<&'static str>,
@@ -28,14 +30,26 @@ pub struct Stats {
 
 impl Stats {
     pub(super) fn new(metrics: HandlerMetrics, reported: Option<&'static str>) -> Self {
-        let [served, failed, inflight] = [0; 3].map(AtomicU64::new);
-        Self { served, failed, inflight, slow: AtomicBool::new(false), metrics, reported }
+        let [served, failed, inflight, suspensions] = [0; 4].map(AtomicU64::new);
+        Self {
+            served,
+            failed,
+            inflight,
+            slow: AtomicBool::new(false),
+            suspensions,
+            metrics,
+            reported,
+        }
     }
 
     /// Returns `true` if the function's last first poll was slow, so that it should start in its
     /// own task.
     pub(super) fn is_slow(&self) -> bool {
         self.slow.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspensions.load(Ordering::Relaxed) > 0
     }
 
     /// Records the duration of the function's first poll, and returns whether it was slow.

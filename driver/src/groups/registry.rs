@@ -50,6 +50,9 @@ pub(crate) struct Registry {
     entropy: (Digest, AtomicU64),
     /// The highest log index that this node has seen in a singleton's group.
     pub(super) last_token: AtomicU64,
+    /// The node's functions, which the control channel stops when it retires the node.
+    pub(crate) functions:
+        std::sync::OnceLock<std::sync::Weak<crate::functions::registry::Registry>>,
     #[cfg(feature = "conformance")]
     pub(crate) stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
 }
@@ -66,6 +69,7 @@ impl Registry {
             labels: Arc::default(),
             entropy: (Digest::from_bytes(seed).derive("groups"), AtomicU64::new(0)),
             last_token: AtomicU64::new(0),
+            functions: std::sync::OnceLock::new(),
             #[cfg(feature = "conformance")]
             stores: None,
         }

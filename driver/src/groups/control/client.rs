@@ -22,6 +22,7 @@ const GRACE: Duration = Duration::from_secs(10);
 pub struct Client {
     requests: PathBuf,
     responses: Mailbox,
+    retires_node: bool,
 }
 
 impl Client {
@@ -34,7 +35,18 @@ impl Client {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        Ok(responses.is_locked()?.then(|| Self { requests: dir.join(REQUEST), responses }))
+        Ok(responses.is_locked()?.then(|| Self {
+            requests: dir.join(REQUEST),
+            responses,
+            retires_node: false,
+        }))
+    }
+
+    /// Makes the node stop serving its functions with the operations of the following calls, unless
+    /// one of them fails. A node of an older version keeps serving.
+    #[must_use]
+    pub fn retiring_node(self) -> Self {
+        Self { retires_node: true, ..self }
     }
 
     /// Runs the operations concurrently, and returns their results and the state of all groups.
@@ -76,7 +88,10 @@ impl Client {
         let reads = operations.iter().all(|(_, operation)| *operation == Operation::Sync);
         let effect = if reads { unchanged } else { "the operation may have taken effect" };
         let id = *Digest::random().as_bytes();
-        requests.write(&id, &Request { operations, timeout, checks })?;
+        requests.write(
+            &id,
+            &Request { operations, timeout, checks, retires_node: self.retires_node },
+        )?;
         let response = || Ok(self.responses.read(|found| *found == id));
         let (_, body) = self.wait(timeout, "the node does not respond", effect, response)?;
         let response: Result<Response, String> =

@@ -20,6 +20,9 @@ pub(super) struct Request {
     /// The groups whose redundancy is to be checked. The results follow those of the operations.
     #[serde(default)]
     pub(super) checks: Vec<GroupId>,
+    /// True if the operations retire the whole node, which then stops serving its functions.
+    #[serde(default)]
+    pub(super) retires_node: bool,
 }
 
 /// An operation on one group.

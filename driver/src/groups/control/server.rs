@@ -15,6 +15,7 @@ use super::{
     message::{GroupState, Operation, Request, Response},
 };
 use crate::{
+    functions::suspension::Suspension,
     groups::{admin::Admin, registry::Registry, wait_conditions::GroupFuture},
     runtime::{Runtime, Timer},
     shared::Lifecycle,
@@ -88,7 +89,13 @@ impl<R: Runtime> Server<R> {
         None
     }
 
-    async fn respond(&self, Request { operations, timeout, checks }: Request) -> Response {
+    async fn respond(&self, request: Request) -> Response {
+        let Request { operations, timeout, checks, retires_node } = request;
+        let functions = self.registry.functions.get().filter(|_| retires_node);
+        let suspension = match functions.and_then(std::sync::Weak::upgrade) {
+            Some(functions) => Some(Suspension::begin(functions, |time| self.pause(time)).await),
+            None => None,
+        };
         let results = operations.into_iter().map(|(group, operation)| async move {
             let late = match operation {
                 Operation::Sync => "no quorum responded in time",
@@ -101,6 +108,9 @@ impl<R: Runtime> Server<R> {
             }
         });
         let mut results = join_all(results).await;
+        if let Some(suspension) = suspension.filter(|_| results.iter().all(Result::is_ok)) {
+            suspension.keep();
+        }
         results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
         let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
         Response { results, groups: join_all(groups).await }
@@ -225,8 +235,12 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let accepted = |last| files.receive(&[last; 32]).map(|(_, request)| request.is_ok());
         let client = Mailbox::open(&path, true).unwrap();
-        let request =
-            Request { operations: Vec::new(), timeout: Duration::ZERO, checks: Vec::new() };
+        let request = Request {
+            operations: Vec::new(),
+            timeout: Duration::ZERO,
+            checks: Vec::new(),
+            retires_node: false,
+        };
         client.write(&[1; 32], &request).unwrap();
         assert_eq!(accepted(0), Some(false), "abandoned");
         assert!(client.try_lock().unwrap());
