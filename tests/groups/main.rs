@@ -8,6 +8,7 @@ mod durable;
 mod fault_injection;
 mod faults;
 mod identity;
+mod leader;
 mod members;
 mod recovery;
 mod reset;
