@@ -30,11 +30,11 @@ async fn calls_move_to_other_nodes_once_a_node_has_retired() {
 
     let (b, c) = (host.node("b", &[&a]).await, host.node("c", &[&a]).await);
     let others = [serve(&b, 2), serve(&c, 3)];
-    soon(others[0].0.when().redundant()).await;
+    soon(others[0].0.admin().when().redundant()).await;
     let retire = async {
         host.expect_output("retire a --yes", 0, &["retired"]).await;
         while soon(b.retire()).await.is_err() {}
-        while put.handlers() != [c.local().id()] {
+        while !put.handlers().iter().map(|it| it.id()).eq([c.local().id()]) {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
     };
