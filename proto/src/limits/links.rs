@@ -1,0 +1,65 @@
+//! The limits and timeouts of connections and their channels.
+
+use core::time::Duration;
+
+use super::ENTRY_BYTES;
+
+/// The maximum admitted connections of one node. Each costs tens of KiB in the transport.
+pub const LINKS: usize = 1_024;
+/// The highest connection limit that can be configured.
+pub const LINKS_MOST: usize = 65_536;
+/// The maximum connections in their handshake, at about 256 KiB each. One source address may use
+/// half, which is enough for a few hundred processes of one host that start together.
+pub const HANDSHAKES: usize = 512;
+/// The highest limit on concurrent handshakes that can be configured.
+pub const HANDSHAKES_MOST: usize = 4_096;
+/// Time for the handshake of the transport, and again from there to admission.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest handshake timeout that an operator may set: a round trip around the earth must fit.
+pub const HANDSHAKE_TIMEOUT_LEAST: Duration = Duration::from_millis(100);
+/// The longest handshake timeout that an operator may set.
+pub const HANDSHAKE_TIMEOUT_MOST: Duration = Duration::from_secs(60);
+/// The maximum payload of a hello message: an entry and its header.
+pub const HELLO_BYTES: u32 = ENTRY_BYTES as u32 + 256;
+/// The lowest hello size limit that can be configured, which fits a peer record with a few
+/// addresses and streams.
+pub const HELLO_BYTES_LEAST: u64 = 1_024;
+/// The maximum channels per connection. Each consumed stream needs one, and there may be thousands
+/// in each direction.
+pub const CHANNELS_PER_LINK: usize = 16 * 1_024;
+/// The maximum channels per connection whose first byte has not arrived. Thousands of streams may
+/// open theirs at once.
+pub const UNNAMED_CHANNELS_PER_LINK: usize = 4 * 1_024;
+/// The maximum bytes written to a channel that the transport has not accepted yet. A core never
+/// exceeds it by more than one frame. It is enough to keep the transport busy until the core runs
+/// again (0006-hot-path).
+pub const CHANNEL_DEBT: u64 = 256 * 1024;
+/// The maximum bytes of credit grants queued on one stream channel. It is twice what a driver may
+/// send without reporting `Drained`, or a grant could wait forever.
+pub const CREDIT_DEBT: u64 = 2 * DRAIN_REPORT;
+/// The maximum bytes that a driver may send on a channel before it reports them as `Drained`.
+pub const DRAIN_REPORT: u64 = 32 * 1024;
+/// How long a link is challenged after a hello from an earlier incarnation of its peer.
+pub(crate) const CHALLENGE: Duration = Duration::from_secs(1);
+/// The idle time after which a challenged link is pinged.
+pub(crate) const CHALLENGE_PING_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the ping of a challenged link may be unanswered.
+pub(crate) const CHALLENGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// First wait before a peer is dialled again; doubles up to [`REDIAL_MAX`].
+pub const REDIAL_MIN: Duration = Duration::from_millis(250);
+/// The longest backoff between dials to a peer that is still needed.
+pub const REDIAL_MAX: Duration = Duration::from_secs(5);
+/// Longest time between the starts of two unanswered dials to a group member or a seed, unless the
+/// first dial is still running.
+pub const REDIAL_URGENT: Duration = Duration::from_secs(1);
+/// The maximum seeds that are redialled at the urgent rate, and addresses tried per seed name.
+pub const SEED_DIALS: usize = 32;
+/// The maximum addresses that are tried for one peer.
+pub const ADDRS_PER_PEER: usize = 16;
+/// The maximum concurrent dials. Further dials are queued.
+pub const DIALS: usize = 128;
+/// The maximum concurrent dials to peers known only from gossip, so that fake peers cannot block
+/// reconnects to known ones.
+pub const STRANGER_DIALS: usize = 96;
+/// The maximum recently disconnected peers that are redialled ahead of unknown ones.
+pub const LOST_PEERS: usize = LINKS;
