@@ -19,7 +19,7 @@
 //! 7. [`functions`]: remote procedure calls (RPC).
 //! 8. [`raft`]: the consensus algorithm that replicates a log.
 //! 9. [`groups`]: replicated state machines on top of Raft, with membership and snapshots.
-//! 10. [`collections`]: the state machines of replicated maps, vectors, cells and queues.
+//! 10. `collections`: the state machines of replicated maps, vectors, cells and queues.
 //!     [`eventual`]: conflict-free collections (CRDTs), which need no leader.
 //! 11. [`node`]: combines the cores. `node/route.rs` turns each core's actions into events for the
 //!     others. Some cores also use each other's types and read-only views, such as the catalog.
@@ -38,9 +38,11 @@ pub mod books;
 mod budget;
 mod by_peer;
 mod channels;
+#[doc(hidden)]
 pub mod collections;
 #[doc(hidden)]
 pub mod compaction;
+#[doc(hidden)]
 pub mod congestion;
 pub mod core;
 pub mod crypto;
@@ -59,6 +61,7 @@ pub mod inspect;
 pub mod limits;
 pub mod links;
 mod meter;
+#[doc(hidden)]
 pub mod mutant;
 pub mod node;
 mod paths;
