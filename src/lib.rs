@@ -28,8 +28,7 @@
 //!
 //! # Overview
 //!
-//! - [`Network`] is a running node on tokio. Its methods are documented on [`driver::Network`],
-//!   which is independent of the runtime.
+//! - [`Network`] is a running node on tokio. [Its methods](#the-methods-of-network) are listed below.
 //! - [`streams`]: pub/sub and job queues.
 //! - [`functions`]: remote procedure calls (RPC).
 //! - [`collections`]: replicated maps, sets, queues and counters.
@@ -37,6 +36,19 @@
 //! - [`discovery`] finds peers, and [`tickets`] authorize them.
 //! - [`declare`]: macros that declare a stream, function or collection once for all nodes.
 //! - [`proto`]: the sans-I/O protocol cores, for your own event loop.
+//!
+//! # The methods of `Network`
+//!
+//! | purpose | methods |
+//! |---|---|
+//! | Start a node | [`new`](driver::NetworkOn::new), or [`builder`](driver::NetworkOn::builder) and its [settings](driver::NetworkBuilder) |
+//! | Use it | [`streams`](driver::Network::streams), [`functions`](driver::Network::functions), [`groups`](driver::Network::groups) |
+//! | Find and admit peers | [`discovery`](driver::Network::discovery), [`admission`](driver::Network::admission) |
+//! | Identify it | [`local`](driver::Network::local), [`network_id`](driver::Network::network_id) |
+//! | Check it | [`online`](driver::Network::online), [`readiness`](driver::Network::readiness), [`reachability`](driver::Network::reachability), [`why`](driver::Network::why), [`inspect`](driver::Network::inspect) |
+//! | Stop it | [`shutdown`](driver::Network::shutdown), [`retire`](driver::Network::retire), [`closed`](driver::Network::closed) |
+//!
+//! [`driver::Network`] has all of them, and is the type to take in code that works on any runtime.
 //!
 //! # Feature flags
 //!

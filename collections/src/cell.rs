@@ -21,7 +21,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Cell;
+/// use mosaik::collections::Cell;
 ///
 /// let limit = Cell::<u32>::new(&network, "limit");
 /// limit.when().online().await;

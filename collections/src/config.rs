@@ -55,7 +55,7 @@ impl CollectionConfig {
     ///
     /// ```
     /// # struct Customer;
-    /// let config = mosaik_collections::CollectionConfig::default().with_renamed_type::<Customer>("User");
+    /// let config = mosaik::CollectionConfig::default().with_renamed_type::<Customer>("User");
     /// ```
     #[must_use]
     pub fn with_renamed_type<T: ?Sized>(mut self, former: impl Into<String>) -> Self {

@@ -15,9 +15,9 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Counter;
+/// use mosaik::collections::Counter;
 ///
-/// let orders = <Counter>::new(&network, "orders");
+/// let orders = Counter::new(&network, "orders");
 /// orders.when().online().await;
 /// let (_, number) = orders.add(1).await?;
 /// println!("this is order {number}");

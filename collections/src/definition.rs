@@ -75,8 +75,8 @@ definition! {
     /// The id and type of a collection, from which readers and writers are opened.
     ///
     /// ```
-    /// use mosaik_collections::{CollectionDef, Map};
-    /// use mosaik_proto::UniqueId;
+    /// use mosaik::collections::{CollectionDef, Map};
+    /// use mosaik::UniqueId;
     ///
     /// const SCORES: CollectionDef<Map<String, u64>> = CollectionDef::new(UniqueId::from_u64(7));
     /// ```

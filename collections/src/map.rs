@@ -34,7 +34,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Map;
+/// use mosaik::collections::Map;
 ///
 /// let scores = Map::<String, u64>::new(&network, "scores");
 /// scores.when().online().await;

@@ -23,7 +23,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Once;
+/// use mosaik::collections::Once;
 ///
 /// let coordinator = Once::<String>::new(&network, "coordinator");
 /// coordinator.when().online().await;

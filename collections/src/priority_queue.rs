@@ -35,7 +35,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::PriorityQueue;
+/// use mosaik::collections::PriorityQueue;
 ///
 /// let jobs = PriorityQueue::<u8, String, u64>::new(&network, "jobs");
 /// jobs.when().online().await;

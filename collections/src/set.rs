@@ -27,7 +27,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Set;
+/// use mosaik::collections::Set;
 ///
 /// let guests = Set::<String>::new(&network, "guests");
 /// guests.when().online().await;

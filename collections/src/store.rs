@@ -43,7 +43,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Store;
+/// use mosaik::collections::Store;
 ///
 /// let shop = Store::new(&network, "shop");
 /// let (stock, orders) = (shop.map::<String, u64>("stock"), shop.vec::<String>("orders"));
@@ -151,6 +151,19 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     /// Like [`writer`](Self::writer), with the given configuration.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// use mosaik::{CollectionConfig, collections::StoreWriter};
+    ///
+    /// // A short-lived tool writes without becoming a voter.
+    /// let config = CollectionConfig::default().non_voting();
+    /// let shop = StoreWriter::writer_with_config(&network, "shop", config);
+    /// shop.counter("imports").add(1).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn writer_with_config(
         network: &Network,
         store: impl Into<StoreId>,
@@ -162,6 +175,18 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
 
     /// Opens a read-only replica of the store, which does not vote. Call it as
     /// `StoreReader::reader`, so that the compiler knows `IS_WRITER`.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// use mosaik::collections::StoreReader;
+    ///
+    /// let shop = StoreReader::reader(&network, "shop");
+    /// shop.sync().await?;
+    /// println!("{:?}", shop.map::<String, u64>("stock").get("apples"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn reader(network: &Network, store: impl Into<StoreId>) -> StoreReader {
         Self::reader_with_config(network, store, CollectionConfig::default())
     }

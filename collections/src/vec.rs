@@ -31,7 +31,7 @@ use crate::{
 /// # Examples
 /// ```
 /// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// use mosaik_collections::Vec;
+/// use mosaik::collections::Vec;
 ///
 /// let lines = Vec::<String>::new(&network, "lines");
 /// lines.when().online().await;

@@ -33,7 +33,8 @@ pub type NetworkBuilder = mosaik_driver::NetworkBuilder<Smol>;
 /// ```
 /// use std::sync::Arc;
 ///
-/// use mosaik_driver_smol::{Executor, Network, Smol, block_on};
+/// # mod mosaik { pub use mosaik_driver_smol as smol; }
+/// use mosaik::smol::{Executor, Network, Smol, block_on};
 ///
 /// let executor = Arc::new(Executor::new());
 /// block_on(executor.run(async {

@@ -10,9 +10,15 @@ use tokio::runtime::Handle;
 pub use runtime::{TokioRuntime, TokioTimer};
 
 /// A running node on tokio.
+///
+/// Start one with [`new`](mosaik_driver::NetworkOn::new) or
+/// [`builder`](mosaik_driver::NetworkOn::builder). It dereferences to the
+/// [runtime-independent `Network`](mosaik_driver::Network), which has its methods, such as
+/// [`streams`](mosaik_driver::Network::streams), [`functions`](mosaik_driver::Network::functions),
+/// [`groups`](mosaik_driver::Network::groups) and [`shutdown`](mosaik_driver::Network::shutdown).
 pub type Network = mosaik_driver::NetworkOn<Tokio>;
 
-/// Configures a node on tokio.
+/// Configures a node on tokio. See [its settings](mosaik_driver::NetworkBuilder).
 pub type NetworkBuilder = mosaik_driver::NetworkBuilder<Tokio>;
 
 /// Starts nodes on a tokio runtime; by default on the one that runs the caller.

@@ -23,8 +23,8 @@ use crate::{
 /// A builder can be kept: each ticket counts its time from when it is built, so renewing one is building the next.
 ///
 /// ```
-/// use mosaik_proto::crypto::SecretKey;
-/// use mosaik_tickets::{ChronoDuration, Hs256, JwtTicketBuilder};
+/// use mosaik::SecretKey;
+/// use mosaik::tickets::{ChronoDuration, Hs256, JwtTicketBuilder};
 ///
 /// let tickets = JwtTicketBuilder::new(Hs256::random())
 ///     .issuer("example.org")

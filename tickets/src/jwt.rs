@@ -34,8 +34,8 @@ use crate::{
 /// - Its `aud`, if present, contains an [allowed](Self::allow_audience) audience.
 ///
 /// ```
-/// use mosaik_proto::crypto::SecretKey;
-/// use mosaik_tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, now};
+/// use mosaik::SecretKey;
+/// use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, now};
 ///
 /// let issuer = EdDsaSigningKey::random();
 /// let validator = Jwt::with_key(issuer.verifying_key()).allow_issuer("example.org");

@@ -112,7 +112,7 @@ impl VerifyingKey {
     /// an unknown type or invalid value, and keys that are not for `algorithm`.
     ///
     /// ```
-    /// use mosaik_tickets::{Jwt, KeySet, VerifyingKey};
+    /// use mosaik::tickets::{Jwt, KeySet, VerifyingKey};
     ///
     /// let jwks = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "2030-01",
     ///                          "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;

@@ -51,7 +51,7 @@ impl From<&Ticket> for Revocation {
 /// within a second. The list is only in memory, so the application must refill it after a restart.
 ///
 /// ```
-/// use mosaik_tickets::{Hs256, Jwt, Revocation, Revocations};
+/// use mosaik::tickets::{Hs256, Jwt, Revocation, Revocations};
 ///
 /// let revocations = Revocations::new();
 /// let validator = Jwt::with_key(Hs256::random()).revocations(&revocations);

@@ -33,7 +33,6 @@ use crate::{
 ///
 /// # Examples
 /// ```
-/// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik::collections::eventual::Cell;
 ///
@@ -43,7 +42,6 @@ use crate::{
 /// println!("{:?}, of {} concurrent values", topic.get(), topic.conflicts().len());
 /// # Ok(())
 /// # }
-/// # fn main() {}
 /// ```
 pub struct Cell<T: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
 

@@ -23,18 +23,16 @@ use crate::{CollectionConfig, CollectionFromDef, types::Types};
 ///
 /// # Examples
 /// ```
-/// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik::collections::eventual::Counter;
 ///
-/// let visits = <Counter>::new(&network, "visits");
+/// let visits = Counter::new(&network, "visits");
 /// // An addition replaces nothing, so only reading the total needs the other members.
 /// visits.add(1).await?;
 /// visits.when().synced().await;
 /// println!("at least {} visits", visits.get());
 /// # Ok(())
 /// # }
-/// # fn main() {}
 /// ```
 pub struct Counter<const IS_WRITER: bool = true>(Handle, PhantomData<()>);
 

@@ -35,7 +35,6 @@ use crate::{
 ///
 /// # Examples
 /// ```
-/// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik::collections::eventual::Map;
 ///
@@ -48,7 +47,6 @@ use crate::{
 /// scores.when().replicated(dot, 1).await;
 /// # Ok(())
 /// # }
-/// # fn main() {}
 /// ```
 pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn(K) -> V>);
 
@@ -91,6 +89,15 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     ///
     /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
     /// returns the error instead.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(scores: mosaik::collections::eventual::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// scores.when().synced().await;
+    /// println!("{:?}", scores.get("alice"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -120,7 +127,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Any write to the key resolves the conflict:
     ///
     /// ```
-    /// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
     /// # use mosaik::collections::eventual::*;
     /// # async fn example(best: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
     /// let scores = best.conflicts("alice");
@@ -131,7 +137,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// }
     /// # Ok(())
     /// # }
-    /// # fn main() {}
     /// ```
     pub fn conflicts<Q>(&self, key: &Q) -> Vec<V>
     where
@@ -188,10 +193,9 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     ///
     /// # Examples
     /// ```
-    /// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
     /// # use mosaik::collections::eventual::*;
     /// # async fn example(carts: MapReader<String, u32>) -> Result<(), Box<dyn std::error::Error>> {
-    /// use futures_util::StreamExt;
+    /// use mosaik::futures::StreamExt;
     ///
     /// let mut changes = carts.changes();
     /// while let Some(change) = changes.next().await {
@@ -201,7 +205,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// }
     /// # Ok(())
     /// # }
-    /// # fn main() {}
     /// ```
     pub fn changes(&self) -> Changes<K, V> {
         Changes::of_entries(self.0.replica.watch().0, |_, key, value| decode(key, value))
@@ -218,6 +221,15 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// [`Error`](crate::Error) if the write fails, for example because the collection is full or
     /// the disk has failed; [`WriteFuture`] lists the causes. The error contains the key and the
     /// value.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(scores: mosaik::collections::eventual::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let dot = scores.insert("alice".into(), 100).await?;
+    /// scores.when().replicated(dot, 1).await; // Another member has it too.
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn insert(&self, key: K, value: V) -> WriteFuture<(K, V)> {
         let write = encode_key(&key).and_then(|key| Ok(Write::Insert(key, encode_value(&value)?)));
         self.0.write((key, value), write)
@@ -248,6 +260,15 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example because the disk has failed;
     /// [`WriteFuture`] lists the causes. The error contains the key.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(scores: mosaik::collections::eventual::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// scores.when().synced().await; // Only values that this member has seen are removed.
+    /// scores.remove(&"alice".into()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn remove(&self, key: &K) -> WriteFuture<K> {
         self.0.write(key.clone(), search_key(key).map(Write::Remove))
     }

@@ -32,7 +32,6 @@ use crate::{
 ///
 /// # Examples
 /// ```
-/// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik::collections::eventual::Set;
 ///
@@ -43,7 +42,6 @@ use crate::{
 /// assert!(guests.contains("alice"));
 /// # Ok(())
 /// # }
-/// # fn main() {}
 /// ```
 pub struct Set<T: Key, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
 

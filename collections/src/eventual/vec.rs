@@ -42,7 +42,6 @@ const END: u64 = u64::MAX;
 ///
 /// # Examples
 /// ```
-/// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
 /// use mosaik::collections::eventual;
 ///
@@ -56,7 +55,6 @@ const END: u64 = u64::MAX;
 /// }
 /// # Ok(())
 /// # }
-/// # fn main() {}
 /// ```
 pub struct Vec<T: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
 
@@ -349,7 +347,6 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Examples
     /// ```
-    /// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
     /// # use mosaik::collections::eventual::*;
     /// # async fn example(tasks: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Some(id) = tasks.id_of(&"buy milk".into()) {
@@ -361,7 +358,6 @@ impl<T: Value> Vec<T, true> {
     /// }
     /// # Ok(())
     /// # }
-    /// # fn main() {}
     /// ```
     pub fn replace_item(&self, id: &ItemId, value: T) -> WriteFuture<T> {
         let write = encode_value(&value).map(|value| Write::Replace(id.0.clone(), value));

@@ -49,7 +49,6 @@ impl When {
     ///
     /// # Examples
     /// ```
-    /// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
     /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
     /// let settings = mosaik::collections::eventual::Map::<String, String>::new(network, "settings");
     /// settings.when().synced().await;
@@ -103,7 +102,6 @@ impl When {
     ///
     /// # Examples
     /// ```
-    /// # mod mosaik { pub use {mosaik_collections as collections, mosaik_driver::Network}; }
     /// # async fn example(network: &mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
     /// let done = mosaik::collections::eventual::Set::<u32>::new(network, "done");
     /// let dot = done.insert(7).await?;

@@ -23,7 +23,7 @@ use super::schema_probe;
 /// Both ends must use `Cbor<T>`, because its encoding differs from that of `T`.
 ///
 /// ```
-/// use mosaik_driver::Cbor;
+/// use mosaik::Cbor;
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Serialize, Deserialize)]

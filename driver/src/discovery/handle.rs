@@ -77,6 +77,16 @@ impl Discovery {
     }
 
     /// Returns a snapshot of the currently known peers.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// for peer in network.discovery().catalog().peers() {
+    ///     println!("{} has {} tags", peer.id(), peer.tags().len());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn catalog(&self) -> Catalog {
         self.shared.catalog()

@@ -18,6 +18,16 @@ pub struct Functions {
 
 impl Functions {
     /// Returns a builder for a handler. Its types are inferred from the closure that it serves.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let double = network.functions().handler().with_function_id("double");
+    /// let _handler = double.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) })?;
+    /// network.closed().await; // Serves for as long as `_handler` is alive.
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn handler<Req: Datum, Res: Datum, E: Datum>(&self) -> handler::Builder<'_, Req, Res, E> {
         handler::Builder::new(&self.registry, None)
     }
@@ -31,6 +41,15 @@ impl Functions {
     }
 
     /// Returns a builder for a caller (an RPC client).
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let double = network.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+    /// assert_eq!(double.call(21).await?, 42);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn caller<Req: Datum, Res: Datum, E: Datum>(&self) -> caller::Builder<'_, Req, Res, E> {
         self.caller_of(FunctionDef::new())
     }

@@ -6,6 +6,20 @@ use mosaik_proto::groups::ConsensusConfig;
 
 /// The settings of all groups and Raft collections of a node, for
 /// [`NetworkBuilder::with_groups`](crate::NetworkBuilder::with_groups).
+///
+/// # Examples
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+///
+/// use mosaik::{Network, groups};
+///
+/// let slow = groups::ConsensusConfig::builder().with_election_timeout(Duration::from_secs(5)).build()?;
+/// let groups = groups::Config::builder().with_consensus_config(slow);
+/// let network = Network::builder("my-app").with_groups(groups).build().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Config {

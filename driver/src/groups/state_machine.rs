@@ -34,8 +34,8 @@ impl<T: Datum + Sync + Clone> Command for T {}
 ///
 /// # Example
 /// ```
-/// use mosaik_driver::groups::{ApplyContext, LogReplaySync, StateMachine};
-/// use mosaik_proto::UniqueId;
+/// use mosaik::groups::{ApplyContext, LogReplaySync, StateMachine};
+/// use mosaik::UniqueId;
 ///
 /// #[derive(Default)]
 /// struct Counter(i64);
@@ -183,8 +183,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
 /// must be deterministic too.
 ///
 /// ```
-/// use mosaik_driver::groups::{Answering, ApplyContext, LogReplaySync, StateMachine};
-/// use mosaik_proto::UniqueId;
+/// use mosaik::groups::{Answering, ApplyContext, LogReplaySync, StateMachine};
+/// use mosaik::UniqueId;
 ///
 /// /// Reserves seats, each at most once.
 /// #[derive(Default)]

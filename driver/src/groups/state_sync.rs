@@ -16,8 +16,8 @@ use super::state_machine::{Image, StateMachine, StateSync};
 /// ```
 /// use std::{collections::BTreeMap, error::Error};
 ///
-/// use mosaik_driver::groups::{ApplyContext, Image, SnapshotMachine, SnapshotSync, StateMachine};
-/// use mosaik_proto::UniqueId;
+/// use mosaik::groups::{ApplyContext, Image, SnapshotMachine, SnapshotSync, StateMachine};
+/// use mosaik::UniqueId;
 ///
 /// #[derive(Default)]
 /// struct Names(BTreeMap<u64, String>);

@@ -83,6 +83,15 @@ impl<L: Launch> NetworkBuilder<L> {
     /// neither variable is set, the network is open.
     ///
     /// This is unrelated to [`with_secret_key`](Self::with_secret_key), the identity of one node.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let secret = std::env::var("APP_SECRET")?;
+    /// let network = mosaik::Network::builder("my-app").with_secret(secret).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn with_secret(mut self, secret: impl AsRef<str>) -> Self {
         self.config.secrets.given.push(secret.as_ref().parse());
         self
@@ -134,6 +143,14 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`with_local_discovery(true)`](ConfigBuilder::with_local_discovery).
     ///
     /// [`GroupBuilder::with_data_dir`]: crate::groups::GroupBuilder::with_data_dir
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let network = mosaik::Network::builder("my-app").with_data_dir("/var/lib/app").build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn with_data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.identity.data_dir = Some(path.into());
         self
@@ -221,6 +238,15 @@ impl<L: Launch> NetworkBuilder<L> {
     ///
     /// Any authenticated node of the same network is accepted at a host name. Write `"<peer
     /// id>@seed.example:4400"` to accept only that peer.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let seeds = ["a.example:4400", "b.example:4400"];
+    /// let network = mosaik::Network::builder("my-app").with_bootstrap(seeds).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn with_bootstrap<V>(mut self, peers: impl Seeds<V>) -> Self {
         self.config.extras.bootstrap.extend(peers.into_seeds());
         self
@@ -455,11 +481,31 @@ impl<L: Launch> NetworkOn<L> {
     /// # Panics
     /// With tokio, panics outside of a runtime that has timers and I/O enabled. Never panics with
     /// smol.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// use mosaik::Network;
+    ///
+    /// let network = Network::new("my-app").await?;
+    /// println!("started as {}", network.local().id());
+    /// network.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn new(network: impl Into<NetworkId>) -> Result<Self, Error> {
         Self::builder(network).build().await
     }
 
     /// Returns a builder for a node in the given network.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let network = mosaik::Network::builder("my-app").with_tags("api").build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn builder(network: impl Into<NetworkId>) -> NetworkBuilder<L> {
         NetworkBuilder::new(network)
     }

@@ -28,7 +28,7 @@ impl Network {
     ///
     /// # Examples
     /// ```
-    /// fn probe(network: &mosaik_driver::Network) -> (u16, String) {
+    /// fn probe(network: &mosaik::Network) -> (u16, String) {
     ///     match network.readiness() {
     ///         Ok(()) => (200, "ready".into()),
     ///         Err(why) => (503, why.to_string()),

@@ -27,6 +27,15 @@ impl Network {
     ///
     /// # Errors
     /// [`RetireNodeError`] lists the groups that still need this node. The call can be retried.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// network.retire().await?;
+    /// network.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn retire(&self) -> Result<(), RetireNodeError> {
         let functions = Arc::clone(&self.functions.registry);
         let suspension = Suspension::begin(functions, |time| self.local.sleep(time)).await;

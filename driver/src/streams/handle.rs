@@ -67,6 +67,15 @@ impl Streams {
     ///
     /// # Panics
     /// If this node already produces the same stream id with a different item type.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let producer = network.streams().produce::<String>();
+    /// producer.send("hello".into()).await?; // Waits for a consumer.
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn produce<D: Datum>(&self) -> Producer<D> {
         match self.producer::<D>().build() {
@@ -75,6 +84,15 @@ impl Streams {
     }
 
     /// Configures a producer.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let prices = network.streams().producer::<u64>().with_stream_id("prices").build()?;
+    /// prices.send(42).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn producer<D: Datum>(&self) -> ProducerBuilder<'_, D> {
         self.producer_of(StreamDef::new())
     }
@@ -87,12 +105,32 @@ impl Streams {
 
     /// Returns a consumer with default settings for the stream of item type `D`. It receives items
     /// from other nodes; [`with_own`](ConsumerBuilder::with_own) adds those of this node.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut consumer = network.streams().consume::<String>();
+    /// while let Some(text) = consumer.next().await {
+    ///     println!("{text}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn consume<D: Datum>(&self) -> Consumer<D> {
         self.consumer::<D>().build()
     }
 
     /// Configures a consumer.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut prices = network.streams().consumer::<u64>().with_stream_id("prices").build();
+    /// println!("{:?}", prices.next().await);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn consumer<D: Datum>(&self) -> ConsumerBuilder<'_, D> {
         self.consumer_of(StreamDef::new())
     }

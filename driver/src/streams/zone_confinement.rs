@@ -53,7 +53,7 @@ impl Streams {
     /// ```no_run
     /// # use mosaik_driver::{Network, tickets::Zone};
     /// # async fn hop(network: &Network, zone: Zone) -> Result<(), Box<dyn std::error::Error>> {
-    /// use futures_util::{SinkExt, StreamExt};
+    /// use mosaik::futures::{SinkExt, StreamExt};
     /// let (mut scans, mut findings) = network.streams().corridor::<String, u64>(&zone)?;
     /// while let Some(scan) = scans.next().await {
     ///     findings.send(scan.len() as u64).await?;

@@ -27,7 +27,8 @@ use crate::collections::{Blob, btree::Tree};
 /// It keeps no tombstones. A dot that is in the vector and has no entry has been removed (EVT-02).
 ///
 /// ```
-/// use mosaik_proto::{
+/// # mod mosaik { pub use mosaik_proto as proto; }
+/// use mosaik::proto::{
 ///     eventual::{ReplicaId, State, Write},
 ///     time::UnixMillis,
 /// };

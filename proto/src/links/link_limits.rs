@@ -11,7 +11,8 @@ use crate::limits;
 /// connections and channels but does not close existing ones (LINK-15).
 ///
 /// ```
-/// use mosaik_proto::links::LinkLimits;
+/// # mod mosaik { pub use mosaik_proto::links as network; }
+/// use mosaik::network::LinkLimits;
 ///
 /// let small = LinkLimits { links: 16, handshakes: 8, ..LinkLimits::default() };
 /// assert!(small.check().is_ok());

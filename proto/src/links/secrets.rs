@@ -37,7 +37,8 @@ const KEYBOARD: &str = "qwertyuiopasdfghjklzxcvbnm";
 /// is part of its secret, including quotes and comments, which get [`warnings`](Self::warnings).
 ///
 /// ```
-/// use mosaik_proto::links::{SecretError, Secrets};
+/// # mod mosaik { pub use mosaik_proto::links as network; }
+/// use mosaik::network::{SecretError, Secrets};
 ///
 /// assert!("h4Kq0v9ZpX2mWc7tRb1LsE8d\r\n".parse::<Secrets>().is_ok());
 /// assert_eq!("hunter2".parse::<Secrets>(), Err(SecretError::TooShort(7)));

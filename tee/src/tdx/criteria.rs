@@ -7,7 +7,8 @@ use super::{IntoMeasurement, Measurement, Measurements};
 /// The register values that a trust domain must have. Other registers may hold any value.
 ///
 /// ```
-/// use mosaik_tee::tdx::{Measurement, MeasurementsCriteria};
+/// # mod mosaik { pub use mosaik_tee::tdx; }
+/// use mosaik::tdx::{Measurement, MeasurementsCriteria};
 ///
 /// const FIRMWARE: Measurement = Measurement::new([7; 48]);
 /// let image = MeasurementsCriteria::default()

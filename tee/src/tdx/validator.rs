@@ -35,7 +35,8 @@ fn cache() -> Arc<Mutex<Recent<Arc<Verified>>>> {
 /// A ticket validator that accepts peers running an approved image in an Intel TDX trust domain.
 ///
 /// ```
-/// use mosaik_tee::tdx::{Collateral, Collaterals, MeasurementsCriteria, Policy, Tdx};
+/// # mod mosaik { pub use mosaik_tee::tdx; }
+/// use mosaik::tdx::{Collateral, Collaterals, MeasurementsCriteria, Policy, Tdx};
 ///
 /// # fn example(collateral: &str) -> Result<Tdx, Box<dyn std::error::Error>> {
 /// let image = MeasurementsCriteria::default().require_mrtd([1; 48]).require_rtmr2([2; 48]);

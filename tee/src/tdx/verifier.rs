@@ -15,8 +15,9 @@ use super::{Attestation, Collaterals, Policy, Quote, QuoteError};
 /// millisecond.
 ///
 /// ```
-/// use mosaik_proto::time::UnixMillis;
-/// use mosaik_tee::tdx::{Collateral, Collaterals, Policy, Verifier};
+/// # mod mosaik { pub use {mosaik_proto as proto, mosaik_tee::tdx}; }
+/// use mosaik::proto::time::UnixMillis;
+/// use mosaik::tdx::{Collateral, Collaterals, Policy, Verifier};
 ///
 /// # fn example(collateral: &str, quote: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
 /// let collaterals = Collaterals::from(Collateral::parse(collateral)?);

@@ -14,7 +14,7 @@ use super::VerifyingKey;
 /// are closed within a second.
 ///
 /// ```
-/// use mosaik_tickets::{EdDsaSigningKey, Jwt, KeySet};
+/// use mosaik::tickets::{EdDsaSigningKey, Jwt, KeySet};
 ///
 /// let (old, new) = (EdDsaSigningKey::random(), EdDsaSigningKey::random());
 /// let keys = KeySet::new("issuer of example.org");
