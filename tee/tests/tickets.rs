@@ -301,3 +301,8 @@ fn each_register_requirement_checks_its_own_register() {
     assert!(criteria(3).matches(&found));
     assert_eq!(criteria(2).mismatch(&found), Some("RTMR3"));
 }
+
+#[test]
+fn no_dependency_changes_the_order_of_a_programs_json() {
+    assert_eq!(serde_json::json!({ "b": 1, "a": 2 }).to_string(), r#"{"a":2,"b":1}"#);
+}
