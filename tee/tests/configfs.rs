@@ -12,7 +12,8 @@ use std::{
 };
 
 use kit::{Machine, Maker};
-use mosaik_tee::tdx::{ConfigFs, ProviderError, QuoteProvider};
+use mosaik_proto::tickets::TicketValidator as _;
+use mosaik_tee::tdx::{ConfigFs, ProviderError, QuoteProvider, Tdx};
 use mosaik_testkit::TempDir;
 
 /// Held while a test has pipes. Between fork and exec, another test's `mkfifo` would hold them open
@@ -56,6 +57,33 @@ fn a_quote_is_made_for_the_report_data() {
         let found = provider.measurements().expect("a quote");
         assert_eq!(found.mrtd().as_bytes(), &Machine::default().mrtd);
     });
+}
+
+#[test]
+fn each_own_register_can_be_required() {
+    const VARIABLE: &str = "DCAP_TDX_QUOTE_CONFIGFS_PATH";
+    const CHILD: &str = "MOSAIK_TEST_MOCK_REPORT";
+    // The provider is chosen by the environment, which only a new process can set safely.
+    let Some(report) = std::env::var_os(CHILD) else {
+        let (_lock, report) = mock_report("tdx_guest\n");
+        let mut child = Command::new(std::env::current_exe().expect("a path"));
+        child.args(["--exact", "each_own_register_can_be_required"]);
+        let status = child.env(VARIABLE, report.path()).env(CHILD, report.path()).status();
+        return assert!(status.expect("the test runs").success());
+    };
+    let rtmr = [2, 3, 4, 5].map(|byte| [byte; 48]);
+    let machine = Machine { mrtd: [1; 48], rtmr, ..Machine::default() };
+    thread::spawn(move || (7..12).for_each(|at| serve(Path::new(&report), at, 1, &machine)));
+    for (own, expected) in [
+        (Tdx::new().require_own_mrtd(), Tdx::new().require_mrtd([1; 48])),
+        (Tdx::new().require_own_rtmr0(), Tdx::new().require_rtmr0([2; 48])),
+        (Tdx::new().require_own_rtmr1(), Tdx::new().require_rtmr1([3; 48])),
+        (Tdx::new().require_own_rtmr2(), Tdx::new().require_rtmr2([4; 48])),
+        (Tdx::new().require_own_rtmr3(), Tdx::new().require_rtmr3([5; 48])),
+    ] {
+        let own = own.expect("a quote").signature();
+        assert!(own == expected.signature() && own != Tdx::new().signature());
+    }
 }
 
 #[test]
