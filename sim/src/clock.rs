@@ -12,6 +12,11 @@ pub const EPOCH: UnixMillis = UnixMillis(1_767_225_600_000);
 
 const MILLION: i128 = 1_000_000;
 
+/// Draws a duration from `least` to `most` milliseconds.
+pub(crate) fn millis(rng: &mut Rng, least: u64, most: u64) -> Duration {
+    Duration::from_millis(least + rng.below(most - least + 1))
+}
+
 /// The clocks of one host, as functions of the world's time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {

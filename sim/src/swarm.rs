@@ -4,6 +4,7 @@ use std::{fmt, time::Duration};
 
 use mosaik_proto::{rng::Rng, time::Instant};
 
+pub(crate) use crate::clock::millis;
 use crate::{
     net::HostId,
     world::{Fault, World},
@@ -180,10 +181,6 @@ impl fmt::Display for Swarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.names().join(" "))
     }
-}
-
-pub(crate) fn millis(rng: &mut Rng, least: u64, most: u64) -> Duration {
-    Duration::from_millis(least + rng.below(most - least + 1))
 }
 
 pub(crate) fn cut(paths: Vec<(HostId, HostId)>, time: Duration) -> Vec<(Duration, Fault)> {

@@ -18,9 +18,9 @@ use super::{
 };
 use crate::{
     checkers::eventual::History,
+    clock::millis,
     failure::Failure,
     net::{HostId, Process},
-    swarm::millis,
 };
 
 /// The replicas of a world.
