@@ -26,13 +26,13 @@ mod fixture;
 mod partitions;
 pub mod scenarios;
 pub mod scripts;
-mod standalone;
 mod transcript;
+mod transport_without_node;
 
 use std::future::Future;
 
 #[doc(hidden)]
-pub use self::standalone::{StandaloneChannel, StandaloneLink, StandaloneTransport};
+pub use self::transport_without_node::{StandaloneChannel, StandaloneLink, StandaloneTransport};
 pub use self::{
     clock::{BenchRuntime, BenchTimer},
     fixture::{Bench, NodeOptions},

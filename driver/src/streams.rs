@@ -25,6 +25,7 @@
 //! restarts as [`StreamEvent`]s.
 
 pub mod consumer;
+mod corridor;
 mod dead_letter;
 mod defaults;
 mod error;
@@ -40,7 +41,6 @@ pub(crate) mod subscriptions;
 pub(crate) mod undelivered;
 pub(crate) mod wait_conditions;
 pub mod worker;
-mod zone_confinement;
 
 pub use mosaik_proto::{
     ids::StreamId,
@@ -51,12 +51,12 @@ pub use mosaik_proto::{
 };
 
 pub use self::{
+    corridor::CorridorError,
     dead_letter::DeadLetter,
     defaults::Config,
     handle::{StreamDef, Streams},
     subscriptions::{ChannelInfo, Lag, Stats, StreamEvent},
     wait_conditions::{ChannelConditions, When},
-    zone_confinement::CorridorError,
 };
 
 /// States of subscriptions, and futures that wait for them.
