@@ -19,7 +19,7 @@ use std::{
 use anyhow::{Context as _, Error, Result, ensure};
 
 use self::{bottleneck::Shape, delay_line::DelayLine};
-use crate::agent::Role;
+use crate::role::Role;
 
 const DEVICE: &str = "eth0";
 

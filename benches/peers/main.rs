@@ -14,11 +14,15 @@
 //! them as `nats-server` and `etcd-server`. The versions of the other systems are in `Cargo.lock`.
 
 mod agent;
+mod end;
+mod figure;
 mod link;
 mod meter;
 mod options;
 mod process;
 mod report;
+mod role;
+mod system;
 mod systems;
 mod workloads;
 
@@ -32,12 +36,13 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser as _;
 
 use crate::{
-    agent::Role,
+    figure::Figure,
     link::{Hosts, Link},
     options::Options,
     process::Agent,
-    report::{Figure, Report, Runs},
-    systems::System,
+    report::{Report, Runs},
+    role::Role,
+    system::System,
     workloads::Workload,
 };
 

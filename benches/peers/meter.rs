@@ -13,8 +13,8 @@ use anyhow::Result;
 use tokio::time::sleep;
 
 use crate::{
-    agent::{End, spawn},
-    report::Figure,
+    end::{End, spawn},
+    figure::Figure,
 };
 
 /// A counter with a single writer, on its own cache line.

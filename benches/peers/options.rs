@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum as _};
 use mosaik::{network::CongestionControl, proto::limits::MEMORY_BUDGET};
 
-use crate::{link::Link, systems::System, workloads::Workload};
+use crate::{link::Link, system::System, workloads::Workload};
 
 /// The default links, each with filters that select its workloads.
 const PLAN: [(&str, &[&str]); 8] = [

@@ -1,40 +1,8 @@
 //! The output: `RESULT` lines while the benchmark runs, and a table per link at the end.
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt};
 
-use anyhow::{Context as _, Error, Result};
-
-use crate::{link::Link, options::Options, systems::System, workloads::Workload};
-
-/// One measured value.
-pub(crate) struct Figure {
-    /// The name within the workload. Empty for the workload's main figure.
-    name: String,
-    value: f64,
-    unit: String,
-}
-
-impl Figure {
-    pub(crate) fn new(name: &str, value: f64, unit: &str) -> Self {
-        Self { name: name.to_owned(), value, unit: unit.to_owned() }
-    }
-}
-
-impl fmt::Display for Figure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.name, self.value, self.unit)
-    }
-}
-
-impl FromStr for Figure {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let fields = <[&str; 3]>::try_from(Vec::from_iter(text.split(','))).ok();
-        let [name, value, unit] = fields.with_context(|| format!("`{text}` is not a figure"))?;
-        Ok(Self::new(name, value.parse()?, unit))
-    }
-}
+use crate::{figure::Figure, link::Link, options::Options, system::System, workloads::Workload};
 
 /// The figures of one system in all rounds of one workload.
 pub(crate) struct Runs {

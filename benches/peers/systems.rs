@@ -1,4 +1,4 @@
-//! The systems under test, and the traits through which workloads use them.
+//! The adapters of the systems under test, and the traits through which workloads use them.
 
 #[cfg(feature = "peers")]
 pub(crate) mod etcd;
@@ -14,74 +14,10 @@ pub(crate) mod tonic;
 #[cfg(feature = "peers")]
 pub(crate) mod zenoh;
 
-use std::fmt;
-
 use anyhow::Result;
 use bytes::Bytes;
-use clap::ValueEnum;
 
-use crate::{agent::End, meter::Latencies};
-
-/// A system under test, together with its choice of encryption.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum System {
-    Mosaik,
-    #[cfg(feature = "peers")]
-    Zenoh,
-    #[cfg(feature = "peers")]
-    ZenohTls,
-    #[cfg(feature = "peers")]
-    Nats,
-    #[cfg(feature = "peers")]
-    NatsTls,
-    #[cfg(feature = "peers")]
-    Iroh,
-    #[cfg(feature = "peers")]
-    Tonic,
-    #[cfg(feature = "peers")]
-    Etcd,
-    #[cfg(feature = "peers")]
-    EtcdTls,
-    #[cfg(feature = "peers")]
-    Openraft,
-}
-
-impl System {
-    /// Returns `quic` for QUIC with its built-in TLS, `tls` for TLS over TCP, or `none`.
-    pub(crate) fn encryption(self) -> &'static str {
-        match self {
-            Self::Mosaik => "quic",
-            #[cfg(feature = "peers")]
-            Self::Iroh => "quic",
-            #[cfg(feature = "peers")]
-            _ if self.uses_tls() => "tls",
-            #[cfg(feature = "peers")]
-            _ => "none",
-        }
-    }
-
-    #[cfg(feature = "peers")]
-    pub(crate) fn uses_tls(self) -> bool {
-        matches!(self, Self::ZenohTls | Self::NatsTls | Self::EtcdTls)
-    }
-
-    /// Returns the external program that the system needs on `PATH`.
-    pub(crate) fn program(self) -> Option<&'static str> {
-        match self {
-            #[cfg(feature = "peers")]
-            Self::Nats | Self::NatsTls => Some("nats-server"),
-            #[cfg(feature = "peers")]
-            Self::Etcd | Self::EtcdTls => Some("etcd"),
-            _ => None,
-        }
-    }
-}
-
-impl fmt::Display for System {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.to_possible_value().expect("no system is hidden").get_name())
-    }
-}
+use crate::{end::End, meter::Latencies};
 
 /// A node, session or connection of a messaging system. Methods that loop run until they fail.
 pub(crate) trait Messaging: Sized + Send + Sync + 'static {

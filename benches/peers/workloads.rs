@@ -12,10 +12,11 @@ use anyhow::Result;
 #[cfg(feature = "peers")]
 use crate::systems::{etcd::Etcd, iroh::Iroh, nats::Nats, tonic::Tonic, zenoh::Zenoh};
 use crate::{
-    agent::End,
+    end::End,
     link::Link,
+    system::System,
     systems::{
-        Messaging, Store, System,
+        Messaging, Store,
         mosaik::{Mosaik, MosaikMap},
     },
 };

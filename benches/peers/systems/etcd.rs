@@ -17,10 +17,7 @@ use super::{
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
     tonic::unary,
 };
-use crate::{
-    agent::{End, Role},
-    process::Process,
-};
+use crate::{end::End, process::Process, role::Role};
 
 /// The members that this process has started, and its connection to one member.
 pub(crate) struct Etcd {

@@ -15,7 +15,7 @@ use iroh::{
 use tokio::{io::AsyncReadExt as _, sync::OnceCell};
 
 use super::Messaging;
-use crate::{agent::End, meter::Latencies};
+use crate::{end::End, meter::Latencies};
 
 const ALPN: &[u8] = b"bench";
 const BUFFER: usize = 64 * 1024;

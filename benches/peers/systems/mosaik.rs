@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{Messaging, Store};
 use crate::{
-    agent::End,
+    end::End,
     meter::{Latencies, until},
 };
 

@@ -21,7 +21,7 @@ use super::{
     Messaging,
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
 };
-use crate::{agent::End, meter::Latencies, process::Process};
+use crate::{end::End, meter::Latencies, process::Process};
 
 /// The interval between attempts to reach a server or a subscriber that is still starting.
 const RETRY: Duration = Duration::from_millis(10);

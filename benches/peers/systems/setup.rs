@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 
-use crate::agent::{End, Role};
+use crate::{end::End, role::Role};
 
 /// The server's self-signed certificate, in the working directory that both ends share. Clients use
 /// it as their only root.

@@ -20,7 +20,7 @@ use tonic::{
 
 use super::Messaging;
 use crate::{
-    agent::{End, spawn},
+    end::{End, spawn},
     meter::Latencies,
 };
 

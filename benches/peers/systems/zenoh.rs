@@ -21,7 +21,7 @@ use super::{
     Messaging,
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
 };
-use crate::{agent::End, meter::Latencies};
+use crate::{end::End, meter::Latencies};
 
 /// The interval between checks for a matching subscriber or queryable.
 const POLL: Duration = Duration::from_millis(5);

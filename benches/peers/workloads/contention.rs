@@ -18,9 +18,9 @@ use tokio::time::{sleep, timeout};
 
 use super::messaging::BULK;
 use crate::{
-    agent::{End, spawn},
+    end::{End, spawn},
+    figure::Figure,
     meter::{Counter, link_share, rates_during, until},
-    report::Figure,
     systems::mosaik::{connect, follow, join_map, lead, node},
 };
 

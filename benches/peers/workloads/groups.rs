@@ -13,10 +13,11 @@ use mosaik::{GroupKey, driver::storage::Wal};
 
 use self::counter::CommandCounter;
 use crate::{
-    agent::End,
+    end::End,
+    figure::Figure,
     meter::{throughput, until},
-    report::Figure,
-    systems::{System, mosaik::node},
+    system::System,
+    systems::mosaik::node,
 };
 
 pub(super) async fn run(end: &End, fsync: bool) -> Result<()> {

@@ -14,9 +14,9 @@ use socket2::{Domain, Socket, Type};
 use tokio::time::sleep;
 
 use crate::{
-    agent::{End, spawn},
+    end::{End, spawn},
+    figure::Figure,
     meter::{Counter, Latencies, link_share, rates_during, throughput, total_rate, warm_up},
-    report::Figure,
     systems::Messaging,
 };
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 
-use crate::{agent::End, meter::throughput, report::Figure, systems::Store};
+use crate::{end::End, figure::Figure, meter::throughput, systems::Store};
 
 /// The number of values that a reader fetches, and how many of them one write stores.
 const KEYS: usize = 20_000;

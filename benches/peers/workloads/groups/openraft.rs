@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 use self::log::{Log, Stored};
 use super::{counter::Payload, measure};
-use crate::agent::End;
+use crate::end::End;
 
 openraft::declare_raft_types!(Types: D = Payload, R = ());
 

@@ -1,0 +1,66 @@
+//! The names of the systems under test.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// A system under test, together with its choice of encryption.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum System {
+    Mosaik,
+    #[cfg(feature = "peers")]
+    Zenoh,
+    #[cfg(feature = "peers")]
+    ZenohTls,
+    #[cfg(feature = "peers")]
+    Nats,
+    #[cfg(feature = "peers")]
+    NatsTls,
+    #[cfg(feature = "peers")]
+    Iroh,
+    #[cfg(feature = "peers")]
+    Tonic,
+    #[cfg(feature = "peers")]
+    Etcd,
+    #[cfg(feature = "peers")]
+    EtcdTls,
+    #[cfg(feature = "peers")]
+    Openraft,
+}
+
+impl System {
+    /// Returns `quic` for QUIC with its built-in TLS, `tls` for TLS over TCP, or `none`.
+    pub(crate) fn encryption(self) -> &'static str {
+        match self {
+            Self::Mosaik => "quic",
+            #[cfg(feature = "peers")]
+            Self::Iroh => "quic",
+            #[cfg(feature = "peers")]
+            _ if self.uses_tls() => "tls",
+            #[cfg(feature = "peers")]
+            _ => "none",
+        }
+    }
+
+    #[cfg(feature = "peers")]
+    pub(crate) fn uses_tls(self) -> bool {
+        matches!(self, Self::ZenohTls | Self::NatsTls | Self::EtcdTls)
+    }
+
+    /// Returns the external program that the system needs on `PATH`.
+    pub(crate) fn program(self) -> Option<&'static str> {
+        match self {
+            #[cfg(feature = "peers")]
+            Self::Nats | Self::NatsTls => Some("nats-server"),
+            #[cfg(feature = "peers")]
+            Self::Etcd | Self::EtcdTls => Some("etcd"),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().expect("no system is hidden").get_name())
+    }
+}
