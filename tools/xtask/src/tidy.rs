@@ -1,9 +1,11 @@
 //! `cargo xtask tidy`: the house rules that a text search can see.
 
+mod doc_examples;
 mod forbidden_code;
 mod forbidden_imports;
 mod import_cycles;
 mod markdown;
+mod metric_help;
 mod sizes;
 mod spec_coverage;
 mod unused_files;
@@ -78,6 +80,8 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     found.extend(import_cycles::check(&rust));
     found.extend(forbidden_imports::check(&rust));
     found.extend(forbidden_code::check(tree, &rust));
+    found.extend(doc_examples::check(&rust));
+    found.extend(metric_help::check(&rust));
     found.extend(markdown::check(tree));
     found.extend(unused_files::check(tree, &rust));
     found.extend(spec_coverage::check(tree, &rust));

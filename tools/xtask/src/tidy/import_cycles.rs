@@ -16,8 +16,9 @@ pub(super) fn check(rust: &[RustFile<'_>]) -> Vec<Finding> {
         rust.iter().map(|file| (file.path.trim_end_matches(".rs"), file)).collect();
     let mut imports = Imports::new();
     for (module, file) in &modules {
+        let root = crate_root(module, &modules);
         let targets = used(file).into_iter().filter_map(|path| {
-            let path = resolve(module, &path)?;
+            let path = resolve(module, root, &path)?;
             let mut enclosing = std::iter::successors(Some(path.as_str()), |path| parent(path));
             enclosing.find_map(|path| Some(*modules.get_key_value(path)?.0))
         });
@@ -40,15 +41,28 @@ pub(super) fn check(rust: &[RustFile<'_>]) -> Vec<Finding> {
     found
 }
 
-/// The paths that a file imports for itself: not those of its tests, nor those that it only exports.
+/// Returns the folder of the `lib.rs` or `main.rs` that a module belongs to.
+fn crate_root<'a, T>(module: &'a str, modules: &BTreeMap<&str, T>) -> Option<&'a str> {
+    let is_root = |folder: &&str| {
+        let has = |name| modules.contains_key(&*format!("{folder}/{name}"));
+        folder.ends_with("src") || has("main") || has("lib")
+    };
+    std::iter::successors(parent(module), |folder| parent(folder)).find(is_root)
+}
+
+/// The paths that a file imports, except in tests. Exports count only in the simulator, whose parent
+/// modules have code of their own; in the libraries, they give features their public paths.
 fn used(file: &RustFile<'_>) -> Vec<String> {
     let code = &file.source.code;
-    let own = |at: &usize| {
-        code[..*at].lines().next_back().is_none_or(|line| line.trim().is_empty())
-            || code[..*at].ends_with('\n')
+    let counts = |at: &usize| {
+        let before = code[..*at].rsplit('\n').next().unwrap_or_default().trim();
+        before.is_empty() || before.starts_with("pub") && file.path.starts_with("sim/src/")
     };
+    // Other rules exempt benchmarks as tests.
+    let is_benchmark = file.path.starts_with("benches/");
+    let is_test = |at: &usize| !is_benchmark && file.is_test_line(line_of(code, *at));
     let mut paths = Vec::new();
-    for at in words(code, "use").filter(own).filter(|at| !file.is_test_line(line_of(code, *at))) {
+    for at in words(code, "use").filter(counts).filter(|at| !is_test(at)) {
         let tree = code[at + 3..].split(';').next().unwrap_or_default();
         let mut open = Vec::new();
         for piece in tree.split_inclusive(['{', ',', '}']) {
@@ -67,12 +81,12 @@ fn used(file: &RustFile<'_>) -> Vec<String> {
 }
 
 /// An import of `module` as a path from the workspace's root. `None` for one of another crate.
-fn resolve(module: &str, import: &str) -> Option<String> {
+fn resolve(module: &str, root: Option<&str>, import: &str) -> Option<String> {
     match import.split_once("::")? {
-        ("super", rest) if rest.starts_with("super::") => resolve(parent(module)?, rest),
+        ("super", rest) if rest.starts_with("super::") => resolve(parent(module)?, root, rest),
         ("super", rest) => Some(format!("{}/{rest}", parent(module)?)),
         ("self", rest) => Some(format!("{module}/{rest}")),
-        ("crate", rest) => Some(format!("{}src/{rest}", module.split_once("src/")?.0)),
+        ("crate", rest) => Some(format!("{}/{rest}", root?)),
         _ => None,
     }
     .map(|path| path.replace("::", "/"))
@@ -121,5 +135,20 @@ mod tests {
                 "a/src/one.rs: imports itself through a/src/two, a/src/two/child; move what they share into a file of its own"
             ]
         );
+    }
+
+    #[test]
+    fn circles_are_found_in_benchmarks_and_through_exports_of_the_simulator() {
+        let tree = Tree::fake(&[
+            ("benches/b/main.rs", ""),
+            ("benches/b/one.rs", "use crate::two::B;\n"),
+            ("benches/b/two.rs", "use crate::one::A;\n"),
+            ("sim/src/one.rs", "use crate::two::B;\n"),
+            ("sim/src/two.rs", "pub use self::child::B;\n"),
+            ("sim/src/two/child.rs", "use crate::one::A;\n"),
+        ]);
+        let found = texts(&check(&rust_files(&tree)));
+        let files = found.iter().filter_map(|finding| finding.split(':').next());
+        assert!(files.eq(["benches/b/one.rs", "sim/src/one.rs"]), "{found:?}");
     }
 }
