@@ -91,6 +91,7 @@ fn main() -> ExitCode {
     match task {
         "verify" => perform(&TASKS, &context),
         "fix" => perform(&[("fix", "", |context| compile::fix(&context.root))], &context),
+        "api" => perform(&[("api", "", |it| released::api(&it.root))], &context),
         "package" => perform(&[("package", "", |it| package::package(&it.root))], &context),
         "platforms" => perform(&[("platforms", "", |it| platforms::platforms(&it.root))], &context),
         name => match TASKS.iter().find(|(task, ..)| *task == name) {
@@ -107,6 +108,9 @@ fn usage() -> ExitCode {
     for (name, about, _) in TASKS {
         eprintln!("  {name:<9} {about}");
     }
+    eprintln!(
+        "  api       only the check of public items from `released`; REWRITE=1 accepts those of proto"
+    );
     eprintln!("  package   check that every package builds from its archive (not part of verify)");
     eprintln!("  platforms cargo check for macOS and Windows (not part of verify)");
     eprintln!("  fix       rewrite the sources with clippy --fix and fmt");

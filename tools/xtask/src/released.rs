@@ -6,6 +6,7 @@ mod flags;
 mod history;
 mod package;
 mod programs;
+mod proto_items;
 mod public_items;
 mod release;
 mod render;
@@ -28,4 +29,9 @@ pub(crate) fn released(root: &Path) -> Vec<Finding> {
     checks.extend(RELEASES.iter().map(|release| programs::programs(root, release)));
     found.extend(checks.into_iter().flat_map(|check| check.unwrap_or_else(|error| vec![error])));
     found
+}
+
+/// Checks only the lists of public items, which is the first part of [`released`].
+pub(crate) fn api(root: &Path) -> Vec<Finding> {
+    api::promised(root).map_or_else(|finding| vec![finding], |promised| api::api(root, &promised))
 }

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{
     history::{put, read},
-    public_items::{Docs, Public},
+    proto_items,
+    public_items::Docs,
     release::RELEASES,
 };
 use crate::{command, compile::ALL, finding::Finding};
@@ -33,17 +34,28 @@ pub(super) fn promised(root: &Path) -> Result<BTreeSet<String>, Finding> {
     widen(&lists.collect::<Result<String, _>>()?, &read(&root.join(WIDENED))?)
 }
 
-/// Checks that today's public items include all promised ones.
+/// Checks that today's public items include all promised ones, and that those of `proto` are listed.
 pub(super) fn api(root: &Path, promised: &BTreeSet<String>) -> Vec<Finding> {
-    let today = match today(root) {
-        Ok(today) => today,
+    let mut docs = match today(root) {
+        Ok(docs) => docs,
         Err(findings) => return findings,
     };
-    let list: String = today.short.iter().flat_map(|line| [line, "\n"]).collect();
-    if let Err(finding) = put(&root.join(TODAY), list.as_bytes()) {
-        return vec![finding];
-    }
-    missing(promised, &today.all)
+    let proto = docs.public("mosaik_proto").short;
+    let mut found = proto_items::check(root, proto.iter().filter_map(|line| item_name(line)));
+    // A released item may have been hidden since, but an item that was always hidden is not promised.
+    let mut all = docs.public("mosaik").all;
+    docs.hide();
+    let documented = docs.public("mosaik");
+    let list: String = documented.short.iter().flat_map(|line| [line, "\n"]).collect();
+    found.extend(put(&root.join(TODAY), list.as_bytes()).err());
+    all.extend(documented.all);
+    found.extend(missing(promised, &all));
+    found
+}
+
+/// Returns the path within `proto` of the item that a line declares.
+fn item_name(line: &str) -> Option<&str> {
+    Some(place(line).split_once("mosaik_proto::")?.1).filter(|_| !line.starts_with("impl"))
 }
 
 fn widen(released: &str, widened: &str) -> Result<BTreeSet<String>, Finding> {
@@ -94,12 +106,12 @@ fn without_lifetimes(line: &str) -> String {
     if of == ">" { item.to_owned() } else { format!("{item} in impl<{of}") }
 }
 
-/// Lists today's public items with rustdoc.
-fn today(root: &Path) -> Result<Public, Vec<Finding>> {
+/// Reads today's public items with rustdoc.
+fn today(root: &Path) -> Result<Docs, Vec<Finding>> {
     let args = format!("doc {ALL} --no-deps --lib");
     let rustdoc = root.join("tests/released/rustdoc").display().to_string();
-    let env =
-        [("RUSTDOC", &*rustdoc), ("RUSTDOCFLAGS", "-Z unstable-options --output-format json")];
+    let flags = "-Z unstable-options --output-format json --document-hidden-items";
+    let env = [("RUSTDOC", &*rustdoc), ("RUSTDOCFLAGS", flags)];
     let built = command::cargo_with(root, &args, &env);
     if !built.is_empty() {
         return Err(built);
@@ -112,7 +124,7 @@ fn today(root: &Path) -> Result<Public, Vec<Finding>> {
     };
     let docs: Result<Vec<_>, _> = CRATES.into_iter().map(read).collect();
     let docs = docs.map_err(|error| vec![Finding::new("rustdoc's JSON", error)])?;
-    Ok(Docs::new(docs).public("mosaik"))
+    Ok(Docs::new(docs))
 }
 
 #[cfg(test)]

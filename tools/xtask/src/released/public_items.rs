@@ -16,15 +16,17 @@ const AUTO: [&str; 2] = ["Send", "Sync"];
 /// Traits on which no program can rely.
 const UNSEEN: [&str; 2] = ["Drop", "StructuralPartialEq"];
 /// Items that are public for tests of this project only.
-const INTERNAL: [&str; 1] = ["mosaik::proto::mutant"];
+const INTERNAL: [&str; 2] = ["mosaik::proto::mutant", "mosaik_proto::mutant"];
 
-/// The JSON of rustdoc for each crate, by the crate's name.
+/// The JSON of rustdoc for each crate, by the crate's name. It includes hidden items.
 pub(super) struct Docs(BTreeMap<String, Crate>);
 
 struct Crate {
     json: Value,
     /// Ids of items by the path of their definition.
     defined: BTreeMap<String, String>,
+    /// True if `#[doc(hidden)]` items are treated as absent.
+    hides: bool,
 }
 
 /// An item, with the crate that its ids belong to.
@@ -46,6 +48,13 @@ pub(super) struct Public {
 impl Docs {
     pub(super) fn new(crates: impl IntoIterator<Item = (String, Value)>) -> Self {
         Self(crates.into_iter().map(|(name, json)| (name, Crate::new(json))).collect())
+    }
+
+    /// Makes later listings omit hidden items, as the documentation does.
+    pub(super) fn hide(&mut self) {
+        for home in self.0.values_mut() {
+            home.hides = true;
+        }
     }
 
     /// Lists all items that can be reached from this crate.
@@ -89,6 +98,7 @@ impl Docs {
             }
             let target = self.resolve(item.home, &used["id"]);
             match target {
+                Some(target) if target.is_hidden() => {}
                 Some(module) if used["is_glob"] == true => found.extend(self.children(module)),
                 target => found.push((text(&used["name"]), target)),
             }
@@ -121,7 +131,7 @@ impl Crate {
         let paths = json["paths"].as_object().into_iter().flatten();
         let ours = paths.filter(|(_, path)| path["crate_id"] == 0);
         let defined = ours.map(|(id, path)| (place(path), id.clone())).collect();
-        Self { json, defined }
+        Self { json, defined, hides: false }
     }
 
     fn item(&self, id: &Value) -> Option<Item<'_>> {
@@ -136,7 +146,17 @@ impl<'d> Item<'d> {
     }
 
     fn ids(self, ids: &'d Value) -> impl Iterator<Item = Self> {
-        list(ids).filter_map(move |id| self.home.item(id))
+        list(ids).filter_map(move |id| self.home.item(id)).filter(|item| !item.is_hidden())
+    }
+
+    fn is_hidden(self) -> bool {
+        let hides = |attribute: &Value| attribute["other"] == "#[doc(hidden)]";
+        self.home.hides && list(&self.value["attrs"]).any(hides)
+    }
+
+    /// True if some of these fields or variants are private or hidden.
+    fn lacks_any(self, ids: &'d Value) -> bool {
+        self.ids(ids).count() < list(ids).count()
     }
 
     /// The lines of this item under this path.
@@ -186,17 +206,17 @@ impl<'d> Item<'d> {
             (Value::Null, Value::Null, named) | (Value::Null, named, _) => {
                 (&named["fields"], named["has_stripped_fields"] == true)
             }
-            (tuple, ..) => (tuple, list(tuple).any(Value::is_null)),
+            (tuple, ..) => (tuple, false),
         };
         let field =
             |item: Self| (text(&item.value["name"]), of_type(&item.value["inner"]["struct_field"]));
-        (self.ids(ids).map(field).collect(), hidden)
+        (self.ids(ids).map(field).collect(), hidden || self.lacks_any(ids))
     }
 
     fn of_enum(self, place: &str, head: &str, inner: &'d Value) -> Vec<String> {
         let variants: Vec<Self> = self.ids(&inner["variants"]).collect();
         let names: Vec<String> = variants.iter().map(|item| text(&item.value["name"])).collect();
-        let hidden = inner["has_stripped_variants"] == true;
+        let hidden = inner["has_stripped_variants"] == true || self.lacks_any(&inner["variants"]);
         let parts = if hidden || self.is_open() { "..".to_owned() } else { names.join(", ") };
         let mut lines = vec![format!("{head} {}", braces(&parts))];
         for (item, name) in variants.iter().zip(names) {
