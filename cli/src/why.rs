@@ -240,7 +240,7 @@ fn known_names<'a>(overview: &'a Overview, wanted: &str) -> Vec<&'a String> {
     let mut names = Vec::from_iter(names);
     names.sort_by_cached_key(|name| {
         let name = name.to_lowercase();
-        !(name.contains(&wanted) || wanted.contains(&name))
+        !(name.contains(&wanted) || name.len() > 2 && wanted.contains(&name))
     });
     names
 }

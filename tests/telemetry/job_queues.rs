@@ -39,9 +39,12 @@ async fn the_metrics_follow_the_jobs_of_a_consumer_group() -> anyhow::Result<()>
     let running = soon(worker.next()).await;
     eventually(|| counts() == [3.0, 1.0, 1.0, 1.0].map(Some)).await;
 
+    running.confirm();
+    eventually(|| counts() == [2.0, 1.0, 1.0, 1.0].map(Some)).await;
+    drop(worker);
+    eventually(|| counts() == [3.0, 0.0, 0.0, 1.0].map(Some)).await;
+
     // The jobs grow older although nothing happens.
-    drop((running, worker));
-    eventually(|| counts() == [4.0, 0.0, 0.0, 1.0].map(Some)).await;
     let age = value("oldest_seconds");
     eventually(|| value("oldest_seconds") > age).await;
     Ok(())

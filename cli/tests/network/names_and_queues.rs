@@ -27,7 +27,7 @@ async fn a_job_queue_is_shown_with_its_jobs_and_workers() {
     let (top, json, _) = tokio::join!(
         host.run("top --once"),
         host.run("top --once --json"),
-        host.expect_output("why packers", 1, &texts),
+        host.expect_output("why packers", 0, &texts),
     );
     let mut table = top.out.lines().skip_while(|line| !line.starts_with("QUEUES"));
     let mut cells = || Vec::from_iter(table.next().expect(&top.out).split_whitespace().skip(2));

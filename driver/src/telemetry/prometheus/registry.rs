@@ -49,13 +49,13 @@ impl Metric {
 pub(super) struct TopicRegistry(Mutex<BTreeMap<Key, Metric>>);
 
 impl TopicRegistry {
-    /// Returns true if `key` is a mosaik metric with a `stream`, `function`, `group` or `collection`
-    /// label.
+    /// Returns true if `key` is a mosaik metric with a `stream`, `function`, `group`, `collection`
+    /// or `queue` label.
     pub(super) fn owns(key: &Key) -> bool {
         key.name().starts_with("mosaik.")
-            && key
-                .labels()
-                .any(|label| matches!(label.key(), "stream" | "group" | "function" | "collection"))
+            && key.labels().any(|label| {
+                matches!(label.key(), "stream" | "group" | "function" | "collection" | "queue")
+            })
     }
 
     pub(super) fn counter(&self, key: &Key) -> Counter {
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn series_of_every_kind_of_topic_are_removable() {
-        for label in ["stream", "function", "group", "collection"] {
+        for label in ["stream", "function", "group", "collection", "queue"] {
             assert!(TopicRegistry::owns(&Key::from_parts("mosaik.a", &[(label, "x")])), "{label}");
         }
     }
