@@ -123,7 +123,7 @@ pub(super) fn note(overview: &Overview, no_nodes_hint: &str) -> Option<String> {
         _ if overview.nodes.is_empty() && overview.troubles.is_empty() => Some(no_nodes_hint.into()),
         0 => None,
         _ => Some(
-            "Nodes in the state no-report have inspection disabled. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
+            "no-report: inspection is disabled on that node. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody.".into(),
         ),
     }
 }

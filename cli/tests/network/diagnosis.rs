@@ -178,7 +178,7 @@ async fn a_stuck_consumer() {
     let _never_read = stock.streams().consumer::<Order>().with_window(16, 1 << 20).build();
     tokio::spawn(async move { while producer.send(Order(1)).await.is_ok() {} });
     let named =
-        ["stuck consumer: stream Order: stock has not consumed an item", "stock holds till"];
+        ["stuck consumer: stream Order: stock has not consumed an item", "backpressure: stock"];
     host.expect_output("top --once", 1, &named).await;
 }
 

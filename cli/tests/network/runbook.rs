@@ -58,7 +58,9 @@ async fn split_brain(cluster: &mut Cluster, section: &str) {
     cluster.stop("c");
     let joined = cluster.spawn("c", "lan", 1);
     cluster.host.expect_output("groups c", 0, &["read-only"]).await;
-    cluster.host.expect_output("groups a", 0, &["split brain:", "is in a second cluster"]).await;
+    for winner in ["groups a", "groups d", "groups e"] {
+        cluster.host.expect_output(winner, 0, &["split brain:", "a second cluster"]).await;
+    }
     cluster.host.expect_output("yield c", 2, &["discard", "--yes"]).await;
     cluster.host.expect_output("recover c --yes", 2, &["--group", "nothing was changed"]).await;
     run(cluster, section).await;
