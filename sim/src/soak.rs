@@ -59,7 +59,7 @@ use self::{clients::Record, processes::Fleet};
 use crate::{failure::Failure, linearize::Effort, netns::Hosts};
 
 /// How long a client waits for an answer before the outcome counts as unknown.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of clients. Each runs on its own thread.
 pub const CLIENTS: usize = 1_000;
 

@@ -102,7 +102,7 @@ impl Recover {
             )),
             Condition::ReadOnly if named => Ok(format!(
                 "accept writes again, and make the cluster {} read-only",
-                join(group.rival)
+                join(group.other_cluster)
             )),
             Condition::Waiting => {
                 Err("other nodes may have its data; name it with --group to start without them")
@@ -174,12 +174,12 @@ impl Yield {
 
     fn lineage(&self, group: &GroupState) -> Fallible<Option<Lineage>> {
         let Some(text) = &self.to else {
-            return Ok(group.rival.filter(|_| group.condition == Condition::ReadOnly));
+            return Ok(group.other_cluster.filter(|_| group.condition == Condition::ReadOnly));
         };
         // The cluster that continues does not list the other one, so a complete id is taken as it is.
         match hex::FromHex::from_hex(text) {
             Ok(bytes) => Ok(Some(Lineage(bytes))),
-            Err(_) => select::id("lineage", group.rival, text).map(Some),
+            Err(_) => select::id("lineage", group.other_cluster, text).map(Some),
         }
     }
 }

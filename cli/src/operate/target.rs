@@ -186,7 +186,7 @@ pub(super) fn closed(group: &GroupInfo) -> GroupState {
         last: group.last.0,
         members: voters.collect(),
         condition: if group.eventual { Condition::Eventual } else { Condition::Closed },
-        rival: None,
+        other_cluster: None,
         blocked: None,
         warning: None,
     }

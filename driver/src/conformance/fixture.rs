@@ -175,9 +175,9 @@ impl<H: Harness> Bench<H> {
     /// # Panics
     /// Panics if the condition does not hold within [`LIMIT`](Self::LIMIT).
     #[track_caller]
-    pub fn until(&self, mut look: impl FnMut() -> bool) -> impl Future<Output = ()> {
+    pub fn until(&self, mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
         self.soon(async move {
-            while !look() {
+            while !condition() {
                 self.sleep(Duration::from_millis(2)).await;
             }
         })

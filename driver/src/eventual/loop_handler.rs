@@ -196,8 +196,8 @@ impl LoopHandler {
             return;
         }
         for Running { member, fault, .. } in self.running.values() {
-            let patience = if fault.is_some() { FAILED_DISK_TIMEOUT } else { SILENT_DISK_TIMEOUT };
-            if member.writes.expire(Some((now, patience))) {
+            let timeout = if fault.is_some() { FAILED_DISK_TIMEOUT } else { SILENT_DISK_TIMEOUT };
+            if member.writes.expire(Some((now, timeout))) {
                 self.next_check = Some(now + TIMEOUT_CHECK);
             }
         }

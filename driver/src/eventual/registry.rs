@@ -172,7 +172,8 @@ impl Registry {
         }
     }
 
-    /// Returns the member of a collection that runs, or is the next to run.
+    /// Returns the oldest member of a collection. Only that one runs; a member that was opened later
+    /// waits until it has closed.
     pub(super) fn first(&self, id: &GroupId) -> Option<Arc<Member>> {
         lock(&self.open).get(id)?.members.front().cloned()
     }

@@ -96,7 +96,7 @@ pub enum Damage {
     #[error("a log record is invalid")]
     Record,
     /// The file is shorter or longer than expected.
-    #[error("its length is wrong")]
+    #[error("it is truncated, or has data after its last complete write")]
     Length,
     /// The records have valid checksums, but are inconsistent with earlier records.
     #[error("its records are inconsistent with earlier ones")]

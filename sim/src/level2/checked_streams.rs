@@ -71,15 +71,15 @@ impl CheckedProducer {
         self.monitor.facts.lock().items(self.monitor.id)
     }
 
-    /// Sends the next item. Returns `false` if it was not accepted within `patience`.
+    /// Sends the next item. Returns `false` if it was not accepted within `timeout`.
     pub(super) async fn send(
         &mut self,
         size: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<bool, Error<Item>> {
         let Monitor { host, facts, id, .. } = &self.monitor;
         let stamp = Stamp { peer: short(&host.peer_id()), start: *id, number: self.accepted() };
-        let sent = within(host, patience, self.producer.send(Item { stamp, size })).await;
+        let sent = within(host, timeout, self.producer.send(Item { stamp, size })).await;
         let sent = sent.transpose()?.is_some();
         if sent {
             facts.lock().accepted(*id);
@@ -90,10 +90,10 @@ impl CheckedProducer {
         Ok(sent)
     }
 
-    /// Flushes the producer. Returns `false` if that failed or took longer than `patience`.
-    pub(super) async fn flush(&self, patience: Duration) -> bool {
+    /// Flushes the producer. Returns `false` if that failed or took longer than `timeout`.
+    pub(super) async fn flush(&self, timeout: Duration) -> bool {
         let (upto, mut consumers) = (self.accepted(), Vec::from_iter(self.producer.consumers()));
-        let flushed = within(&self.monitor.host, patience, self.producer.flush()).await;
+        let flushed = within(&self.monitor.host, timeout, self.producer.flush()).await;
         let flushed = flushed.is_some_and(|result| result.is_ok());
         consumers.retain(ChannelInfo::is_connected);
         if flushed {
@@ -150,9 +150,9 @@ impl CheckedConsumer {
         Self { consumer, monitor }
     }
 
-    /// Waits up to `patience` for the next item.
-    pub(super) async fn recv(&mut self, patience: Duration) -> Received {
-        let received = within(&self.monitor.host, patience, self.consumer.recv()).await;
+    /// Waits up to `timeout` for the next item.
+    pub(super) async fn recv(&mut self, timeout: Duration) -> Received {
+        let received = within(&self.monitor.host, timeout, self.consumer.recv()).await;
         let Some(Some(item)) = received else {
             self.check(received.is_none(), received.is_some());
             return if received.is_some() { Received::Ended } else { Received::Nothing };
@@ -394,13 +394,13 @@ fn peer_signals(when: &When) -> PeerSignals {
     PeerSignals { connected, online, subscribed }
 }
 
-/// Returns the output of a future, or `None` if it is not ready after `patience`.
+/// Returns the output of a future, or `None` if it is not ready after `timeout`.
 pub(super) async fn within<T>(
     host: &Host,
-    patience: Duration,
+    timeout: Duration,
     future: impl Future<Output = T>,
 ) -> Option<T> {
-    match select(pin!(future), pin!(host.sleep(patience))).await {
+    match select(pin!(future), pin!(host.sleep(timeout))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
     }

@@ -339,8 +339,8 @@ async fn write(host: Host, ledger: Arc<Ledger>, group: Group<Journal>, client: u
             book.given += 1;
             book.given
         };
-        let patience = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
-        match select(group.execute(command), patience).await {
+        let timeout = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
+        match select(group.execute(command), timeout).await {
             Either::Left((Ok(place), _)) => {
                 ledger.book().acknowledged.insert(place.0, command);
             }
@@ -359,9 +359,9 @@ async fn read(host: Host, ledger: Arc<Ledger>, group: Group<Journal>) {
     while !ledger.book().over {
         host.sleep(millis(&mut rng, 50, 500)).await;
         let known = ledger.book().acknowledged.clone();
-        let patience = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
+        let timeout = pin!(host.sleep(millis(&mut rng, 5, 5_000)));
         if let Either::Left((Ok(all), _)) =
-            select(group.query((), Consistency::Strong), patience).await
+            select(group.query((), Consistency::Strong), timeout).await
             && let Err(what) = ledger.check(&all.result, &known)
         {
             host.fail(what);

@@ -228,9 +228,9 @@ async fn sync(host: Host, plan: Arc<Plan>, network: Arc<Network>) {
     let mut rng = host.rng("sync");
     while !plan.is_calm() {
         let other = HostId(rng.below(plan.nodes as u64) as usize);
-        let patience = host.sleep(millis(&mut rng, 1, 4_000));
+        let timeout = host.sleep(millis(&mut rng, 1, 4_000));
         let sync = network.discovery().sync_with(host.endpoint_of(other));
-        select(pin!(sync), pin!(patience)).await;
+        select(pin!(sync), pin!(timeout)).await;
         host.sleep(millis(&mut rng, 100, 3_000)).await;
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use mosaik_proto::rng::Rng;
 
 use super::{
-    Options, PATIENCE, Tally, lock,
+    Options, REPLY_TIMEOUT, Tally, lock,
     member::Reply,
     processes::Fleet,
     protocol::{Answer, Ask, Command, Update},
@@ -77,7 +77,7 @@ impl Record {
         let history = &self.histories[key as usize];
         let line = fleet.line(member);
         let begun = fleet.clock.now();
-        let reply = line.map(|line| line.ask(|id| Ask::Read(id, key), PATIENCE));
+        let reply = line.map(|line| line.ask(|id| Ask::Read(id, key), REPLY_TIMEOUT));
         let ended = fleet.clock.now();
         let value = match reply {
             Some(Reply::Answer(Answer::Value(_, value))) => Some(value),
@@ -194,7 +194,7 @@ impl Client<'_, '_> {
         let history = &self.record.histories[key as usize];
         let id = lock(history).begun(client, op, self.fleet.clock.now());
         let command = Command { client, number, key, update };
-        let reply = line.ask(|id| Ask::Execute(id, command), PATIENCE);
+        let reply = line.ask(|id| Ask::Execute(id, command), REPLY_TIMEOUT);
         let now = self.fleet.clock.now();
         let fate = match reply {
             Reply::Answer(Answer::Done(_, swapped)) => {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Options, PATIENCE, Store,
+    Options, REPLY_TIMEOUT, Store,
     clients::{Outcome, Record},
     lock,
     member::Reply,
@@ -39,7 +39,7 @@ pub(super) fn judge(
 ) -> Judged {
     let mut judged = Judged::default();
     // A run that has failed already is not waited for long.
-    let settle = if failure.is_some() { PATIENCE.min(options.settle) } else { options.settle };
+    let settle = if failure.is_some() { REPLY_TIMEOUT.min(options.settle) } else { options.settle };
     let members: Vec<_> = (0..fleet.len()).filter(|at| fleet.line(*at).is_some()).collect();
     let held = final_reads(options, fleet, record, &members, settle)
         .and_then(|()| agree(fleet, &members, settle));
@@ -91,7 +91,7 @@ fn final_reads(
 /// commit meanwhile.
 fn agree(fleet: &Fleet<'_>, members: &[usize], settle: Duration) -> Result<Store, Failure> {
     let until = Instant::now() + settle;
-    let dump = |member: &usize| match fleet.line(*member)?.ask(Ask::Dump, PATIENCE) {
+    let dump = |member: &usize| match fleet.line(*member)?.ask(Ask::Dump, REPLY_TIMEOUT) {
         Reply::Answer(Answer::Dump(_, store)) => Some(*store),
         _ => None,
     };

@@ -156,8 +156,8 @@ impl Line {
         let _ = self.input.try_send(ask.to_string());
     }
 
-    /// Sends a request and waits up to `patience` for the response.
-    pub(super) fn ask(&self, ask: impl FnOnce(u64) -> Ask, patience: Duration) -> Reply {
+    /// Sends a request and waits up to `timeout` for the response.
+    pub(super) fn ask(&self, ask: impl FnOnce(u64) -> Ask, timeout: Duration) -> Reply {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = sync_channel(1);
         let mut heard = lock(&self.heard);
@@ -173,22 +173,22 @@ impl Line {
                 return Reply::NotAsked;
             }
         }
-        let reply = answered.recv_timeout(patience);
+        let reply = answered.recv_timeout(timeout);
         lock(&self.heard).waiting.remove(&id);
         reply.map_or(Reply::Silence, Reply::Answer)
     }
 
-    /// Waits up to `patience` for the member to report its address.
-    pub(super) fn address(&self, patience: Duration) -> Option<String> {
-        self.wait(patience, |heard| heard.address.clone())
+    /// Waits up to `timeout` for the member to report its address.
+    pub(super) fn address(&self, timeout: Duration) -> Option<String> {
+        self.wait(timeout, |heard| heard.address.clone())
     }
 
-    pub(super) fn online(&self, patience: Duration) -> bool {
-        self.wait(patience, |heard| heard.online.then_some(())).is_some()
+    pub(super) fn online(&self, timeout: Duration) -> bool {
+        self.wait(timeout, |heard| heard.online.then_some(())).is_some()
     }
 
-    fn wait<T>(&self, patience: Duration, find: impl Fn(&Heard) -> Option<T>) -> Option<T> {
-        let until = Instant::now() + patience;
+    fn wait<T>(&self, timeout: Duration, find: impl Fn(&Heard) -> Option<T>) -> Option<T> {
+        let until = Instant::now() + timeout;
         let mut heard = lock(&self.heard);
         loop {
             let found = find(&heard);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    Clock, Launch, Options, PATIENCE, Place,
+    Clock, Launch, Options, Place, REPLY_TIMEOUT,
     availability::{Availability, Incident},
     lock,
     member::{Line, Process, Reply},
@@ -104,7 +104,7 @@ impl<'a> Fleet<'a> {
 
     /// True if a member's status says that it votes.
     pub(super) fn votes(&self, index: usize) -> bool {
-        let status = self.line(index).map(|line| line.ask(Ask::Status, PATIENCE));
+        let status = self.line(index).map(|line| line.ask(Ask::Status, REPLY_TIMEOUT));
         matches!(status, Some(Reply::Answer(Answer::Status(_, status))) if status.starts_with(VOTES))
     }
 

@@ -159,7 +159,7 @@ fn listeners_and_diallers_move() -> Result<(), Failure> {
 
 /// REACH-14: a node hears from its peers that its gateway has another address.
 #[test]
-fn a_gateway_moves() -> Result<(), Failure> {
+fn items_flow_again_after_a_gateway_changes_its_address() -> Result<(), Failure> {
     for (seed, nat) in seeds().flat_map(|seed| [Full, Port, Symmetric].map(|nat| (seed, nat))) {
         let (mut stage, a, b) = pair(seed, behind(nat), behind(nat));
         stage.flows_within(3_500)?;

@@ -30,7 +30,7 @@ fn a_copied_ticket_is_refused_after_its_owner_was_accepted() {
 }
 
 #[test]
-fn the_id_in_upper_case() {
+fn a_peer_id_in_upper_case_is_accepted() {
     let claims = claims("").replace(&peer(1).to_string(), &peer(1).to_string().to_uppercase());
     assert!(judge(&validator(), token(HS256, claims)).is_ok());
 }

@@ -28,7 +28,7 @@ const LIFECYCLE: [&str; 4] = [
 /// Seeds of the first run, which shows how many fit the next.
 const FIRST: u64 = 20;
 /// A run that takes this many times the expected time counts as hanging.
-const PATIENCE: u32 = 10;
+const TIMEOUT_FACTOR: u32 = 10;
 
 /// Runs seeds in portions of a quarter of the time that is left, so that a machine that slows down
 /// runs fewer seeds instead of raising a false alarm.
@@ -47,7 +47,7 @@ pub(crate) fn sim(root: &Path, time: Duration) -> Vec<Finding> {
     let (mut first, mut count) = (1, FIRST);
     loop {
         let start = Instant::now();
-        if let Err(finding) = seeds(&build, first, count, time * PATIENCE) {
+        if let Err(finding) = seeds(&build, first, count, time * TIMEOUT_FACTOR) {
             return vec![finding];
         }
         let rest = time.saturating_sub(begin.elapsed());

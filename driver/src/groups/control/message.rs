@@ -78,7 +78,8 @@ pub struct GroupState {
     /// The health of the group.
     pub condition: Condition,
     /// The lineage of the other cluster in a split brain.
-    pub rival: Option<Lineage>,
+    #[serde(rename = "rival")]
+    pub other_cluster: Option<Lineage>,
     /// The reason why the member is offline, not escaped.
     pub blocked: Option<String>,
     /// A condition that needs attention although the member is online, not escaped.
@@ -144,7 +145,7 @@ impl GroupState {
             _ if admin.when().online().now_or_never().is_some() => Condition::Online,
             _ => Condition::Offline,
         };
-        let rival = match status.blocked {
+        let other_cluster = match status.blocked {
             Some(
                 Blocked::Stopped(lineage)
                 | Blocked::Conflict(lineage)
@@ -162,7 +163,7 @@ impl GroupState {
             last: admin.member.published.log.read(|at| at.index()).max(status.log.index()).0,
             members,
             condition,
-            rival,
+            other_cluster,
             blocked: status.blocked.as_ref().map(ToString::to_string),
             warning: None,
         }

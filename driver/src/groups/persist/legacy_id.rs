@@ -59,12 +59,12 @@ impl LegacyId {
     /// so only common settings can be tried and recognized.
     pub(crate) fn recognize(&self, ids: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let mut found = BTreeSet::new();
-        let mut look = |id: GroupId| {
+        let mut add = |id: GroupId| {
             if ids.contains(&id) {
                 found.insert(id);
             }
         };
-        look(self.id());
+        add(self.id());
         let usual = ConsensusConfig::default();
         let timings = timings(&self.timing, &usual);
         let syncs = distinct([self.sync].into_iter().chain(usual_signatures()));
@@ -77,7 +77,7 @@ impl LegacyId {
             for sync in &syncs {
                 for founders in &founders {
                     for validators in validators {
-                        look(self.with(timing, *sync, founders, validators));
+                        add(self.with(timing, *sync, founders, validators));
                     }
                 }
             }
@@ -85,14 +85,14 @@ impl LegacyId {
         for millis in 1..=MAX_HEARTBEAT_MS {
             let heartbeat_interval = Duration::from_millis(millis);
             let timing = ConsensusConfig { heartbeat_interval, ..self.timing.clone() };
-            look(self.with(&timing, self.sync, &self.founders, &self.validators));
+            add(self.with(&timing, self.sync, &self.founders, &self.validators));
         }
         // Earlier versions included the trailing newline of a key read from a file, giving a
         // different key.
         for key in self.key.secret().formerly().map(GroupKey::new) {
             let typed = Self { key, ..self.clone() };
             for timing in &timings {
-                look(typed.with(timing, self.sync, &self.founders, &self.validators));
+                add(typed.with(timing, self.sync, &self.founders, &self.validators));
             }
         }
         found

@@ -341,13 +341,13 @@ async fn send_until_the_end(
 
 /// Flushes the producer, and checks that workers have then confirmed every job that it kept.
 async fn flush(host: &Host, plan: &Plan, producer: &CheckedProducer) -> bool {
-    let patience = Duration::from_secs(2);
+    let timeout = Duration::from_secs(2);
     if !plan.workers {
-        return producer.flush(patience).await;
+        return producer.flush(timeout).await;
     }
     // A consumer group that has had no worker for a minute is not waited for.
     let staffed = producer.producer.consumers().any(|it| it.consumer_id() != host.peer_id());
-    let flushed = within(host, patience, producer.producer.flush()).await;
+    let flushed = within(host, timeout, producer.producer.flush()).await;
     let flushed = flushed.is_some_and(|result| result.is_ok());
     let undone = plan.progress().undone(plan);
     if flushed && staffed && undone > producer.producer.missed() {

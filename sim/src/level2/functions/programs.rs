@@ -159,7 +159,7 @@ async fn demand(
             };
             let late = async {
                 match impatient {
-                    Some(patience) => host.sleep(patience).await,
+                    Some(timeout) => host.sleep(timeout).await,
                     None => {
                         host.sleep(time + GRACE_PERIOD).await;
                         host.sleep(GRACE_PERIOD).await;

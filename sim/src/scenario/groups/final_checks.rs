@@ -155,14 +155,14 @@ fn losses(world: &World, group: GroupId, operator: &Operator) -> Result<Losses, 
 fn serve(world: &mut World, group: GroupId) -> Result<(Instant, Operator), Failure> {
     let limit = world.now() + RECOVERY_TIMEOUT;
     let mut operator = Operator::default();
-    let mut patience = RECOVERY_TIMEOUT / 4;
+    let mut timeout = RECOVERY_TIMEOUT / 4;
     loop {
-        let until = limit.min(world.now() + patience);
+        let until = limit.min(world.now() + timeout);
         match world.run_until_holds(until, |world| online(world, group)) {
             Ok(served) => return Ok((served, operator)),
             Err(Failure::Liveness(_)) if world.now() < limit => operator.round(world, group),
             Err(other) => return Err(other),
         }
-        patience = RECOVERY_TIMEOUT / 8;
+        timeout = RECOVERY_TIMEOUT / 8;
     }
 }
