@@ -36,7 +36,7 @@ async fn the_metrics_follow_the_jobs_of_a_consumer_group() -> anyhow::Result<()>
     for job in 1..5 {
         soon(jobs.send(job)).await?;
     }
-    let running = soon(worker.next()).await;
+    let running = soon(worker.next()).await.expect("a job");
     eventually(|| counts() == [3.0, 1.0, 1.0, 1.0].map(Some)).await;
 
     running.confirm();
