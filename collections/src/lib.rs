@@ -39,6 +39,7 @@ mod store_binding;
 mod store_handles;
 mod store_machine;
 mod store_reader;
+mod store_transaction;
 mod transaction;
 mod types;
 mod undecodable;
@@ -51,7 +52,7 @@ pub use mosaik_driver::groups::{Admin, OperatorError, RetireError, SyncError};
 pub use mosaik_proto::ids::StoreId;
 
 #[doc(hidden)]
-pub use self::store::Encoded;
+pub use self::store_transaction::Encoded;
 pub use self::{
     cell::{Cell, CellReader, CellWriter},
     change::{Change, Changes},
@@ -69,7 +70,8 @@ pub use self::{
         UnboundedPriorityQueue,
     },
     set::{Set, SetReader, SetWriter},
-    store::{Keyed, Store, StoreReader, StoreTransaction, StoreWriter, Transactional},
+    store::{Store, StoreReader, StoreWriter},
+    store_transaction::{Keyed, StoreTransaction, Transactional},
     transaction::{Condition, Step, Transaction},
     undecodable::{ReadError, Undecodable},
     vec::{Vec, VecReader, VecWriter},

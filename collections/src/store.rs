@@ -4,34 +4,28 @@ use std::{
     any::TypeId,
     collections::HashMap,
     fmt,
-    future::IntoFuture,
     sync::{Arc, Mutex, PoisonError},
     vec::Vec,
 };
 
-use bytes::Bytes;
 use mosaik_driver::{
-    Datum, Network,
+    Network,
     groups::{Admin, Group, GroupFuture, SyncError},
 };
 use mosaik_proto::{
     PeerId,
-    collections::{Exchanged, register, sequence, table::v2 as table},
     ids::{GroupId, StoreId},
 };
 
 use crate::{
-    Cell, CollectionConfig, CollectionFromDef, Condition, Counter, DeleteError, Error, Exchange,
-    Key, Map, Once, OrderedKey, PriorityQueue, Set, Step, Value, Version, When,
-    content::{Content, map::Entries},
+    Cell, CollectionConfig, CollectionFromDef, Counter, DeleteError, Key, Map, Once, OrderedKey,
+    PriorityQueue, Set, StoreTransaction, Value, Version, When,
+    content::Content,
     delete::{delete_for_cli, delete_named},
     handle::{Handle, join, session, sync},
-    key::EncodeError,
-    part_id::Part,
-    store_binding::{Binding, Refusal},
+    store_binding::Binding,
     store_handles::prune,
-    store_machine::{Command, StoreMachine},
-    write::{WriteFuture, store_result},
+    store_machine::StoreMachine,
 };
 
 /// Several named collections that share one Raft group.
@@ -132,14 +126,7 @@ impl Store<true> {
     /// # }
     /// ```
     pub fn transact(&self) -> StoreTransaction {
-        let (when, then, or_else) = (Vec::new(), Vec::new(), Vec::new());
-        StoreTransaction(Box::new(Inner {
-            group: self.group.clone(),
-            when,
-            then,
-            or_else,
-            error: None,
-        }))
+        StoreTransaction::new(self.group.clone())
     }
 }
 
@@ -337,276 +324,5 @@ impl<const IS_WRITER: bool> fmt::Debug for Store<IS_WRITER> {
             .field("group", self.group_id())
             .field("version", &self.version())
             .finish_non_exhaustive()
-    }
-}
-
-/// A collection that a [`StoreTransaction`] can change.
-pub trait Transactional {
-    /// One write: a [`Step`] for a map or set, the value to append to a vector, the amount to add
-    /// to a counter, or the new content of a cell (`None` clears it).
-    type Step;
-
-    /// Encodes a step for the store's log.
-    #[doc(hidden)]
-    fn step(&self, step: Self::Step) -> Encoded;
-}
-
-/// An encoded step or condition with the collection that it addresses, or the encoding error.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>);
-
-const WRONG_STORE: &str = "the transaction refers to a collection of a different store";
-
-/// A collection whose keys can be conditions of a [`StoreTransaction`]: a map, or a set, whose values are `()`.
-pub trait Keyed {
-    /// The collection's key type.
-    type Key: Key;
-    /// The collection's value type.
-    type Value: Value;
-
-    /// Encodes a condition for the store's log.
-    #[doc(hidden)]
-    fn condition(&self, condition: &Condition<Self::Key, Self::Value>)
-    -> Encoded<table::Condition>;
-}
-
-impl<K: Key, V: Value> Keyed for Map<K, V, true> {
-    type Key = K;
-    type Value = V;
-
-    fn condition(&self, condition: &Condition<K, V>) -> Encoded<table::Condition> {
-        let mut condition = condition.encoded();
-        if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
-            self.0.read(|entries: &Entries<K, V>| entries.match_condition(condition));
-        }
-        address_to(&self.0, condition)
-    }
-}
-
-impl<T: Key> Keyed for Set<T, true> {
-    type Key = T;
-    type Value = ();
-
-    fn condition(&self, condition: &Condition<T, ()>) -> Encoded<table::Condition> {
-        address_to(&self.0, condition.encoded())
-    }
-}
-
-/// Addresses an encoded step or condition to the collection of `handle`. Fails if the collection is
-/// standalone.
-fn address_to<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> Encoded<T> {
-    Encoded(it.and_then(|it| {
-        let (group, part) = handle.store().ok_or(
-            "the transaction refers to a standalone collection; open it through the `Store`",
-        )?;
-        Ok((*group.id(), Arc::clone(part), it))
-    }))
-}
-
-fn encoded<C: Content>(handle: &Handle<C>, command: Result<C::Command, EncodeError>) -> Encoded {
-    address_to(handle, command.and_then(|command| Ok(command.encode()?)))
-}
-
-impl<K: Key, V: Value> Transactional for Map<K, V, true> {
-    type Step = Step<K, V>;
-
-    fn step(&self, step: Step<K, V>) -> Encoded {
-        let step = step.encoded(&self.0);
-        encoded(&self.0, step.map(|step| table::Command::of(Vec::new(), vec![step])))
-    }
-}
-
-impl<T: Key> Transactional for Set<T, true> {
-    type Step = Step<T, ()>;
-
-    fn step(&self, step: Step<T, ()>) -> Encoded {
-        let step = step.encoded(&self.0);
-        encoded(&self.0, step.map(|step| table::Command::of(Vec::new(), vec![step])))
-    }
-}
-
-impl<T: Value> Transactional for crate::Vec<T, true> {
-    type Step = T;
-
-    fn step(&self, value: T) -> Encoded {
-        encoded(
-            &self.0,
-            crate::key::encode_value(&value).map(|value| sequence::Command::Extend(vec![value])),
-        )
-    }
-}
-
-impl<T: Value> Transactional for Cell<T, true> {
-    type Step = Option<T>;
-
-    fn step(&self, value: Option<T>) -> Encoded {
-        let value = value.as_ref().map(crate::key::encode_value).transpose();
-        encoded(&self.0, value.map(register::Command::Set))
-    }
-}
-
-impl Transactional for Counter<true> {
-    type Step = i64;
-
-    fn step(&self, by: i64) -> Encoded {
-        encoded(&self.0, Ok(by))
-    }
-}
-
-/// A set of conditions and writes that a [`Store`] evaluates and applies atomically, across its
-/// collections.
-///
-/// Created by [`Store::transact`]. Nothing is sent until the transaction is awaited or
-/// [committed](Self::commit).
-#[must_use = "a transaction is sent when it is awaited"]
-pub struct StoreTransaction(Box<Inner>);
-
-/// The contents of a [`StoreTransaction`], boxed to keep errors that return it small.
-struct Inner {
-    group: Group<StoreMachine>,
-    when: Vec<(Arc<Binding>, table::Condition)>,
-    then: Vec<(Arc<Binding>, Bytes)>,
-    or_else: Vec<(Arc<Binding>, Bytes)>,
-    /// The first error from adding a condition or step, reported on commit.
-    error: Option<String>,
-}
-
-impl Inner {
-    fn fail(&mut self, error: impl fmt::Display) {
-        self.error.get_or_insert_with(|| error.to_string());
-    }
-
-    fn step(&mut self, Encoded(step): Encoded) -> Option<(Arc<Binding>, Bytes)> {
-        match step {
-            Ok((group, part, command)) if group == *self.group.id() => {
-                return Some((part, command));
-            }
-            Ok(_) => self.fail(WRONG_STORE),
-            Err(error) => self.fail(error),
-        }
-        None
-    }
-
-    /// Builds the command. Both branches begin with the type declarations that the store still
-    /// lacks.
-    fn command(&self) -> Result<Command, Refusal> {
-        if let Some(why) = &self.error {
-            return Err(Refusal::Encoding(why.as_str().into()));
-        }
-        let since = self.bindings().next().map(|it| it.last_deletion()).unwrap_or_default();
-        let mut declarations = Vec::new();
-        let when = addressed(&self.when, &mut declarations)?;
-        let mut then = addressed(&self.then, &mut declarations)?;
-        let mut or_else = addressed(&self.or_else, &mut declarations)?;
-        then.splice(..0, declarations.iter().cloned());
-        or_else.splice(..0, declarations);
-        Ok(Command::Transact { when, then, or_else }.since(since))
-    }
-
-    fn bindings(&self) -> impl Iterator<Item = &Arc<Binding>> {
-        let steps = self.then.iter().chain(&self.or_else).map(|(binding, _)| binding);
-        self.when.iter().map(|(binding, _)| binding).chain(steps)
-    }
-}
-
-/// Resolves the collection id of each condition or step, and collects the declarations that they need.
-fn addressed<T: Clone>(
-    terms: &[(Arc<Binding>, T)],
-    declarations: &mut Vec<(Part, Bytes)>,
-) -> Result<Vec<(Part, T)>, Refusal> {
-    let address = |(binding, term): &(Arc<Binding>, T)| {
-        let (part, declaration) = binding.target()?;
-        let declaration = declaration.map(|declaration| (Part::CATALOG, declaration));
-        let new = declaration.filter(|declaration| !declarations.contains(declaration));
-        declarations.extend(new);
-        Ok((part, term.clone()))
-    };
-    terms.iter().map(address).collect()
-}
-
-impl StoreTransaction {
-    /// Adds a condition on a map or a set. All conditions must hold.
-    pub fn when<C: Keyed>(self, collection: &C, condition: Condition<C::Key, C::Value>) -> Self {
-        self.when_encoded(collection.condition(&condition))
-    }
-
-    /// Adds a condition on the version of a map entry, as
-    /// [`Transaction::when_version`](crate::Transaction::when_version) does.
-    pub fn when_version<K: Key, V: Value>(
-        self,
-        map: &Map<K, V>,
-        key: K,
-        expected: Option<Version>,
-    ) -> Self {
-        self.when_encoded(address_to(&map.0, map.0.version_is(&key, expected)))
-    }
-
-    fn when_encoded(mut self, Encoded(condition): Encoded<table::Condition>) -> Self {
-        match condition {
-            Ok((group, part, condition)) if group == *self.0.group.id() => {
-                self.0.when.push((part, condition));
-            }
-            Ok(_) => self.0.fail(WRONG_STORE),
-            Err(error) => self.0.fail(error),
-        }
-        self
-    }
-
-    /// Appends a step that runs if all conditions hold.
-    pub fn then<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
-        let step = self.0.step(collection.step(step));
-        self.0.then.extend(step);
-        self
-    }
-
-    /// Appends a step that runs if any condition does not hold.
-    pub fn or_else<C: Transactional>(mut self, collection: &C, step: C::Step) -> Self {
-        let step = self.0.step(collection.step(step));
-        self.0.or_else.extend(step);
-        self
-    }
-
-    /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
-    /// held.
-    ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
-    ///
-    /// # Errors
-    /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a
-    /// collection does not belong to this store. The error contains the transaction, so that it can
-    /// be retried.
-    pub fn commit(self) -> WriteFuture<Self, Exchange> {
-        let sent = match self.0.command() {
-            Ok(command) => self.0.group.call(command),
-            Err(refusal) => return refusal.fail(&self.0.group.clone(), self),
-        };
-        let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
-        let deleted = move |version| generations.iter().any(|it| it.ended_before(version));
-        Box::pin(store_result(self, sent, deleted, |version, answer: Bytes, this| {
-            if let Some(why) = StoreMachine::refusal(&answer) {
-                return Err(Error::Unavailable(this, why));
-            }
-            match Exchanged::decode(&answer) {
-                Ok(exchanged) => Ok(Exchange { version, exchanged }),
-                Err(_) => Err(Error::Unheard(Some(version))),
-            }
-        }))
-    }
-}
-
-impl IntoFuture for StoreTransaction {
-    type Output = <Self::IntoFuture as Future>::Output;
-    type IntoFuture = WriteFuture<Self, Exchange>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        self.commit()
-    }
-}
-
-impl fmt::Debug for StoreTransaction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoreTransaction").finish_non_exhaustive()
     }
 }
