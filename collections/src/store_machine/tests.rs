@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mosaik_driver::groups::{Group, GroupKey, LogReplaySync};
+use mosaik_driver::groups::{Group, GroupKey, LogReplaySync, SnapshotMachine};
 use mosaik_driver_tokio::Network;
 use mosaik_proto::{NetworkId, collections::table};
 
