@@ -31,7 +31,7 @@ impl SnapshotMachine for StoreMachine {
 impl StoreMachine {
     /// Snapshots the collections in order. Those that were never written are skipped, because
     /// members differ in which they have opened.
-    fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+    pub(super) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
         let session = self.session;
