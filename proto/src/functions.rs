@@ -41,6 +41,7 @@ mod backlog;
 mod client;
 mod context;
 mod diagnostics;
+mod events;
 mod flow_control;
 pub(crate) mod frames;
 mod handlers;
@@ -53,9 +54,8 @@ mod response_cache;
 mod rpc_channel;
 mod send_queue;
 mod server;
-mod vocabulary;
 
-pub use self::vocabulary::{
+pub use self::events::{
     Demands, Env, Failure, Flow, Form, Ranking, Report, Request, Returned, Target, Terms,
 };
 use self::{
@@ -67,7 +67,7 @@ use self::{
 };
 pub(crate) use self::{
     context::is_rpc_channel,
-    vocabulary::{Action, Event},
+    events::{Action, Event},
 };
 use crate::{
     budget::Budget,

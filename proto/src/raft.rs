@@ -52,6 +52,7 @@
 
 mod deferred_replication;
 mod election;
+mod events;
 mod follower;
 mod forced_recovery;
 mod internal_events;
@@ -61,7 +62,6 @@ mod progress;
 mod read_index;
 mod replication;
 mod store;
-mod vocabulary;
 mod voters;
 
 use alloc::{
@@ -76,12 +76,12 @@ use self::{
     store::Store, voters::MembershipLog,
 };
 pub use self::{
-    log::Log,
-    vocabulary::{
+    events::{
         Ack, Action, Append, Config, Event, Fault, Founders, HardState, Kind, Lag, LogIndex,
         Message, Origin, Outcome, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write,
         sole,
     },
+    log::Log,
     voters::{Lineage, Membership, Seat, SeatId, Voters},
 };
 use crate::{
@@ -563,7 +563,7 @@ impl Core for Raft {
 }
 
 fn membership_of(run: &Run) -> Option<Membership> {
-    if run.kind == Kind::Membership { vocabulary::decode(&run.data) } else { None }
+    if run.kind == Kind::Membership { events::decode(&run.data) } else { None }
 }
 
 /// RAFT-21: returns the minimum election timeout for a leader with this heartbeat interval.

@@ -72,6 +72,7 @@ mod consumer_group;
 mod context;
 mod diagnostics;
 mod disconnected_consumers;
+mod events;
 mod frames;
 mod incoming_subscription;
 pub mod item;
@@ -92,7 +93,6 @@ mod type_matching;
 pub(crate) mod type_mismatch;
 mod unacked_jobs;
 mod unsent_items;
-mod vocabulary;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -124,16 +124,16 @@ use crate::{
 
 pub use self::{
     condition::Condition,
+    events::{
+        Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
+        ProducerConfig, State,
+    },
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
     reports::{Jobs, Report, Work},
     requests::Request,
     terms::{EndReason, Replay, StreamKind, Terms},
     type_matching::StreamType,
     type_mismatch::Difference,
-    vocabulary::{
-        Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
-        ProducerConfig, State,
-    },
 };
 
 /// The sans-I/O state machine for streams (pub/sub). See the module's documentation.

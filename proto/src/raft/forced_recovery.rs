@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Config, HardState, Kind, Origin, Raft, Run, Snapshot, Stored, sole, vocabulary};
+use super::{Config, HardState, Kind, Origin, Raft, Run, Snapshot, Stored, events, sole};
 use crate::{rng::Rng, time::Instant};
 
 impl Raft {
@@ -61,7 +61,7 @@ impl Raft {
             });
             assert!(copied >= from, "the entries after the fork's base must be in memory");
         }
-        let data = vocabulary::encode(&sole(config.seat));
+        let data = events::encode(&sole(config.seat));
         let first = last.index.next();
         runs.push(Run { data, ..Run::empty(last.term, first, Kind::Membership) });
         runs.push(Run { data: mark, ..Run::empty(last.term, first.next(), Kind::Control) });

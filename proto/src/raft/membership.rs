@@ -1,8 +1,8 @@
 //! Membership changes: the leader promotes learners, replaces lost voters and removes leaving ones.
 
 use super::{
-    Action, Founders, Kind, Membership, Message, Raft, Run, Seat, State, Voters,
-    progress::Progress, replication::Leader, vocabulary::encode,
+    Action, Founders, Kind, Membership, Message, Raft, Run, Seat, State, Voters, events::encode,
+    progress::Progress, replication::Leader,
 };
 use crate::{core::Outbox, time::Instant};
 

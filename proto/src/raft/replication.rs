@@ -9,8 +9,8 @@ use super::{
     Ack, Action, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Position,
     Raft, Refused, Run, Seat, State, Voters,
     deferred_replication::Streak,
+    events::encode,
     progress::{Progress, ReplicationMode},
-    vocabulary::encode,
     voters::agreed,
 };
 use crate::{core::Outbox, limits, time::Instant};
