@@ -59,7 +59,7 @@
 //! - INV-DISC-8: `Synced` follows every item that either side had to send in that round.
 //! - INV-DISC-9: every `Want` is matched by one `Unwant` once its last reason is gone.
 //! - INV-DISC-10: each request is answered exactly once, unless cancelled.
-//! - INV-DISC-11: the local record is replaced only by [`Event::Local`].
+//! - INV-DISC-11: the local record is replaced only by [`Input::Local`].
 //!
 //! # References
 //!
@@ -115,13 +115,14 @@ use alloc::{
 use bytes::Bytes;
 
 pub(crate) use self::peer_search::SearchStatus;
+pub use self::{DiscoveryCore as Discovery, Input as Event, Output as Action};
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
     catalog::Catalog,
     config::Config,
     entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry, UnverifiedEntry},
-    events::{Action, Change, Command, CommandError, Counter, Env, Event, News},
+    events::{Change, Command, CommandError, Counter, Env, Input, News, Output},
     extensions::Abilities,
     local_record::{Draft, EntryError, LocalEntry},
     peer_info::PeerInfo,
@@ -165,7 +166,7 @@ use crate::{
 /// The discovery core. See the [module](self) for how it works.
 #[doc(alias("gossip", "membership"))]
 #[derive(Debug)]
-pub struct Discovery {
+pub struct DiscoveryCore {
     me: PeerId,
     config: Config,
     rng: Rng,
@@ -210,18 +211,18 @@ pub struct Discovery {
 struct Step<'a> {
     now: Now,
     paths: &'a Paths,
-    out: &'a mut Outbox<Action>,
+    out: &'a mut Outbox<Output>,
 }
 
 impl<'a> Step<'a> {
-    const fn new(env: Env<'a>, out: &'a mut Outbox<Action>) -> Self {
+    const fn new(env: Env<'a>, out: &'a mut Outbox<Output>) -> Self {
         Self { now: env.now, paths: env.paths, out }
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Creates the discovery core of node `me` in `network`, starting at `now`. The first
-    /// [`Event::Local`] must supply the node's record before any connection is reported.
+    /// [`Input::Local`] must supply the node's record before any connection is reported.
     #[must_use]
     pub fn new(config: Config, network: NetworkId, me: PeerId, rng: Rng, now: Now) -> Self {
         let mut timers = TimerQueue::new();
@@ -312,17 +313,17 @@ impl Discovery {
         self.links.contains_key(peer)
     }
 
-    fn step(&mut self, event: Event, step: &mut Step<'_>) {
+    fn step(&mut self, event: Input, step: &mut Step<'_>) {
         match event {
-            Event::Timeout => self.expire(step),
-            Event::Local(entry) => self.local(entry),
-            Event::Connected { peer, link, side, entry } => {
+            Input::Timeout => self.expire(step),
+            Input::Local(entry) => self.local(entry),
+            Input::Connected { peer, link, side, entry } => {
                 self.connected(peer, link, side, entry, step);
             }
-            Event::Disconnected { peer, link, reason } => {
+            Input::Disconnected { peer, link, reason } => {
                 self.disconnected(peer, link, reason, step);
             }
-            Event::Unreachable { peer, foreign } => {
+            Input::Unreachable { peer, foreign } => {
                 if foreign {
                     self.on_foreign_peer(peer, step);
                 }
@@ -331,7 +332,7 @@ impl Discovery {
                 }
                 self.dial_failed(peer, step);
             }
-            Event::Frame { peer: _, link, kind, payload } => {
+            Input::Frame { peer: _, link, kind, payload } => {
                 let Some(queue) = self.queues.get(&link).filter(|it| !it.closed) else { return };
                 let agreed = kind < frames::ANNOUNCE || queue.gossip != Gossip::Flood;
                 match Message::decode(kind, &payload) {
@@ -339,40 +340,40 @@ impl Discovery {
                     _ => self.violated(link, step),
                 }
             }
-            Event::Drained { link, bytes } => self.drained(link, bytes),
-            Event::Found(peers) => self.found(peers, step),
-            Event::Command { request, command } => self.command(request, command, step),
-            Event::Cancel(request) => self.cancel(request, step),
-            Event::Depart(tombstone) => self.depart(&tombstone, step),
+            Input::Drained { link, bytes } => self.drained(link, bytes),
+            Input::Found(peers) => self.found(peers, step),
+            Input::Command { request, command } => self.command(request, command, step),
+            Input::Cancel(request) => self.cancel(request, step),
+            Input::Depart(tombstone) => self.depart(&tombstone, step),
         }
     }
 
     /// Handles events during shutdown, when only delivering the leave message matters.
-    fn step_departing(&mut self, event: Event, step: &mut Step<'_>) {
+    fn step_departing(&mut self, event: Input, step: &mut Step<'_>) {
         match event {
-            Event::Timeout => self.expire(step),
-            Event::Drained { link, bytes } => self.drained(link, bytes),
-            Event::Disconnected { link, .. } => {
+            Input::Timeout => self.expire(step),
+            Input::Drained { link, bytes } => self.drained(link, bytes),
+            Input::Disconnected { link, .. } => {
                 self.queues.remove(&link);
             }
-            Event::Command { request, command } => self.command(request, command, step),
-            Event::Frame { peer, link, kind, payload } => {
+            Input::Command { request, command } => self.command(request, command, step),
+            Input::Frame { peer, link, kind, payload } => {
                 // The peer is leaving too, so each side closes the connection on the other's leave
                 // message.
                 if Message::decode(kind, &payload).is_ok_and(|m| m.is_leave_of(&peer)) {
-                    step.out.push(Action::Retire(link));
+                    step.out.push(Output::Retire(link));
                 }
             }
             // A peer that connects during shutdown gets the leave message too.
-            Event::Connected { peer, link, .. } => {
+            Input::Connected { peer, link, .. } => {
                 self.queues.insert(link, SendQueue::new(peer, step.now.mono));
                 self.send_leave(link, step);
             }
-            Event::Local(_)
-            | Event::Unreachable { .. }
-            | Event::Found(_)
-            | Event::Cancel(_)
-            | Event::Depart(_) => {}
+            Input::Local(_)
+            | Input::Unreachable { .. }
+            | Input::Found(_)
+            | Input::Cancel(_)
+            | Input::Depart(_) => {}
         }
         // Peers close the connection when they get the leave message. Closing it here as soon as
         // the transport accepts the bytes could overtake them (DISC-35).
@@ -405,7 +406,7 @@ impl Discovery {
             let Some(queue) = self.queues.get_mut(&link) else { continue };
             let clocks = (step.now, self.clocks.dated(step.now));
             while let Some((kind, payload)) = queue.next(&self.catalog, clocks) {
-                step.out.push(Action::Send { link, kind, payload });
+                step.out.push(Output::Send { link, kind, payload });
             }
         }
     }
@@ -416,7 +417,7 @@ impl Discovery {
 
     /// Closes a connection. Nothing more is read from it or sent on it; `Disconnected` follows.
     fn close(&mut self, link: LinkId, code: CloseCode, step: &mut Step<'_>) {
-        step.out.push(Action::Close { link, code });
+        step.out.push(Output::Close { link, code });
         if let Some(queue) = self.queues.get_mut(&link) {
             queue.clear();
             queue.closed = true;
@@ -425,7 +426,7 @@ impl Discovery {
 
     fn announce(&mut self, step: &mut Step<'_>) {
         if let Some(entry) = self.catalog.local() {
-            step.out.push(Action::Raise { above: entry.update_version() });
+            step.out.push(Output::Raise { above: entry.update_version() });
         }
         self.arm_announce(step.now.mono);
     }
@@ -462,24 +463,24 @@ impl Discovery {
         if let Some(queue) = self.queues.get_mut(&link) {
             queue.clear();
             queue.sent(&payload);
-            step.out.push(Action::Send { link, kind: frames::ITEMS, payload });
+            step.out.push(Output::Send { link, kind: frames::ITEMS, payload });
         }
     }
 
     fn departed(&mut self, step: &mut Step<'_>) {
         self.timers = TimerQueue::new();
         if !core::mem::replace(&mut self.departed, true) {
-            step.out.push(Action::Departed);
+            step.out.push(Output::Departed);
         }
     }
 }
 
-impl Core for Discovery {
+impl Core for DiscoveryCore {
     type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
+    type Event = Input;
+    type Action = Output;
 
-    fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         let mut step = Step::new(env, out);
         self.liveness.observe(env.now, self.timers.next());
         let clock_was_set = self.clocks.observe(env.now);

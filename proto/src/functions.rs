@@ -58,6 +58,7 @@ mod server;
 pub use self::events::{
     Demands, Env, Failure, Flow, Form, Ranking, Report, Request, Returned, Target, Terms,
 };
+pub(crate) use self::{FunctionsCore as Functions, Input as Event, Output as Action};
 use self::{
     client::Client,
     context::{Cx, Shared, Timer, loopback},
@@ -67,7 +68,7 @@ use self::{
 };
 pub(crate) use self::{
     context::is_rpc_channel,
-    events::{Action, Event},
+    events::{Input, Output},
 };
 use crate::{
     budget::Budget,
@@ -85,7 +86,7 @@ use bytes::Bytes;
 
 /// The sans-I/O state machine for function calls (RPC). See the [module](self) for how it works.
 #[derive(Debug)]
-pub(crate) struct Functions {
+pub(crate) struct FunctionsCore {
     client: Client,
     server: Server,
     shared: Shared,
@@ -93,7 +94,7 @@ pub(crate) struct Functions {
     draining: bool,
 }
 
-impl Functions {
+impl FunctionsCore {
     /// Creates a core with no handlers or callers.
     pub(crate) fn new() -> Self {
         let (client, server, shared) = (Client::new(), Server::new(), Shared::new());
@@ -106,38 +107,38 @@ impl Functions {
     }
 
     /// Handles an event.
-    pub(crate) fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    pub(crate) fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match event {
-            Event::Timeout => self.on_timeout(env, out),
-            Event::Connected(peer) => client.connected(&peer, cx),
-            Event::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
-            Event::Packet(link) => client.on_packet(link, cx),
-            Event::PeerChanged(peer) => {
+            Input::Timeout => self.on_timeout(env, out),
+            Input::Connected(peer) => client.connected(&peer, cx),
+            Input::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
+            Input::Packet(link) => client.on_packet(link, cx),
+            Input::PeerChanged(peer) => {
                 server.recheck(&peer, cx);
                 client.on_peer_changed(&peer, cx);
             }
-            Event::Opened(Opened { peer, channel, frame: _, reader }) => {
+            Input::Opened(Opened { peer, channel, frame: _, reader }) => {
                 shared.channels.insert(channel, RpcChannel::new(peer, false, reader));
                 server.on_opened(peer, channel, env);
             }
-            Event::Channel(channel, ChannelEvent::Data(chunk)) => {
+            Input::Channel(channel, ChannelEvent::Data(chunk)) => {
                 client.on_channel_data(channel, cx);
                 self.on_data(env, channel, chunk, out)
             }
-            Event::Channel(channel, ChannelEvent::Drained(bytes)) => {
+            Input::Channel(channel, ChannelEvent::Drained(bytes)) => {
                 self.on_drained(env, channel, bytes, out)
             }
-            Event::Channel(channel, ChannelEvent::Down(reason)) => {
+            Input::Channel(channel, ChannelEvent::Down(reason)) => {
                 client.on_channel_down(channel, cx);
                 let rpc = cx.forget(channel);
                 let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
                 self.ended(env, channel, rpc, denial, out);
             }
-            Event::Channel(_, ChannelEvent::Accepted(_)) => {}
-            Event::Request(request) => self.on_request(env, request, out),
-            Event::Shutdown => {
+            Input::Channel(_, ChannelEvent::Accepted(_)) => {}
+            Input::Request(request) => self.on_request(env, request, out),
+            Input::Shutdown => {
                 client.shutdown(cx);
                 server.shutdown(cx);
             }
@@ -164,7 +165,7 @@ impl Functions {
         self.shared.timers.next()
     }
 
-    fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
+    fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
         let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match request {
@@ -214,7 +215,7 @@ impl Functions {
         env: Env<'_>,
         channel: ChannelId,
         bytes: u32,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
@@ -233,7 +234,7 @@ impl Functions {
         }
     }
 
-    fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         while let Some(timer) = self.shared.timers.pop_due(env.now.mono) {
             let cx = &mut Cx { env, shared: &mut self.shared, out: &mut *out };
             match timer {
@@ -255,7 +256,7 @@ impl Functions {
     }
 
     /// FUN-14: moves frames between the two ends of the loopback channel for local calls.
-    fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         let [client, server] = loopback();
         for (from, to) in [(client, server), (server, client)] {
             while let Some(rpc) = self.shared.channels.get_mut(&from)
@@ -269,7 +270,7 @@ impl Functions {
     }
 
     /// FUN-13: once all responses are written, tells every caller that its other calls did not run.
-    fn finish_drain(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn finish_drain(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         let served = || self.shared.channels.iter().filter(|(_, rpc)| !rpc.ours);
         let idle = self.server.is_drained() && self.client.is_drained();
         if !idle || !served().all(|(_, rpc)| rpc.is_flushed()) {
@@ -292,7 +293,7 @@ impl Functions {
         env: Env<'_>,
         channel: ChannelId,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         // A response may close the channel, so it is looked up for every frame.
         while let Some(rpc) = self.shared.channels.get_mut(&channel) {
@@ -363,7 +364,7 @@ impl Functions {
         channel: ChannelId,
         rpc: Option<RpcChannel>,
         denial: Option<Refusal>,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(rpc) = rpc else { return };
         let cx = &mut Cx { env, shared: &mut self.shared, out };

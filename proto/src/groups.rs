@@ -99,13 +99,15 @@ use alloc::{
 
 use bytes::Bytes;
 
+pub use self::{CoreInput as Event, CoreOutput as Action, GroupsCore as Groups};
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     cluster::LOST_STORE,
     commands::control::is_snapshot_marker,
     config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
     events::{
-        Action, Applying, Counter, Env, Event, Input, InstallFault, OperatorError, Outcome, Output,
+        Applying, CoreInput, CoreOutput, Counter, Env, Input, InstallFault, OperatorError, Outcome,
+        Output,
     },
     health::{Blocked, Member, Status},
     index::{Cursor, Index, IndexRange},
@@ -143,7 +145,7 @@ use crate::{
 /// The sans-I/O state of all groups of a node. See the [module documentation](self).
 #[doc(alias("raft", "cluster"))]
 #[derive(Debug)]
-pub struct Groups {
+pub struct GroupsCore {
     me: PeerId,
     groups: BTreeMap<GroupId, Group>,
     /// Maps legacy group ids and schema family ids to current group ids.
@@ -155,11 +157,11 @@ pub struct Groups {
     shared: Shared,
     /// True once the node is shutting down and refuses to join groups.
     shutting_down: bool,
-    /// True while [`Action::Left`] still has to be emitted.
+    /// True while [`CoreOutput::Left`] still has to be emitted.
     left_pending: bool,
 }
 
-impl Groups {
+impl GroupsCore {
     /// Creates the core with no groups.
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
@@ -188,7 +190,7 @@ impl Groups {
         self.former.get(id).filter(|_| !known).copied().unwrap_or(*id)
     }
 
-    fn join(&mut self, env: Env<'_>, config: Box<GroupConfig>, out: &mut Outbox<Action>) {
+    fn join(&mut self, env: Env<'_>, config: Box<GroupConfig>, out: &mut Outbox<CoreOutput>) {
         let id = config.id;
         if self.groups.contains_key(&id) {
             // The group is still being left. Rejoin it when that completes.
@@ -213,7 +215,7 @@ impl Groups {
         &mut self,
         env: Env<'_>,
         id: GroupId,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<CoreOutput>,
         act: impl FnOnce(&mut Group, &mut Cx<'_>) -> R,
     ) -> Option<R> {
         let group = self.groups.get_mut(&id)?;
@@ -236,10 +238,16 @@ impl Groups {
         Some(result)
     }
 
-    fn on_input(&mut self, env: Env<'_>, group: GroupId, input: Input, out: &mut Outbox<Action>) {
+    fn on_input(
+        &mut self,
+        env: Env<'_>,
+        group: GroupId,
+        input: Input,
+        out: &mut Outbox<CoreOutput>,
+    ) {
         match input {
             Input::Join(config) if !self.shutting_down => self.join(env, config, out),
-            Input::Join(_) => out.push(Action::Output { group, output: Output::Closed }),
+            Input::Join(_) => out.push(CoreOutput::Output { group, output: Output::Closed }),
             Input::Leave => {
                 self.rejoin.remove(&group);
                 self.with_group(env, group, out, |group, cx| group.on_input(Input::Leave, cx));
@@ -251,8 +259,8 @@ impl Groups {
     }
 
     /// Handles a [`Fact`] from the driver. This is separate from [`handle`](Core::handle) because
-    /// [`Event`] is exhaustive and cannot gain variants.
-    pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<Action>) {
+    /// [`CoreInput`] is exhaustive and cannot gain variants.
+    pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
         match fact {
             Fact::Looking(looking) => {
                 self.shared.search = if looking { Search::Running } else { Search::Done };
@@ -320,7 +328,7 @@ impl Groups {
         }
     }
 
-    fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             self.with_group(env, id, out, |group, _| group.on_search());
         }
@@ -332,7 +340,7 @@ impl Groups {
         self.shared.reports.pop_front()
     }
 
-    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         (self.shutting_down, self.left_pending) = (true, true);
         self.rejoin.clear();
         let all: Vec<_> = self.groups.keys().copied().collect();
@@ -342,16 +350,22 @@ impl Groups {
         self.finish(out);
     }
 
-    fn finish(&mut self, out: &mut Outbox<Action>) {
+    fn finish(&mut self, out: &mut Outbox<CoreOutput>) {
         if self.left_pending && self.groups.is_empty() {
             self.left_pending = false;
-            out.push(Action::Left);
+            out.push(CoreOutput::Left);
         }
     }
 
     // --- peers -----------------------------------------------------------------------------
 
-    fn on_connected(&mut self, env: Env<'_>, peer: PeerId, link: Link, out: &mut Outbox<Action>) {
+    fn on_connected(
+        &mut self,
+        env: Env<'_>,
+        peer: PeerId,
+        link: Link,
+        out: &mut Outbox<CoreOutput>,
+    ) {
         if self.shared.links.insert(peer, link).is_some() {
             // The old connection is normally reported closed first. Its bonds must end either way,
             // because their proofs are bound to it.
@@ -362,7 +376,7 @@ impl Groups {
         self.on_peer_changed(env, peer, out);
     }
 
-    fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+    fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<CoreOutput>) {
         self.context(env, out).send_tombstones(peer);
         let mut concerned: BTreeSet<GroupId> = self.shared.concerned.of(&peer).collect();
         if let Some(entry) = env.catalog.get(&peer) {
@@ -389,7 +403,7 @@ impl Groups {
         }
     }
 
-    fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+    fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<CoreOutput>) {
         self.shared.links.remove(&peer);
         self.shared.probes.on_disconnected(&peer);
         self.shared.channels.on_disconnected(&peer);
@@ -406,7 +420,7 @@ impl Groups {
         env: Env<'_>,
         channel: ChannelId,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<CoreOutput>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::opening_limit) {
             Some(Ok(opened)) if opened.frame.kind == frames::TOMBSTONES => {
@@ -419,7 +433,7 @@ impl Groups {
                 }
             }
             Some(Err(_)) => {
-                out.push(Action::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
+                out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
             }
             None => {}
         }
@@ -437,10 +451,10 @@ impl Groups {
 
     /// Assigns a new channel to a bond of the group named in its first frame, or closes the
     /// channel.
-    fn on_opened(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
+    fn on_opened(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<CoreOutput>) {
         let Opened { peer, channel, frame, reader } = opened;
         let Ok((open, sealed)) = frames::read_open(&frame.payload) else {
-            return out.push(Action::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
+            return out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
         let kept = self.with_group(env, self.resolve_id(&open.group), out, |group, cx| {
             let result = group.bonds.on_opened(peer, (channel, reader), &open, &sealed, cx);
@@ -452,7 +466,7 @@ impl Groups {
             // TKT-10: a peer outside the zone must not learn that the group exists.
             let hidden = env.catalog.local().is_some_and(|ours| ours.hides_group(&group));
             let code = if hidden { CloseCode::GROUP_NOT_FOUND } else { code };
-            out.push(Action::Close { channel, code });
+            out.push(CoreOutput::Close { channel, code });
         }
     }
 
@@ -461,14 +475,14 @@ impl Groups {
         env: Env<'_>,
         channel: ChannelId,
         bytes: u32,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<CoreOutput>,
     ) {
         if let Some((id, peer)) = self.shared.channels.owner(channel) {
             self.with_group(env, id, out, |group, cx| group.on_drained(peer, channel, bytes, cx));
         }
     }
 
-    fn on_channel_down(&mut self, env: Env<'_>, channel: ChannelId, out: &mut Outbox<Action>) {
+    fn on_channel_down(&mut self, env: Env<'_>, channel: ChannelId, out: &mut Outbox<CoreOutput>) {
         if let Some((id, peer)) = self.shared.channels.end(channel) {
             self.with_group(env, id, out, |group, cx| {
                 group.bonds.on_channel_down(&peer, channel, cx);
@@ -476,12 +490,12 @@ impl Groups {
         }
     }
 
-    fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         let now = env.now.mono;
         loop {
             let next = self.shared.timers.next();
             if let Some(channel) = self.shared.channels.pop_expired(now, next) {
-                out.push(Action::Close { channel, code: CloseCode::GROUP_TIMEOUT });
+                out.push(CoreOutput::Close { channel, code: CloseCode::GROUP_TIMEOUT });
                 continue;
             }
             let Some(timer) = self.shared.timers.pop_due(now) else { return };
@@ -501,7 +515,7 @@ impl Groups {
         }
     }
 
-    fn on_probe(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+    fn on_probe(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<CoreOutput>) {
         let rtt = env.paths.rtt(&peer).unwrap_or_default();
         match self.shared.probes.on_timeout(&peer, rtt, env.now.mono) {
             Some(ProbeAction::Wait(next)) => self.shared.timers.set(Timer::Probe(peer), Some(next)),
@@ -521,32 +535,32 @@ impl Groups {
     }
 }
 
-impl Core for Groups {
+impl Core for GroupsCore {
     type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
+    type Event = CoreInput;
+    type Action = CoreOutput;
 
-    fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, env: Env<'_>, event: CoreInput, out: &mut Outbox<CoreOutput>) {
         match event {
-            Event::Timeout => self.on_timeout(env, out),
-            Event::Connected { peer, link, binding } => {
+            CoreInput::Timeout => self.on_timeout(env, out),
+            CoreInput::Connected { peer, link, binding } => {
                 self.on_connected(env, peer, Link { link, binding }, out);
             }
-            Event::Disconnected { peer } => self.on_disconnected(env, peer, out),
-            Event::PeerChanged(peer) => self.on_peer_changed(env, peer, out),
-            Event::Accepted { peer, channel } => {
+            CoreInput::Disconnected { peer } => self.on_disconnected(env, peer, out),
+            CoreInput::PeerChanged(peer) => self.on_peer_changed(env, peer, out),
+            CoreInput::Accepted { peer, channel } => {
                 self.shared.channels.accept(peer, channel, env.now.mono);
             }
-            Event::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
-            Event::Drained { channel, bytes } => self.on_drained(env, channel, bytes, out),
-            Event::ChannelDown { channel, reason } => {
+            CoreInput::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
+            CoreInput::Drained { channel, bytes } => self.on_drained(env, channel, bytes, out),
+            CoreInput::ChannelDown { channel, reason } => {
                 if !self.on_delivery_ended(env, (channel, reason), out) {
                     self.bond_refused(channel, reason, env.now.mono);
                     self.on_channel_down(env, channel, out);
                 }
             }
-            Event::Input { group, input } => self.on_input(env, group, input, out),
-            Event::Shutdown => self.on_shutdown(env, out),
+            CoreInput::Input { group, input } => self.on_input(env, group, input, out),
+            CoreInput::Shutdown => self.on_shutdown(env, out),
         }
     }
 

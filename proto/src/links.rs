@@ -82,12 +82,13 @@ use alloc::{boxed::Box, collections::BTreeMap};
 
 use bytes::Bytes;
 
-pub use self::events::{Action, Counter, Env, Event, Interest};
+pub use self::events::{Counter, Env, Input, Interest, Output};
 pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
 pub(crate) use self::nat_traversal::Steer;
 pub use self::policy::Policy;
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
+pub use self::{Input as Event, LinksCore as Links, Output as Action};
 use self::{
     channels::Channels, diagnostics::MismatchLog, dialing::Dialing, nat_traversal::Steering,
     priority_peers::Urgent,
@@ -172,7 +173,7 @@ struct Link {
 /// documentation](self).
 #[doc(alias = "connections")]
 #[derive(Debug)]
-pub struct Links {
+pub struct LinksCore {
     network: NetworkId,
     me: PeerId,
     local: Option<SignedPeerEntry>,
@@ -204,7 +205,7 @@ pub struct Links {
     closed: bool,
 }
 
-impl Links {
+impl LinksCore {
     /// Creates the core with no connections.
     #[must_use]
     pub fn new(network: NetworkId, me: PeerId, rng: Rng) -> Self {
@@ -248,7 +249,7 @@ impl Links {
         env: Env<'_>,
         link: LinkId,
         Established { peer, side, rtt, binding }: Established,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let instruction = self.steering.next.take();
         let superfluous = side == Side::Dialer && self.is_superfluous(link, peer, instruction);
@@ -273,9 +274,9 @@ impl Links {
         if let Some(code) = code {
             if !self.closed && !superfluous {
                 self.refused(peer, By::Us, code, env.now.mono);
-                out.push(Action::Count(Counter::Refused(code)));
+                out.push(Output::Count(Counter::Refused(code)));
             }
-            out.push(Action::CloseLink { link, code });
+            out.push(Output::CloseLink { link, code });
             if side == Side::Dialer {
                 self.dialing.on_ended(&peer, link, env.now.mono, false);
                 self.arm_dial(peer);
@@ -312,12 +313,12 @@ impl Links {
     }
 
     /// Opens the control channel of an outgoing connection, and sends its first frame.
-    fn open_control(&mut self, link: LinkId, state: &mut Link, out: &mut Outbox<Action>) {
+    fn open_control(&mut self, link: LinkId, state: &mut Link, out: &mut Outbox<Output>) {
         let channel = Protocol::Control.channel(self.next_channel);
         self.next_channel += 1;
         state.control = Some(channel);
         self.channels.open(link, channel, Protocol::Control);
-        out.push(Action::OpenChannel { link, channel, protocol: Protocol::Control });
+        out.push(Output::OpenChannel { link, channel, protocol: Protocol::Control });
         let head = Head::new().with(&[Protocol::Control as u8]);
         match state.phase {
             Phase::AwaitProof => self.send_proof(state, head, out),
@@ -330,7 +331,7 @@ impl Links {
         env: Env<'_>,
         link: LinkId,
         reason: DownReason,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(state) = self.links.remove(&link) else { return };
         self.timers.cancel(&Timer::Handshake(link));
@@ -341,7 +342,7 @@ impl Links {
         self.keep_alive_changes.remove(&link);
         for (channel, protocol) in self.channels.close_link(link) {
             if state.control != Some(channel) {
-                out.push(Action::ChannelDown { channel, protocol, reason });
+                out.push(Output::ChannelDown { channel, protocol, reason });
             }
         }
         let was_chosen = self.chosen.get(&state.peer) == Some(&link);
@@ -364,8 +365,8 @@ impl Links {
         }
         if let Some(admitted_at) = state.admitted_at {
             self.paths.set(peer, None);
-            out.push(Action::Path { peer, rtt: None });
-            out.push(Action::Disconnected { peer, link, reason });
+            out.push(Output::Path { peer, rtt: None });
+            out.push(Output::Disconnected { peer, link, reason });
             let lived = env.now.mono.since(admitted_at) >= limits::REDIAL_MAX;
             self.dialing.on_lost(&peer, env.now.mono, lived);
         } else if state.side == Side::Dialer {
@@ -382,7 +383,7 @@ impl Links {
                 );
                 // A peer that refuses the connection is still reachable.
                 if foreign || !matches!(reason, DownReason::Closed(_)) {
-                    out.push(Action::Unreachable { peer, foreign });
+                    out.push(Output::Unreachable { peer, foreign });
                 }
             }
         }
@@ -390,16 +391,16 @@ impl Links {
     }
 
     /// Closes a connection: tells the transport, then handles it like any other disconnect.
-    fn close(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Action>) {
+    fn close(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Output>) {
         if self.links.contains_key(&link) {
-            out.push(Action::CloseLink { link, code });
+            out.push(Output::CloseLink { link, code });
             self.on_link_down(env, link, DownReason::Local(code), out);
         }
     }
 
-    fn violation(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    fn violation(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get(&link) else { return };
-        out.push(Action::Count(Counter::Violation));
+        out.push(Output::Count(Counter::Violation));
         if state.admitted_at.is_some() {
             self.close(env, link, CloseCode::PROTOCOL_VIOLATION, out);
         } else {
@@ -408,19 +409,19 @@ impl Links {
     }
 
     /// Closes a connection that fails admission, and records the refusal.
-    fn refuse(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Action>) {
-        out.push(Action::Count(Counter::Refused(code)));
+    fn refuse(&mut self, env: Env<'_>, link: LinkId, code: CloseCode, out: &mut Outbox<Output>) {
+        out.push(Output::Count(Counter::Refused(code)));
         if let Some(state) = self.links.get(&link) {
             self.refused(state.peer, By::Us, code, env.now.mono);
         }
         self.close(env, link, code, out);
     }
 
-    fn on_rtt(&mut self, link: LinkId, rtt: core::time::Duration, out: &mut Outbox<Action>) {
+    fn on_rtt(&mut self, link: LinkId, rtt: core::time::Duration, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.rtt = rtt;
         if self.paths.sample_rtt(&state.peer, link, rtt) {
-            out.push(Action::Path { peer: state.peer, rtt: Some(rtt) });
+            out.push(Output::Path { peer: state.peer, rtt: Some(rtt) });
         }
     }
 
@@ -429,7 +430,7 @@ impl Links {
         env: Env<'_>,
         peer: PeerId,
         reason: DialError,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         self.paths.set_dialling(peer, None);
         let answered = matches!(reason, DialError::Closed(_));
@@ -437,7 +438,7 @@ impl Links {
         let wanted = self.dialing.on_failed(&peer, env.now.mono, urgent);
         self.not_reached(peer, reason, env.now.mono);
         if wanted && !answered && !self.chosen.contains_key(&peer) {
-            out.push(Action::Unreachable { peer, foreign: false });
+            out.push(Output::Unreachable { peer, foreign: false });
         }
         self.arm_dial(peer);
         self.start_waiting(env, out);
@@ -450,7 +451,7 @@ impl Links {
         env: Env<'_>,
         link: LinkId,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let (ours, reach) = (self.limits.hello_bytes, self.steering.on);
         let limit =
@@ -471,7 +472,7 @@ impl Links {
         }
     }
 
-    fn on_frame(&mut self, env: Env<'_>, link: LinkId, frame: Frame, out: &mut Outbox<Action>) {
+    fn on_frame(&mut self, env: Env<'_>, link: LinkId, frame: Frame, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get(&link) else { return };
         match (&state.phase, frame.kind) {
             (_, hello::PROOF) => self.on_proof(env, link, &frame.payload, out),
@@ -487,24 +488,24 @@ impl Links {
                 if frame.payload.is_empty() && state.side == Side::Listener => {}
             (Phase::Admitted(_), kind) if kind != hello::HELLO && kind != hello::READY => {
                 let peer = state.peer;
-                out.push(Action::Control { peer, link, kind, payload: frame.payload });
+                out.push(Output::Control { peer, link, kind, payload: frame.payload });
             }
             _ => self.violation(env, link, out),
         }
     }
 
-    fn send_control(&self, link: LinkId, kind: u8, payload: Bytes, out: &mut Outbox<Action>) {
+    fn send_control(&self, link: LinkId, kind: u8, payload: Bytes, out: &mut Outbox<Output>) {
         debug_assert!(
             frame_limit(kind, self.steering.on)
                 .is_some_and(|limit| payload.len() <= limit as usize)
         );
         if let Some(channel) = self.links.get(&link).and_then(|state| state.control) {
             let head = Head::new().with(&header(kind, payload.len() as u32));
-            out.push(Action::Write { channel, head, body: payload });
+            out.push(Output::Write { channel, head, body: payload });
         }
     }
 
-    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         self.closed = true;
         let links: alloc::vec::Vec<_> = self.links.keys().copied().collect();
         for link in links {
@@ -521,65 +522,65 @@ fn frame_limit(kind: u8, reach: bool) -> Option<u32> {
     hello::limit(kind).or_else(|| discovery::frames::limit(kind)).or(of_reach)
 }
 
-impl Core for Links {
+impl Core for LinksCore {
     type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
+    type Event = Input;
+    type Action = Output;
 
-    fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         match event {
-            Event::Timeout => self.on_timeout(env, out),
-            Event::LinkUp { link, peer, side, rtt, binding } => {
+            Input::Timeout => self.on_timeout(env, out),
+            Input::LinkUp { link, peer, side, rtt, binding } => {
                 self.on_link_up(env, link, Established { peer, side, rtt, binding }, out);
             }
-            Event::LinkDown { link, reason } => self.on_link_down(env, link, reason, out),
-            Event::LinkRtt { link, rtt } => self.on_rtt(link, rtt, out),
-            Event::DialFailed { peer, reason } => {
+            Input::LinkDown { link, reason } => self.on_link_down(env, link, reason, out),
+            Input::LinkRtt { link, rtt } => self.on_rtt(link, rtt, out),
+            Input::DialFailed { peer, reason } => {
                 tracing::debug!(?peer, ?reason, "dial failed");
                 self.on_dial_failed(env, peer, reason, out);
             }
-            Event::ChannelUp { link, channel } => self.on_channel_up(env, link, channel, out),
-            Event::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
-            Event::Drained { channel, bytes } => self.on_drained(channel, bytes, out),
-            Event::ChannelDown { channel, reason } => {
+            Input::ChannelUp { link, channel } => self.on_channel_up(env, link, channel, out),
+            Input::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
+            Input::Drained { channel, bytes } => self.on_drained(channel, bytes, out),
+            Input::ChannelDown { channel, reason } => {
                 self.on_channel_down(env, channel, reason, out);
             }
-            Event::Local(entry) => {
+            Input::Local(entry) => {
                 self.steering.on = entry.abilities().has(discovery::Abilities::REACH);
                 self.local = Some(entry);
             }
-            Event::Policy(policy) => self.on_policy(env, policy, out),
-            Event::Limits(limits) => self.limits = limits,
-            Event::EntryChanged(peer) => {
+            Input::Policy(policy) => self.on_policy(env, policy, out),
+            Input::Limits(limits) => self.limits = limits,
+            Input::EntryChanged(peer) => {
                 self.track_member(env, peer);
                 self.on_entry_changed(env, &peer, out);
             }
-            Event::Want { interest, peer, addrs } => {
+            Input::Want { interest, peer, addrs } => {
                 self.on_want(env, interest as u8, peer, &addrs)
             }
-            Event::Unwant { interest, peer } => self.on_unwant(env, interest as u8, peer),
-            Event::SendControl { link, kind, payload } => {
+            Input::Unwant { interest, peer } => self.on_unwant(env, interest as u8, peer),
+            Input::SendControl { link, kind, payload } => {
                 self.send_control(link, kind, payload, out);
             }
-            Event::Open { link, channel, protocol } => self.on_open(link, channel, protocol, out),
-            Event::Write { channel, head, body } => {
+            Input::Open { link, channel, protocol } => self.on_open(link, channel, protocol, out),
+            Input::Write { channel, head, body } => {
                 if self.channels.owner(channel).is_some() {
-                    out.push(Action::Write { channel, head, body });
+                    out.push(Output::Write { channel, head, body });
                 }
             }
-            Event::CloseChannel { channel, code } => {
+            Input::CloseChannel { channel, code } => {
                 if let Some((link, _)) = self.channels.owner(channel) {
                     self.channels.close(channel);
-                    out.push(Action::CloseChannel { channel, code });
+                    out.push(Output::CloseChannel { channel, code });
                     self.channel_ended(env, link, out);
                 }
             }
-            Event::CloseLink { link, code: CloseCode::PROTOCOL_VIOLATION } => {
+            Input::CloseLink { link, code: CloseCode::PROTOCOL_VIOLATION } => {
                 self.violation(env, link, out);
             }
-            Event::CloseLink { link, code } => self.close(env, link, code, out),
-            Event::RetireLink { link } => self.on_retire(env, link, out),
-            Event::Shutdown => self.on_shutdown(env, out),
+            Input::CloseLink { link, code } => self.close(env, link, code, out),
+            Input::RetireLink { link } => self.on_retire(env, link, out),
+            Input::Shutdown => self.on_shutdown(env, out),
         }
     }
 

@@ -71,15 +71,15 @@ use alloc::{
 use core::time::Duration;
 
 pub(crate) use self::internal_events::InternalEvent;
+pub use self::{Input as Event, Output as Action, RaftCore as Raft};
 use self::{
     election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
     store::Store, voters::MembershipLog,
 };
 pub use self::{
     events::{
-        Ack, Action, Append, Config, Event, Fault, Founders, HardState, Kind, Lag, LogIndex,
-        Message, Origin, Outcome, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write,
-        sole,
+        Ack, Append, Config, Fault, Founders, HardState, Input, Kind, Lag, LogIndex, Message,
+        Origin, Outcome, Output, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
     },
     log::Log,
     voters::{Lineage, Membership, Seat, SeatId, Voters},
@@ -121,7 +121,7 @@ struct Peer {
 
 /// The Raft state machine of one cluster member. See the module's documentation.
 #[derive(Debug)]
-pub struct Raft {
+pub struct RaftCore {
     config: Config,
     rng: Rng,
     hard: HardState,
@@ -161,7 +161,7 @@ pub struct Raft {
     reported: (Role, Term, Option<Seat>),
 }
 
-impl Raft {
+impl RaftCore {
     /// Creates a member from its persistent state, which is [`Stored::default`] for a new member.
     #[must_use]
     pub fn new(config: Config, mut stored: Stored, mut rng: Rng, now: Instant) -> Self {
@@ -394,9 +394,9 @@ impl Raft {
             || self.known_replicas.range(all).any(|known_replicas| known_replicas != seat)
     }
 
-    fn send(&self, to: Seat, message: Message, out: &mut Outbox<Action>) {
+    fn send(&self, to: Seat, message: Message, out: &mut Outbox<Output>) {
         if self.peers.contains_key(&to) {
-            out.push(Action::Send { to, message });
+            out.push(Output::Send { to, message });
         }
     }
 
@@ -418,7 +418,7 @@ impl Raft {
 
     /// Advances the commit index to `index`, and emits the newly committed entries for the host to
     /// apply.
-    fn commit_to(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
+    fn commit_to(&mut self, index: LogIndex, out: &mut Outbox<Output>) {
         let index = index.min(self.log.last().index);
         if index <= self.commit {
             return;
@@ -426,7 +426,7 @@ impl Raft {
         let from = self.commit.next();
         self.commit = index;
         self.memberships.commit(index.0);
-        self.log.visit(from, index, usize::MAX, |run| out.push(Action::Apply(run)));
+        self.log.visit(from, index, usize::MAX, |run| out.push(Output::Apply(run)));
     }
 
     /// Appends a run of entries to the log and to the pending storage write.
@@ -445,16 +445,16 @@ impl Raft {
         self.log.append(run);
     }
 
-    fn report(&mut self, out: &mut Outbox<Action>) {
+    fn report(&mut self, out: &mut Outbox<Output>) {
         let now = (self.role(), self.hard.term, self.leader);
         if now != self.reported {
             self.reported = now;
             let (role, term, leader) = now;
-            out.push(Action::Role { role, term, leader });
+            out.push(Output::Role { role, term, leader });
         }
     }
 
-    fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Action>) {
+    fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Output>) {
         let heartbeat = self.peers.get(&seat).map_or(Duration::ZERO, |peer| peer.heartbeat);
         if self.peers.insert(seat, Peer { can_vote, heartbeat }).is_none() {
             self.request_late_vote(seat, out);
@@ -484,7 +484,7 @@ impl Raft {
         self.sync_members(now);
     }
 
-    fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Action>) {
+    fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Output>) {
         if !self.peers.contains_key(&from) {
             return;
         }
@@ -513,7 +513,7 @@ impl Raft {
 
     /// Finishes a step: persists appended entries, advances the commit index and sends a pending
     /// acknowledgement.
-    fn settle(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    fn settle(&mut self, now: Instant, out: &mut Outbox<Output>) {
         self.flush(now, out);
         if matches!(self.state, State::Leader(_)) {
             self.lead(now, out);
@@ -524,32 +524,32 @@ impl Raft {
     }
 }
 
-impl Core for Raft {
+impl Core for RaftCore {
     type Env<'a> = Instant;
-    type Event = Event;
-    type Action = Action;
+    type Event = Input;
+    type Action = Output;
 
-    fn handle(&mut self, now: Instant, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, now: Instant, event: Input, out: &mut Outbox<Output>) {
         match event {
-            Event::Timeout => self.on_timeout(now, out),
-            Event::Linked { seat, can_vote } => self.on_linked(seat, can_vote, now, out),
-            Event::Unlinked(seat) => self.on_unlinked(seat, now),
-            Event::Met(seats) => self.on_met(seats, now),
-            Event::Message { from, message } => self.on_message(from, message, now, out),
-            Event::Receiving(from) => self.on_receiving(from, now),
-            Event::Persisted(ticket) => self.on_persisted(ticket, now, out),
-            Event::Propose { kind, count, origin, data, asker } => {
+            Input::Timeout => self.on_timeout(now, out),
+            Input::Linked { seat, can_vote } => self.on_linked(seat, can_vote, now, out),
+            Input::Unlinked(seat) => self.on_unlinked(seat, now),
+            Input::Met(seats) => self.on_met(seats, now),
+            Input::Message { from, message } => self.on_message(from, message, now, out),
+            Input::Receiving(from) => self.on_receiving(from, now),
+            Input::Persisted(ticket) => self.on_persisted(ticket, now, out),
+            Input::Propose { kind, count, origin, data, asker } => {
                 self.propose(kind, count, origin, data, out);
                 self.notify_on_commit(asker);
             }
-            Event::Read { id } => self.on_read(id, out),
-            Event::Compact(index) => self.on_compact(index),
-            Event::Install { term, snapshot } => self.on_install(term, snapshot, now),
-            Event::CanVote(can_vote) => {
+            Input::Read { id } => self.on_read(id, out),
+            Input::Compact(index) => self.on_compact(index),
+            Input::Install { term, snapshot } => self.on_install(term, snapshot, now),
+            Input::CanVote(can_vote) => {
                 self.config.can_vote = can_vote;
                 self.sync_members(now);
             }
-            Event::Transfer(to) => self.on_transfer(to, now, out),
+            Input::Transfer(to) => self.on_transfer(to, now, out),
         }
         self.settle(now, out);
     }

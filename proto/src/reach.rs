@@ -63,7 +63,8 @@ mod tests;
 use alloc::collections::BTreeMap;
 
 pub use self::address_votes::is_private;
-pub(crate) use self::events::{Action, Env, Event};
+pub(crate) use self::events::{Env, Input, Output};
+pub(crate) use self::{Input as Event, Output as Action, ReachCore as Reach};
 use self::{
     addresses::Addresses,
     advertisement::Publisher,
@@ -92,7 +93,7 @@ use crate::{
 
 /// The NAT traversal state machine of one node.
 #[derive(Debug)]
-pub(crate) struct Reach {
+pub(crate) struct ReachCore {
     mode: RelayMode,
     neighbours: Neighbours,
     addresses: Addresses,
@@ -107,7 +108,7 @@ pub(crate) struct Reach {
     rng: Rng,
 }
 
-impl Reach {
+impl ReachCore {
     pub(crate) fn new(rng: Rng) -> Self {
         Self {
             mode: RelayMode::default(),
@@ -125,22 +126,22 @@ impl Reach {
         }
     }
 
-    pub(crate) fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    pub(crate) fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         let cx = &mut Cx { env, now: env.now.mono, out };
         match event {
-            Event::Timeout => self.on_timeout(cx),
-            Event::Request(request) => self.on_request(request, cx),
-            Event::Dial { peer, addrs } => self.on_dial(peer, addrs, cx),
-            Event::DialFailed { peer, reason } => self.on_dial_failed(peer, reason, cx),
-            Event::Connected { link, entry } => self.on_connected(link, &entry, cx),
-            Event::Disconnected { peer, link, reason } => {
+            Input::Timeout => self.on_timeout(cx),
+            Input::Request(request) => self.on_request(request, cx),
+            Input::Dial { peer, addrs } => self.on_dial(peer, addrs, cx),
+            Input::DialFailed { peer, reason } => self.on_dial_failed(peer, reason, cx),
+            Input::Connected { link, entry } => self.on_connected(link, &entry, cx),
+            Input::Disconnected { peer, link, reason } => {
                 self.on_disconnected(peer, link, reason, cx);
             }
-            Event::Closed(link) => self.on_closed(link, cx),
-            Event::PeerChanged(peer) => self.on_peer_changed(peer, cx),
-            Event::Control { peer, link, frame } => self.on_control(peer, link, &frame, cx),
-            Event::Channel(channel, event) => self.on_channel(channel, event, cx),
-            Event::Shutdown => self.relay.close(&mut self.legs, cx),
+            Input::Closed(link) => self.on_closed(link, cx),
+            Input::PeerChanged(peer) => self.on_peer_changed(peer, cx),
+            Input::Control { peer, link, frame } => self.on_control(peer, link, &frame, cx),
+            Input::Channel(channel, event) => self.on_channel(channel, event, cx),
+            Input::Shutdown => self.relay.close(&mut self.legs, cx),
         }
     }
 
@@ -196,7 +197,7 @@ impl Reach {
             _ => wire::decode(payload).map(|checked| self.on_checked(peer, checked, cx)),
         };
         if read.is_err() {
-            cx.out.push(Action::CloseLink { link, code: CloseCode::PROTOCOL_VIOLATION });
+            cx.out.push(Output::CloseLink { link, code: CloseCode::PROTOCOL_VIOLATION });
         }
     }
 

@@ -101,6 +101,7 @@ use alloc::{
 
 use bytes::Bytes;
 
+pub use self::{Input as Event, Output as Action, StreamsCore as Streams};
 use self::{
     consumer::Consumer,
     context::{Cx, Direction, Route, Shared},
@@ -125,7 +126,7 @@ use crate::{
 pub use self::{
     condition::Condition,
     events::{
-        Action, Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Event, Owner,
+        Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Input, Output, Owner,
         ProducerConfig, State,
     },
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
@@ -138,7 +139,7 @@ pub use self::{
 
 /// The sans-I/O state machine for streams (pub/sub). See the module's documentation.
 #[derive(Debug)]
-pub struct Streams {
+pub struct StreamsCore {
     me: PeerId,
     producers: BTreeMap<ProducerId, Producer>,
     /// The open producer of each stream. Closing producers are not included.
@@ -153,7 +154,7 @@ pub struct Streams {
     follows_own: bool,
 }
 
-impl Streams {
+impl StreamsCore {
     /// Creates a core with no producers or consumers.
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
@@ -183,7 +184,7 @@ impl Streams {
         env: Env<'_>,
         id: ProducerId,
         config: ProducerConfig,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         assert!(
             self.producers.len() < limits::STREAMS,
@@ -197,7 +198,7 @@ impl Streams {
         self.producers.insert(id, producer);
     }
 
-    fn close_producer(&mut self, env: Env<'_>, id: ProducerId, out: &mut Outbox<Action>) {
+    fn close_producer(&mut self, env: Env<'_>, id: ProducerId, out: &mut Outbox<Output>) {
         let Some(producer) = self.producers.get(&id) else { return };
         let stream = producer.config.stream;
         if self.serving.get(&stream) == Some(&id) {
@@ -211,7 +212,7 @@ impl Streams {
         &mut self,
         env: Env<'_>,
         id: ProducerId,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
         act: impl FnOnce(&mut Producer, &mut Cx<'_>),
     ) {
         let Some(producer) = self.producers.get_mut(&id) else { return };
@@ -233,7 +234,7 @@ impl Streams {
         env: Env<'_>,
         id: ConsumerId,
         config: ConsumerConfig,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         assert!(
             self.consumers.len() < limits::STREAMS,
@@ -245,7 +246,7 @@ impl Streams {
         self.consumers.insert(id, consumer);
     }
 
-    fn close_consumer(&mut self, env: Env<'_>, id: ConsumerId, out: &mut Outbox<Action>) {
+    fn close_consumer(&mut self, env: Env<'_>, id: ConsumerId, out: &mut Outbox<Output>) {
         if let Some(mut consumer) = self.consumers.remove(&id) {
             let stream = consumer.config.stream;
             self.by_stream.remove(&(stream, id));
@@ -265,7 +266,7 @@ impl Streams {
         &mut self,
         env: Env<'_>,
         id: ConsumerId,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
         act: impl FnOnce(&mut Consumer, &mut Cx<'_>),
     ) {
         if let Some(consumer) = self.consumers.get_mut(&id) {
@@ -276,7 +277,7 @@ impl Streams {
     // --- peers -----------------------------------------------------------------------------
 
     /// STR-02: re-evaluates all subscriptions to and from a peer whose entry changed.
-    fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+    fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
         if peer == self.me && !self.follows_own {
             return;
         }
@@ -308,7 +309,7 @@ impl Streams {
         }
     }
 
-    fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Action>) {
+    fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
         self.shared.channels.on_disconnected(&peer);
         for id in self.shared.followers.of(&peer).collect::<Vec<_>>() {
             self.with_consumer(env, id, out, |consumer, cx| consumer.on_disconnected(&peer, cx));
@@ -322,7 +323,7 @@ impl Streams {
         env: Env<'_>,
         channel: ChannelId,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
             Some(Ok(opened)) if matches!(opened.frame.kind, CALLS | EVENTUAL_OPEN) => {
@@ -370,7 +371,7 @@ impl Streams {
     }
 
     /// Closes a channel that received malformed frames. Other channels are not affected.
-    fn on_malformed(&mut self, env: Env<'_>, route: Route, out: &mut Outbox<Action>) {
+    fn on_malformed(&mut self, env: Env<'_>, route: Route, out: &mut Outbox<Output>) {
         match route {
             Route::Producer(id, subscription) => {
                 self.with_producer(env, id, out, |producer, cx| {
@@ -393,7 +394,7 @@ impl Streams {
     }
 
     /// STR-03: handles the subscription request in the first frame of a channel.
-    fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
+    fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Output>) {
         let Opened { peer, channel, frame, reader } = opened;
         let Ok(request) = SubscribeRequest::read(frame.kind, &frame.payload) else {
             return self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out);
@@ -424,7 +425,7 @@ impl Streams {
             return serving.into_iter().for_each(|id| self.with_producer(env, id, out, |_, _| ()));
         };
         cx.refused(of, By::Us, code);
-        out.push(Action::Count(Counter::Rejected(stream, code)));
+        out.push(Output::Count(Counter::Rejected(stream, code)));
         // TKT-10: peers outside the zone must not learn that the stream exists.
         let hidden = env.catalog.local().is_some_and(|ours| ours.hides(&stream));
         let code = if hidden { CloseCode::STREAM_NOT_FOUND } else { code };
@@ -436,9 +437,9 @@ impl Streams {
         env: Env<'_>,
         channel: ChannelId,
         code: CloseCode,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
-        out.push(Action::Count(Counter::Refused(code)));
+        out.push(Output::Count(Counter::Refused(code)));
         Cx { env, shared: &mut self.shared, out }.close(channel, code);
     }
 
@@ -447,7 +448,7 @@ impl Streams {
         env: Env<'_>,
         channel: ChannelId,
         bytes: u32,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match self.shared.channels.owner(channel) {
             Some(Route::Producer(id, subscription)) => {
@@ -470,7 +471,7 @@ impl Streams {
         env: Env<'_>,
         channel: ChannelId,
         reason: DownReason,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match self.shared.channels.end(channel) {
             Some(Route::Producer(id, subscription)) => {
@@ -488,7 +489,7 @@ impl Streams {
         }
     }
 
-    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         self.serving.clear();
         for id in self.producers.keys().copied().collect::<Vec<_>>() {
             self.close_producer(env, id, out);
@@ -503,46 +504,46 @@ impl Streams {
     }
 }
 
-impl Core for Streams {
+impl Core for StreamsCore {
     type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
+    type Event = Input;
+    type Action = Output;
 
-    fn handle(&mut self, env: Env<'_>, event: Event, out: &mut Outbox<Action>) {
+    fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         match event {
-            Event::Timeout => self.on_timeout(env, out),
+            Input::Timeout => self.on_timeout(env, out),
             // With a link there is a round-trip time, which predicates may ask for.
-            Event::Connected { peer, .. } => self.on_peer_changed(env, peer, out),
-            Event::Disconnected { peer, .. } => self.on_disconnected(env, peer, out),
-            Event::PeerChanged(peer) => self.on_peer_changed(env, peer, out),
-            Event::Accepted { peer, channel } => {
+            Input::Connected { peer, .. } => self.on_peer_changed(env, peer, out),
+            Input::Disconnected { peer, .. } => self.on_disconnected(env, peer, out),
+            Input::PeerChanged(peer) => self.on_peer_changed(env, peer, out),
+            Input::Accepted { peer, channel } => {
                 self.shared.channels.accept(peer, channel, env.now.mono);
             }
-            Event::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
-            Event::Drained { channel, bytes } => self.on_drained(env, channel, bytes, out),
-            Event::ChannelDown { channel, reason } => {
+            Input::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
+            Input::Drained { channel, bytes } => self.on_drained(env, channel, bytes, out),
+            Input::ChannelDown { channel, reason } => {
                 self.on_channel_down(env, channel, reason, out);
             }
-            Event::OpenProducer { producer, config } => {
+            Input::OpenProducer { producer, config } => {
                 self.open_producer(env, producer, config, out);
             }
-            Event::CloseProducer(producer) => {
+            Input::CloseProducer(producer) => {
                 self.with_producer(env, producer, out, Producer::seal_offered);
                 self.close_producer(env, producer, out);
             }
-            Event::OpenConsumer { consumer, config } => {
+            Input::OpenConsumer { consumer, config } => {
                 self.open_consumer(env, consumer, config, out);
             }
-            Event::CloseConsumer(consumer) => self.close_consumer(env, consumer, out),
-            Event::Offer { producer, items, payload, data } => {
+            Input::CloseConsumer(consumer) => self.close_consumer(env, consumer, out),
+            Input::Offer { producer, items, payload, data } => {
                 self.with_producer(env, producer, out, |p, cx| p.offer(items, payload, data, cx));
             }
-            Event::Consumed { consumer, subscription, items, bytes } => {
+            Input::Consumed { consumer, subscription, items, bytes } => {
                 self.with_consumer(env, consumer, out, |c, cx| {
                     c.on_consumed(subscription, Credit { items, bytes }, cx);
                 });
             }
-            Event::Shutdown => self.on_shutdown(env, out),
+            Input::Shutdown => self.on_shutdown(env, out),
         }
         self.deliver_loopback(env, out);
     }

@@ -5,10 +5,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use super::{Discovery, PeerEntryVersion, Step, Timer, send_queue::Gossip};
+use super::{DiscoveryCore, PeerEntryVersion, Step, Timer, send_queue::Gossip};
 use crate::{
     core::Outbox,
-    discovery::{Action, Env},
+    discovery::{Env, Output},
     ids::{LinkId, PeerId},
     limits,
     time::Instant,
@@ -70,14 +70,14 @@ impl Reports {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Handles the start or the end of a connection's silence, which the transport reports.
     pub(crate) fn on_silence(
         &mut self,
         env: Env<'_>,
         link: LinkId,
         silent: bool,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(queue) = self.queues.get_mut(&link).filter(|_| !self.departing) else { return };
         queue.silent = silent;

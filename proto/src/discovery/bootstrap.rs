@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
-use super::{Action, Discovery, EndpointAddr, Step, Timer, connect_reasons::ConnectReason};
+use super::{DiscoveryCore, EndpointAddr, Output, Step, Timer, connect_reasons::ConnectReason};
 use crate::{ids::PeerId, limits};
 
-impl Discovery {
+impl DiscoveryCore {
     /// Runs on the first step: dials the seeds, and starts local discovery if configured.
     pub(super) fn start(&mut self, step: &mut Step<'_>) {
         let bootstrap = core::mem::take(&mut self.config.bootstrap);
@@ -34,7 +34,7 @@ impl Discovery {
     pub(super) fn seek(&mut self, step: &mut Step<'_>) {
         self.timers.cancel(&Timer::Seek);
         if !self.sought && !self.config.no_automatic_bootstrap {
-            step.out.push(Action::Seek);
+            step.out.push(Output::Seek);
         }
         self.sought = true;
     }

@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::{fmt, time::Duration};
 
-use super::{Abilities, Action, Discovery, SignedPeerEntry, Step, Timer};
+use super::{Abilities, DiscoveryCore, Output, SignedPeerEntry, Step, Timer};
 use crate::{
     ids::LinkId,
     limits,
@@ -160,7 +160,7 @@ const fn distance(wall: UnixMillis, mono: Instant) -> i64 {
     wall.ahead_of(UnixMillis(mono.as_millis()))
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Sends peers the new time after the local wall clock jumped, and re-dates this node's record.
     pub(super) fn clock_was_set(&mut self, step: &mut Step<'_>) {
         for (link, queue) in &mut self.queues {
@@ -233,7 +233,7 @@ impl Discovery {
             && let Some(entry) = self.catalog.local()
         {
             self.clocks.next = step.now.mono + CORRECTION_INTERVAL;
-            step.out.push(Action::Raise { above: entry.update_version() });
+            step.out.push(Output::Raise { above: entry.update_version() });
         }
         self.warn_of_clock();
         if self.clocks.warned != 0 || self.clocks.signed != 0 {

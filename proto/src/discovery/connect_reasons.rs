@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::SocketAddr;
 
-use super::Action;
+use super::Output;
 use crate::{core::Outbox, ids::PeerId};
 
 /// A reason why discovery needs a connection to a peer.
@@ -44,23 +44,23 @@ impl Wants {
         peer: PeerId,
         why: ConnectReason,
         addrs: Vec<SocketAddr>,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let reasons = self.reasons.entry(peer).or_insert(0);
         let first = *reasons == 0;
         *reasons |= why as u16;
         if first || !addrs.is_empty() {
-            out.push(Action::Want { peer, addrs });
+            out.push(Output::Want { peer, addrs });
         }
     }
 
     /// Removes a reason, and releases the connection if it was the last.
-    pub(super) fn release(&mut self, peer: PeerId, why: ConnectReason, out: &mut Outbox<Action>) {
+    pub(super) fn release(&mut self, peer: PeerId, why: ConnectReason, out: &mut Outbox<Output>) {
         let Some(reasons) = self.reasons.get_mut(&peer) else { return };
         *reasons &= !(why as u16);
         if *reasons == 0 {
             self.reasons.remove(&peer);
-            out.push(Action::Unwant(peer));
+            out.push(Output::Unwant(peer));
         }
     }
 
@@ -87,6 +87,6 @@ mod tests {
         wants.release(peer, ConnectReason::Overlay, &mut out);
         wants.release(peer, ConnectReason::Overlay, &mut out);
         assert_eq!(out.len(), 2);
-        assert!(matches!(out.iter().last(), Some(Action::Unwant(p)) if *p == peer));
+        assert!(matches!(out.iter().last(), Some(Output::Unwant(p)) if *p == peer));
     }
 }

@@ -1,7 +1,7 @@
 //! Sets up and removes discovery's state for each connection.
 
 use super::{
-    Discovery, SignedPeerEntry, Step, Timer,
+    DiscoveryCore, SignedPeerEntry, Step, Timer,
     connect_reasons::ConnectReason,
     merge::Source,
     overlay::DIAL_DELAY,
@@ -22,7 +22,7 @@ const GOSSIP_REASONS: [ConnectReason; 5] = [
     ConnectReason::Revive,
 ];
 
-impl Discovery {
+impl DiscoveryCore {
     pub(super) fn connected(
         &mut self,
         peer: PeerId,

@@ -12,7 +12,7 @@ use crate::{
     wire::CloseCode,
 };
 
-/// The read-only environment of one step of [`Discovery`](super::Discovery).
+/// The read-only environment of one step of [`DiscoveryCore`](super::DiscoveryCore).
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     /// The monotonic and the wall clock.
@@ -21,9 +21,9 @@ pub struct Env<'a> {
     pub paths: &'a Paths,
 }
 
-/// An input event for [`Discovery`](super::Discovery).
+/// An input event for [`DiscoveryCore`](super::DiscoveryCore).
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// This node's record was signed, either initially or after a change.
@@ -77,7 +77,7 @@ pub enum Event {
     Found(Vec<EndpointAddr>),
     /// The application submitted a command.
     Command {
-        /// The id of the request, which is answered by one [`Action::Reply`].
+        /// The id of the request, which is answered by one [`Output::Reply`].
         request: RequestId,
         /// The command to execute.
         command: Command,
@@ -122,9 +122,9 @@ pub enum CommandError {
     Busy,
 }
 
-/// An action that [`Discovery`](super::Discovery) asks another core or the driver to perform.
+/// An action that [`DiscoveryCore`](super::DiscoveryCore) asks another core or the driver to perform.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum Output {
     /// Asks the links core to keep a connection to this peer. Repeating it updates the addresses.
     Want {
         /// The peer to connect to.

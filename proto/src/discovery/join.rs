@@ -7,7 +7,7 @@ use alloc::{
 };
 
 use super::{
-    Discovery, EndpointAddr, SignedPeerEntry, Step, Timer,
+    DiscoveryCore, EndpointAddr, SignedPeerEntry, Step, Timer,
     connect_reasons::ConnectReason,
     send_queue::{Gossip, SyncFrame},
 };
@@ -39,7 +39,7 @@ pub(super) struct Seed {
     pub(super) reached: bool,
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Responds to a new node's version list with contacts. Returns false if the node has to be
     /// served here.
     pub(super) fn redirect(&mut self, link: LinkId, nonce: u64, step: &mut Step<'_>) -> bool {

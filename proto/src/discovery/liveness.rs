@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::time::Duration;
 
-use super::{Discovery, News, PeerEntryVersion, Step, Timer, connect_reasons::ConnectReason};
+use super::{DiscoveryCore, News, PeerEntryVersion, Step, Timer, connect_reasons::ConnectReason};
 use crate::{
     ids::PeerId,
     limits,
@@ -126,7 +126,7 @@ impl Liveness {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Clears any suspicion or down state of a peer. Returns true if it was marked down.
     pub(super) fn revive(&mut self, peer: PeerId, step: &mut Step<'_>) -> bool {
         self.stop_watching(peer, step);

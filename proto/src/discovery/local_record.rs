@@ -210,7 +210,7 @@ impl LocalEntry {
     }
 
     /// Sets the milliseconds added to the wall clock in future timestamps. Call this with
-    /// [`Discovery::date_correction`](super::Discovery::date_correction) before each
+    /// [`DiscoveryCore::date_correction`](super::DiscoveryCore::date_correction) before each
     /// [`raise`](Self::raise).
     pub const fn correct_dates(&mut self, by_ms: i64) {
         self.correction = by_ms;

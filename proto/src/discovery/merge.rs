@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{
-    Action, Change, Counter, Discovery, News, PeerEntryVersion, Step, Timer, Tombstone,
+    Change, Counter, DiscoveryCore, News, Output, PeerEntryVersion, Step, Timer, Tombstone,
     catalog::Merged,
     frames::Item,
     rejection::Refused,
@@ -66,7 +66,7 @@ impl VersionConflict {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Merges one peer record or tombstone from a frame.
     pub(super) fn merge_item(&mut self, item: Item, link: LinkId, step: &mut Step<'_>) {
         let Some(queue) = self.queues.get_mut(&link).filter(|queue| !queue.closed) else {
@@ -89,7 +89,7 @@ impl Discovery {
                 let result = self.merge_tombstone(tombstone, link, step);
                 let own = self.links.get(&peer) == Some(&link);
                 if own && matches!(result, Ok(()) | Err(Refused::Known)) {
-                    step.out.push(Action::Retire(link));
+                    step.out.push(Output::Retire(link));
                 }
                 (peer, rank, result)
             }
@@ -133,7 +133,7 @@ impl Discovery {
             self.ended(evicted, false, step);
         }
         if self.catalog.remove_unsigned(&peer) {
-            step.out.push(Action::Publish(Change::UnsignedGone(peer)));
+            step.out.push(Output::Publish(Change::UnsignedGone(peer)));
         }
         self.timers.cancel(&Timer::Tombstone(peer));
         if let Some(life) = self.config.purge_after {
@@ -234,7 +234,7 @@ impl Discovery {
 
     fn refused(&mut self, refused: Refused, link: Option<LinkId>, step: &mut Step<'_>) {
         if !matches!(refused, Refused::Known | Refused::Own { above: None }) {
-            step.out.push(Action::Count(Counter::Refused(refused)));
+            step.out.push(Output::Count(Counter::Refused(refused)));
         }
         match (refused, link) {
             (Refused::Own { above: Some(above) }, _) => self.clashed(above, step),
@@ -248,15 +248,15 @@ impl Discovery {
     /// Notifies the application and the other cores that a peer's record is visible.
     pub(super) fn show(&mut self, peer: PeerId, news: Option<News>, step: &mut Step<'_>) {
         self.publish(peer, news, step);
-        step.out.push(Action::Changed(peer));
+        step.out.push(Output::Changed(peer));
         self.check_zone_member(peer, step);
         self.peers_changed(step);
     }
 
     /// Notifies the application and the other cores that a peer is no longer visible.
     pub(super) fn hide(&mut self, peer: PeerId, step: &mut Step<'_>) {
-        step.out.push(Action::Publish(Change::Gone { peer, departed: true }));
-        step.out.push(Action::Changed(peer));
+        step.out.push(Output::Publish(Change::Gone { peer, departed: true }));
+        step.out.push(Output::Changed(peer));
         self.check_zone_member(peer, step);
         self.peers_changed(step);
     }
@@ -266,14 +266,14 @@ impl Discovery {
         if self.catalog.signed(&peer).is_some() {
             self.publish(peer, None, step);
         } else {
-            step.out.push(Action::Publish(Change::Gone { peer, departed: false }));
+            step.out.push(Output::Publish(Change::Gone { peer, departed: false }));
         }
     }
 
     fn publish(&self, peer: PeerId, news: Option<News>, step: &mut Step<'_>) {
         let Some(entry) = self.catalog.signed(&peer).cloned() else { return };
         let since = self.catalog.since(&peer).unwrap_or(step.now.mono);
-        step.out.push(Action::Publish(Change::Entry { entry, since, news }));
+        step.out.push(Output::Publish(Change::Entry { entry, since, news }));
     }
 
     /// Queues a new item for gossip on all connections except the one it came from (DISC-20). Outside
@@ -328,7 +328,7 @@ impl Discovery {
         clash.asked = above;
         clash.next = step.now.mono + clash.wait;
         clash.wait = (clash.wait * 2).min(RAISE_MAX);
-        step.out.push(Action::Raise { above });
+        step.out.push(Output::Raise { above });
     }
 
     /// Performs the version increase that was delayed by the backoff.

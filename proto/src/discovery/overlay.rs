@@ -7,7 +7,7 @@ use alloc::{
 };
 use core::{ops::Bound, time::Duration};
 
-use super::{Discovery, Step, Timer, connect_reasons::ConnectReason};
+use super::{DiscoveryCore, Step, Timer, connect_reasons::ConnectReason};
 use crate::{ids::PeerId, limits, rng::Rng};
 
 /// How long catalog changes are batched before the overlay neighbours are recomputed.
@@ -152,7 +152,7 @@ fn position(peer: &PeerId) -> RingPosition {
     *blake3::hash(peer.as_bytes()).as_bytes()
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Returns true if the network is too large for a full mesh, as far as this node knows.
     pub(super) fn is_large(&self) -> bool {
         !self.overlay.mesh || self.overlay.exceeds_mesh()

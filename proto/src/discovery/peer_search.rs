@@ -5,7 +5,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    Action, Discovery, EndpointAddr, Env, Step, Timer,
+    DiscoveryCore, EndpointAddr, Env, Output, Step, Timer,
     seeds::{Contact, NamedSeed, Seeds, Shortfall},
 };
 use crate::{core::Outbox, ids::PeerId, limits, time::Instant};
@@ -102,8 +102,8 @@ impl Search {
     }
 }
 
-impl Discovery {
-    pub(crate) fn on_search(&mut self, env: Env<'_>, event: SearchEvent, out: &mut Outbox<Action>) {
+impl DiscoveryCore {
+    pub(crate) fn on_search(&mut self, env: Env<'_>, event: SearchEvent, out: &mut Outbox<Output>) {
         let search = &mut self.search;
         search.stale = true;
         match event {

@@ -8,7 +8,7 @@ use alloc::{
 use core::time::Duration;
 
 use super::{
-    Abilities, Discovery, PeerEntry, Step, Timer, frames::ItemHash, send_queue::SyncFrame,
+    Abilities, DiscoveryCore, PeerEntry, Step, Timer, frames::ItemHash, send_queue::SyncFrame,
 };
 use crate::{ids::LinkId, limits, time::Instant, wire::CloseCode};
 
@@ -85,7 +85,7 @@ impl Pulls {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     pub(super) fn on_announce(&mut self, link: LinkId, hashes: Vec<ItemHash>, step: &mut Step<'_>) {
         let hold = HOLD_PER_LINK * self.queues.len().saturating_sub(limits::FULL_MESH_PEERS) as u32;
         for hash in hashes {

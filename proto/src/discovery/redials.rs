@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::time::Duration;
 
-use super::{Discovery, Step, Timer, connect_reasons::ConnectReason};
+use super::{DiscoveryCore, Step, Timer, connect_reasons::ConnectReason};
 use crate::{ids::PeerId, limits, time::Instant};
 
 /// The peers that are marked down, and the schedule of their redials.
@@ -42,7 +42,7 @@ impl Redials {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Schedules the first redial of a peer that was just marked down.
     pub(super) fn begin_redials(&mut self, peer: PeerId, wait: Duration, step: &mut Step<'_>) {
         let (now, report_wait) = (step.now.mono, limits::CHECK_MEMORY);

@@ -3,13 +3,13 @@
 use alloc::vec::Vec;
 
 use super::{
-    Discovery, Step, Timer,
+    DiscoveryCore, Step, Timer,
     catalog::bucket,
     send_queue::{Gossip, SyncFrame},
 };
 use crate::{ids::LinkId, limits, wire::CloseCode};
 
-impl Discovery {
+impl DiscoveryCore {
     /// Returns the frame that opens a round with a digest.
     pub(super) fn digest(&self, nonce: u64, step: &Step<'_>) -> SyncFrame {
         // The square root balances the digest's size against the hashes sent for one difference.

@@ -6,7 +6,7 @@ use alloc::{
 };
 
 use super::{
-    Action, Change, Command, CommandError, Discovery, EndpointAddr, Step, Timer,
+    Change, Command, CommandError, DiscoveryCore, EndpointAddr, Output, Step, Timer,
     connect_reasons::ConnectReason, merge::Source, rejection::Refused, validate::Candidate,
 };
 use crate::{
@@ -77,7 +77,7 @@ impl Requests {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Executes a command from the application.
     pub(super) fn command(&mut self, request: RequestId, command: Command, step: &mut Step<'_>) {
         let result = match command {
@@ -102,8 +102,8 @@ impl Discovery {
                 let peer = entry.id();
                 match self.catalog.insert_unsigned(entry.clone()) {
                     Ok(true) => {
-                        step.out.push(Action::Publish(Change::Unsigned(entry)));
-                        step.out.push(Action::Changed(peer));
+                        step.out.push(Output::Publish(Change::Unsigned(entry)));
+                        step.out.push(Output::Changed(peer));
                         Ok(())
                     }
                     Err(Refused::Full) => Err(CommandError::Busy),
@@ -124,7 +124,7 @@ impl Discovery {
                 Ok(())
             }
         };
-        step.out.push(Action::Reply { request, result });
+        step.out.push(Output::Reply { request, result });
     }
 
     /// Returns true if the peer is a seed or was passed to `dial`.
@@ -161,11 +161,11 @@ impl Discovery {
     fn sync_with(&mut self, request: RequestId, peer: EndpointAddr, step: &mut Step<'_>) {
         let EndpointAddr { id, addrs } = peer;
         if id == self.me {
-            return step.out.push(Action::Reply { request, result: Ok(()) });
+            return step.out.push(Output::Reply { request, result: Ok(()) });
         }
         if !self.requests.insert(request, id) {
             let result = Err(CommandError::Busy);
-            return step.out.push(Action::Reply { request, result });
+            return step.out.push(Output::Reply { request, result });
         }
         self.timers.set(Timer::Request(request), Some(step.now.mono + limits::SYNC_TIMEOUT));
         self.wants.add(id, ConnectReason::Sync, addrs.into_iter().collect(), step.out);
@@ -182,7 +182,7 @@ impl Discovery {
         step: &mut Step<'_>,
     ) {
         if self.drop_request(request, step).is_some() {
-            step.out.push(Action::Reply { request, result });
+            step.out.push(Output::Reply { request, result });
         }
     }
 
@@ -196,7 +196,7 @@ impl Discovery {
         if let Some(waiting) = self.drop_request(request, step) {
             let error =
                 if waiting.lost { CommandError::LinkLost } else { CommandError::Unreachable };
-            step.out.push(Action::Reply { request, result: Err(error) });
+            step.out.push(Output::Reply { request, result: Err(error) });
         }
     }
 
@@ -227,6 +227,6 @@ impl Discovery {
 }
 
 fn unsigned_gone(peer: PeerId, step: &mut Step<'_>) {
-    step.out.push(Action::Publish(Change::UnsignedGone(peer)));
-    step.out.push(Action::Changed(peer));
+    step.out.push(Output::Publish(Change::UnsignedGone(peer)));
+    step.out.push(Output::Changed(peer));
 }

@@ -1,13 +1,13 @@
 //! Tells the links core which connections failure detection depends on (DISC-43).
 
-use super::{Discovery, Step, Timer, send_queue::Gossip};
+use super::{DiscoveryCore, Step, Timer, send_queue::Gossip};
 use crate::{
     ids::{LinkId, PeerId},
     limits,
     paths::LinkRole,
 };
 
-impl Discovery {
+impl DiscoveryCore {
     /// Returns the next connection whose role has changed.
     pub(crate) fn next_role(&mut self) -> Option<(LinkId, LinkRole)> {
         self.roles.pop_first()

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    CommandError, Discovery, PeerEntryVersion, Step, Timer,
+    CommandError, DiscoveryCore, PeerEntryVersion, Step, Timer,
     frames::{Listed, ListedVersion, Message, Range},
     send_queue::{Gossip, SendQueue, SyncFrame},
 };
@@ -33,7 +33,7 @@ enum Verdict {
     Alive,
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Handles a discovery frame received on `link`.
     pub(super) fn received(&mut self, link: LinkId, message: Message, step: &mut Step<'_>) {
         match message {

@@ -1,6 +1,6 @@
 //! The timers of discovery, which share one queue.
 
-use super::{Discovery, Step};
+use super::{DiscoveryCore, Step};
 use crate::{
     ids::{LinkId, PeerId, RequestId},
     limits,
@@ -71,7 +71,7 @@ pub(super) enum Timer {
     Member(PeerId),
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Fires the timers that are due, up to a limit. The rest fire in the next step.
     pub(super) fn expire(&mut self, step: &mut Step<'_>) {
         for _ in 0..limits::TIMERS_PER_STEP {

@@ -6,7 +6,7 @@ use alloc::{
 };
 
 use super::{
-    Abilities, Action, Discovery, Env, Step, Timer, connect_reasons::ConnectReason,
+    Abilities, DiscoveryCore, Env, Output, Step, Timer, connect_reasons::ConnectReason,
     zone_only::Hidden,
 };
 use crate::{
@@ -49,14 +49,14 @@ impl Zones {
     }
 }
 
-impl Discovery {
+impl DiscoveryCore {
     /// Returns the slot for the node's ticket deadlines.
     pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
         &mut self.zones.ticket_deadlines
     }
 
     /// Replaces the set of zones that this node has joined.
-    pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Action>) {
+    pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Output>) {
         let mut step = Step::new(env, out);
         let all = ours.iter().fold(Hidden::default(), join);
         self.zones.ours = ours;
@@ -64,7 +64,7 @@ impl Discovery {
             return;
         }
         if self.catalog.hide_local(all) {
-            step.out.push(Action::Changed(self.me));
+            step.out.push(Output::Changed(self.me));
         }
         let peers = self.catalog.signed_peers().map(|entry| entry.id());
         for peer in peers.collect::<Vec<_>>() {

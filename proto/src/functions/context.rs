@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Action, Demands, Env, Report, frames, rpc_channel::RpcChannel};
+use super::{Demands, Env, Output, Report, frames, rpc_channel::RpcChannel};
 use crate::{
     authorization::{Stage, Subject},
     budget::Budget,
@@ -102,7 +102,7 @@ impl Shared {
     }
 }
 
-impl super::Functions {
+impl super::FunctionsCore {
     /// Returns the slot for the node's ticket deadlines.
     pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
         &mut self.shared.ticket_deadlines
@@ -113,7 +113,7 @@ impl super::Functions {
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) shared: &'a mut Shared,
-    pub(super) out: &'a mut Outbox<Action>,
+    pub(super) out: &'a mut Outbox<Output>,
 }
 
 impl<'a> Cx<'a> {
@@ -181,9 +181,9 @@ impl<'a> Cx<'a> {
     pub(super) fn open(&mut self, link: LinkId) -> ChannelId {
         let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
         self.shared.opened += 1;
-        self.out.push(Action::Open { link, channel });
+        self.out.push(Output::Open { link, channel });
         let head = Head::new().with(&header(frames::CALLS, 0));
-        self.out.push(Action::Write { channel, head, body: Bytes::new() });
+        self.out.push(Output::Write { channel, head, body: Bytes::new() });
         channel
     }
 
@@ -195,7 +195,7 @@ impl<'a> Cx<'a> {
             return;
         }
         while let Some((head, body)) = rpc.next() {
-            self.out.push(Action::Write { channel, head, body });
+            self.out.push(Output::Write { channel, head, body });
         }
     }
 
@@ -225,7 +225,7 @@ impl<'a> Cx<'a> {
     /// Closes an RPC channel and removes its state.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) -> Option<RpcChannel> {
         let rpc = self.forget(channel)?;
-        self.out.push(Action::Close { channel, code });
+        self.out.push(Output::Close { channel, code });
         Some(rpc)
     }
 

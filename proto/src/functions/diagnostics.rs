@@ -2,14 +2,14 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use super::{Env, Functions, context::Direction};
+use super::{Env, FunctionsCore, context::Direction};
 use crate::{
     ids::{FunctionId, PeerId},
     inspect::{self, Role},
     why::{Finding, Findings, Question, Reason, Topic, What},
 };
 
-impl Functions {
+impl FunctionsCore {
     /// Returns the status of each peer for the named function, if this node serves or calls it.
     /// `link` explains why a peer is not connected.
     pub(crate) fn why(

@@ -299,7 +299,7 @@ pub enum Failure {
 
 /// An input event for the functions core.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A connection to a peer was established and admitted.
@@ -320,7 +320,7 @@ pub(crate) enum Event {
     Shutdown,
 }
 
-impl From<Forwarded> for Event {
+impl From<Forwarded> for Input {
     fn from(event: Forwarded) -> Self {
         match event {
             Forwarded::Opened(opened) => Self::Opened(opened),
@@ -331,7 +331,7 @@ impl From<Forwarded> for Event {
 
 /// A request from the functions core to the connection layer.
 #[derive(Clone, Debug)]
-pub(crate) enum Action {
+pub(crate) enum Output {
     /// Keep a link to this peer.
     Want(PeerId),
     /// No link to this peer is needed any more.

@@ -58,7 +58,7 @@ use crate::{
     core::Core as _,
     ids::PeerId,
     limits,
-    raft::{Founders, Lineage, Raft, Role, Seat, SeatId},
+    raft::{Founders, Lineage, RaftCore, Role, Seat, SeatId},
     rng::Rng,
     time::{Instant, earliest},
 };
@@ -137,7 +137,7 @@ impl ClusterState {
     pub(super) fn deadline(&self, config: &GroupConfig) -> Option<Instant> {
         let known_members = self.known_members.deadline(&config.timing, config.durable);
         earliest([
-            self.raft().and_then(Raft::deadline),
+            self.raft().and_then(RaftCore::deadline),
             self.bootstrap_timer.deadline(),
             known_members,
         ])
@@ -166,7 +166,7 @@ impl ClusterState {
     }
 
     /// Returns the Raft instance, if this member belongs to a lineage.
-    pub(super) fn raft(&self) -> Option<&Raft> {
+    pub(super) fn raft(&self) -> Option<&RaftCore> {
         self.replica().map(Replica::raft)
     }
 
@@ -371,7 +371,7 @@ impl ClusterState {
 
     /// Returns true if this member's own log lists it as a voter.
     pub(super) fn holds(&self) -> bool {
-        self.raft().is_some_and(Raft::holds)
+        self.raft().is_some_and(RaftCore::holds)
     }
 
     /// Returns true if this member replaced corrupt or rolled-back storage and has not become a

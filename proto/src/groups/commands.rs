@@ -43,7 +43,7 @@ use super::{
 use crate::{
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, LogIndex, Origin, Raft, Role, Run, Seat, Snapshot},
+    raft::{Kind, Lineage, LogIndex, Origin, RaftCore, Role, Run, Seat, Snapshot},
     time::Instant,
     wire::CloseCode,
 };
@@ -358,7 +358,7 @@ impl Commands {
     // --- leader and lineage changes --------------------------------------------------------
 
     /// Handles a change of role, term or leader.
-    pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, raft: &Raft) {
+    pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, raft: &RaftCore) {
         let leader = leader.map(|leader| (leader.peer, raft.term()));
         let (dispatched, commands) = (self.apply_queue.dispatched(), self.apply_queue.index());
         self.calls.on_leader(leader, role == Role::Leader, raft.log(), dispatched, commands);
@@ -407,7 +407,7 @@ impl Commands {
 
     /// GRP-20: collects the committed entries that fit the apply queue. Returns false if there are
     /// none in memory.
-    pub(super) fn next_runs(&self, raft: &Raft, runs: &mut Vec<Run>) -> bool {
+    pub(super) fn next_runs(&self, raft: &RaftCore, runs: &mut Vec<Run>) -> bool {
         let (from, to, room) = (self.dispatched().next(), raft.commit(), self.apply_queue.room());
         if from <= to && room > 0 {
             raft.log().visit_loaded(from, to, room, |run| runs.push(run));

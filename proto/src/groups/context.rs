@@ -8,7 +8,7 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    Action, Counter, Env, Output,
+    CoreOutput, Counter, Env, Output,
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
     tombstones::Tombstones,
@@ -144,7 +144,7 @@ impl Shared {
     }
 }
 
-impl super::Groups {
+impl super::GroupsCore {
     /// Returns the slot for the node's ticket deadlines.
     pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
         &mut self.shared.ticket_deadlines
@@ -157,7 +157,7 @@ pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) me: PeerId,
     pub(super) shared: &'a mut Shared,
-    pub(super) out: &'a mut Outbox<Action>,
+    pub(super) out: &'a mut Outbox<CoreOutput>,
 }
 
 impl Cx<'_> {
@@ -195,11 +195,11 @@ impl Cx<'_> {
 
     /// Sends a group's output to the host.
     pub(super) fn output(&mut self, group: GroupId, output: Output) {
-        self.out.push(Action::Output { group, output });
+        self.out.push(CoreOutput::Output { group, output });
     }
 
     pub(super) fn count(&mut self, counter: Counter) {
-        self.out.push(Action::Count(counter));
+        self.out.push(CoreOutput::Count(counter));
     }
 
     pub(super) fn set_timer(&mut self, timer: Timer, at: Option<Instant>) {
@@ -209,7 +209,7 @@ impl Cx<'_> {
     /// Opens a channel for the bond with a peer in a group.
     pub(super) fn open(&mut self, link: LinkId, bond: (GroupId, PeerId)) -> ChannelId {
         let channel = self.shared.channels.open(bond);
-        self.out.push(Action::Open { link, channel });
+        self.out.push(CoreOutput::Open { link, channel });
         channel
     }
 
@@ -220,25 +220,25 @@ impl Cx<'_> {
     }
 
     pub(super) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
-        self.out.push(Action::Write { channel, head, body });
+        self.out.push(CoreOutput::Write { channel, head, body });
     }
 
     /// Closes a channel of a bond, unless it is already closed.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) {
         if self.shared.channels.end(channel).is_some() {
-            self.out.push(Action::Close { channel, code });
+            self.out.push(CoreOutput::Close { channel, code });
         }
     }
 
     pub(super) fn want(&mut self, peer: PeerId, group: GroupId) {
         if self.shared.concerned.add(peer, group) {
-            self.out.push(Action::Want(peer));
+            self.out.push(CoreOutput::Want(peer));
         }
     }
 
     pub(super) fn unwant(&mut self, peer: PeerId, group: GroupId) {
         if self.shared.concerned.remove(&peer, &group) {
-            self.out.push(Action::Unwant(peer));
+            self.out.push(CoreOutput::Unwant(peer));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Env, Groups};
+use super::{Env, GroupsCore};
 use crate::{
     ids::{ChannelId, GroupId, PeerId},
     inspect,
@@ -12,7 +12,7 @@ use crate::{
     why::{Findings, Question, Reason, Topic, What},
 };
 
-impl Groups {
+impl GroupsCore {
     /// Records the code with which a member closed a bond's channel, since it may be a refusal.
     pub(super) fn bond_refused(&mut self, channel: ChannelId, reason: DownReason, now: Instant) {
         let bond = self.shared.channels.owner(channel);

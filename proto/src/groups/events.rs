@@ -16,7 +16,7 @@ use crate::{
     wire::{CloseCode, Head},
 };
 
-/// The read-only environment of one step of [`Groups`](super::Groups).
+/// The read-only environment of one step of [`GroupsCore`](super::GroupsCore).
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     /// The monotonic and the wall clock.
@@ -27,9 +27,9 @@ pub struct Env<'a> {
     pub paths: &'a Paths,
 }
 
-/// An input event for [`Groups`](super::Groups).
+/// An input event for [`GroupsCore`](super::GroupsCore).
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum CoreInput {
     /// A deadline may have passed.
     Timeout,
     /// A connection to a peer was established and admitted.
@@ -87,7 +87,7 @@ pub enum Event {
     Shutdown,
 }
 
-impl Event {
+impl CoreInput {
     /// Converts a channel event into an event of this core.
     pub(crate) fn of_channel(channel: ChannelId, event: ChannelEvent) -> Self {
         match event {
@@ -99,9 +99,9 @@ impl Event {
     }
 }
 
-/// An action that [`Groups`](super::Groups) asks the links core, the driver or the node to perform.
+/// An action that [`GroupsCore`](super::GroupsCore) asks the links core, the driver or the node to perform.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum CoreOutput {
     /// Asks the links core to keep a connection to this peer.
     Want(PeerId),
     /// Tells the links core that groups no longer need a connection to this peer.
@@ -138,7 +138,7 @@ pub enum Action {
     },
     /// Asks the driver to update a metric.
     Count(Counter),
-    /// Tells the node, after [`Event::Shutdown`], that all groups have been left.
+    /// Tells the node, after [`CoreInput::Shutdown`], that all groups have been left.
     Left,
 }
 

@@ -34,7 +34,7 @@ use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 use self::log_on_disk::LogOnDisk;
 use super::{
-    Action, Counter, GroupConfig, Input, MemberOptions, Notice, Output, Rejection,
+    CoreOutput, Counter, GroupConfig, Input, MemberOptions, Notice, Output, Rejection,
     bonds::{
         BondEvent, Bonds, FIRST_PROBE,
         frames::{Class, Frame, Told},
@@ -99,7 +99,7 @@ pub(super) struct Group {
     /// The dirty flags to process before the step ends.
     changes: Changes,
     /// A reusable buffer for Raft's actions, empty between steps.
-    actions: Outbox<raft::Action>,
+    actions: Outbox<raft::Output>,
     runs: Vec<Run>,
 }
 
@@ -183,8 +183,8 @@ impl Group {
 
     pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now();
-        if self.cluster.raft().and_then(raft::Raft::deadline).is_some_and(|at| at <= now) {
-            self.raft(raft::Event::Timeout, cx);
+        if self.cluster.raft().and_then(raft::RaftCore::deadline).is_some_and(|at| at <= now) {
+            self.raft(raft::Input::Timeout, cx);
         }
         self.changes |= self.cluster.on_timeout(&self.config, now);
         let (commands, snapshots, mut step) = self.parts(cx);
@@ -207,7 +207,7 @@ impl Group {
             Input::StoreFailed(fault) => self.on_store_failed(fault, cx),
             Input::Persisted(STORAGE_PROBE) => self.on_store_recovered(),
             Input::Persisted(ticket) => {
-                self.raft(raft::Event::Persisted(ticket), cx);
+                self.raft(raft::Input::Persisted(ticket), cx);
             }
             Input::Execute { first, count, data } => {
                 self.commands.execute(first, count, data, now);
@@ -311,7 +311,7 @@ impl Group {
             self.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
         {
             replica.hear(from, &message, cx.now());
-            self.raft(raft::Event::Message { from, message }, cx);
+            self.raft(raft::Input::Message { from, message }, cx);
         }
     }
 
@@ -325,14 +325,14 @@ impl Group {
             return;
         };
         if replica.on_receiving(seat, cx.now(), pause) {
-            self.raft(raft::Event::Receiving(seat), cx);
+            self.raft(raft::Input::Receiving(seat), cx);
         }
     }
 
     // --- from Raft -------------------------------------------------------------------------
 
     /// Passes an event to Raft and executes the resulting actions.
-    fn raft(&mut self, event: raft::Event, cx: &mut Cx<'_>) -> Option<AppendResult> {
+    fn raft(&mut self, event: raft::Input, cx: &mut Cx<'_>) -> Option<AppendResult> {
         self.cluster.replica_mut()?.handle(cx.now(), event, &mut self.actions);
         self.execute_all(cx)
     }
@@ -350,8 +350,8 @@ impl Group {
         let mut taken = None;
         for action in actions.drain() {
             match action {
-                raft::Action::Accepted { first, .. } => taken = Some(Ok(first.index)),
-                raft::Action::Refused(refused) => taken = Some(Err(refused)),
+                raft::Output::Accepted { first, .. } => taken = Some(Ok(first.index)),
+                raft::Output::Refused(refused) => taken = Some(Err(refused)),
                 action => self.execute(action, cx),
             }
         }
@@ -359,10 +359,10 @@ impl Group {
         taken
     }
 
-    fn execute(&mut self, action: raft::Action, cx: &mut Cx<'_>) {
+    fn execute(&mut self, action: raft::Output, cx: &mut Cx<'_>) {
         let Some(replica) = self.cluster.replica_mut() else { return };
         match action {
-            raft::Action::Send { to, message } => {
+            raft::Output::Send { to, message } => {
                 let frame = Frame::Raft { lineage: replica.lineage(), seat: to.id, message };
                 if !self.commands.spans.is_empty()
                     && let Frame::Raft { message: Message::Append(append), .. } = &frame
@@ -378,22 +378,22 @@ impl Group {
                 }
                 self.bonds.send(&to.peer, &frame, cx);
             }
-            raft::Action::Persist { ticket, write } => {
+            raft::Output::Persist { ticket, write } => {
                 self.output(Output::Persist { ticket, write }, cx);
             }
-            raft::Action::Apply(run) => replica.commit(&run),
-            raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
-            raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
-            raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
-            raft::Action::Truncated(from) => {
+            raft::Output::Apply(run) => replica.commit(&run),
+            raft::Output::Role { role, leader, .. } => self.on_role(role, leader, cx),
+            raft::Output::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
+            raft::Output::ReadReady { id, index } => self.on_read_index(id, index),
+            raft::Output::Truncated(from) => {
                 self.snapshots.on_truncated(from);
                 self.log_on_disk.on_truncated();
             }
-            raft::Action::Fetch { from, base } => {
+            raft::Output::Fetch { from, base } => {
                 let (_, snapshots, mut step) = self.parts(cx);
                 snapshots.on_behind(from, base, &mut step);
             }
-            raft::Action::Accepted { .. } | raft::Action::Refused(_) => {}
+            raft::Output::Accepted { .. } | raft::Output::Refused(_) => {}
         }
     }
 
@@ -417,7 +417,7 @@ impl Group {
         let unfit = role == Role::Leader && self.faults.should_not_lead();
         self.changes |= Changes::STEP_DOWN.when(unfit);
         let id = self.config.id;
-        cx.out.push(Action::Count(match role {
+        cx.out.push(CoreOutput::Count(match role {
             Role::Candidate => Counter::Election(id),
             _ => Counter::LeaderChanged(id),
         }));
@@ -525,7 +525,7 @@ impl Group {
             self.page_log(cx);
             self.throttle_entries(cx);
             if self.changes.take(Changes::STEP_DOWN) {
-                self.raft(raft::Event::Transfer(None), cx);
+                self.raft(raft::Input::Transfer(None), cx);
             }
             if self.changes.take(Changes::CLUSTER) {
                 self.decide(cx);
@@ -582,6 +582,6 @@ impl Group {
     fn fence(&mut self, what: impl Into<String>, cx: &mut Cx<'_>) {
         self.faults.fence(what);
         self.changes |= Changes::STATUS;
-        self.raft(raft::Event::Transfer(None), cx);
+        self.raft(raft::Input::Transfer(None), cx);
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     trace::Spans,
 };
 
-/// An optional input from the driver, passed to [`Groups::learn`](super::Groups::learn).
+/// An optional input from the driver, passed to [`GroupsCore::learn`](super::GroupsCore::learn).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fact {
@@ -224,7 +224,7 @@ pub enum DeletionInput {
     Claim(PeerId, DeletionClaim),
 }
 
-/// An optional output for the driver, returned by [`Groups::report`](super::Groups::report).
+/// An optional output for the driver, returned by [`GroupsCore::report`](super::GroupsCore::report).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Report {

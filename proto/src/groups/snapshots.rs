@@ -43,7 +43,7 @@ use crate::{
     core::Outbox,
     ids::PeerId,
     limits,
-    raft::{LogIndex, Position, Raft, Role, Seat, Snapshot},
+    raft::{LogIndex, Position, RaftCore, Role, Seat, Snapshot},
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -189,7 +189,7 @@ impl Snapshots {
 
     /// GRP-40: returns `true` if this leader should append a snapshot marker to the log. `urgent`
     /// asks for one whatever the size of the log.
-    pub(super) fn wants_marker(&self, raft: &Raft, urgent: bool) -> bool {
+    pub(super) fn wants_marker(&self, raft: &RaftCore, urgent: bool) -> bool {
         let fetched = || self.retention.is_fetched();
         let urgent = urgent || self.retention.wants_refresh();
         urgent && self.local.is_ready() || self.local.wants_marker(raft.log(), fetched)
@@ -199,7 +199,7 @@ impl Snapshots {
     /// `urgent` disregards members that catch up.
     pub(super) fn compaction(
         &mut self,
-        raft: &Raft,
+        raft: &RaftCore,
         urgent: bool,
         now: Instant,
     ) -> Option<LogIndex> {
@@ -245,7 +245,7 @@ impl Snapshots {
         snapshot: &Snapshot,
         bytes: u64,
         digest: Digest,
-        raft: &Raft,
+        raft: &RaftCore,
         now: Instant,
     ) {
         let log = raft.log();

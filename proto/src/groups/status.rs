@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    raft::{Founders, Lag, LogIndex, Membership, Raft, Role, Seat, Term, Voters},
+    raft::{Founders, Lag, LogIndex, Membership, RaftCore, Role, Seat, Term, Voters},
     time::Instant,
 };
 
@@ -92,7 +92,7 @@ impl Published {
             cx.output(group, Output::LogPosition(log));
         }
         // Voters change when their entry is appended, which sets no dirty flag.
-        let voters = view.cluster.raft().map(Raft::membership_index);
+        let voters = view.cluster.raft().map(RaftCore::membership_index);
         changed |= core::mem::replace(&mut self.voters, voters) != voters;
         let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
         // A blocking condition can clear without setting a dirty flag.
@@ -140,8 +140,9 @@ impl View<'_> {
 
     /// True if this member leads, and a connected member has not stored the whole log.
     fn replicates(&self) -> bool {
-        let last = |raft: &Raft| raft.log().last().index;
-        let behind = |raft: &Raft| raft.lags().any(|lag| lag.linked && lag.durable < last(raft));
+        let last = |raft: &RaftCore| raft.log().last().index;
+        let behind =
+            |raft: &RaftCore| raft.lags().any(|lag| lag.linked && lag.durable < last(raft));
         self.cluster.raft().is_some_and(behind)
     }
 
@@ -200,7 +201,7 @@ impl View<'_> {
         status
     }
 
-    fn list_members(&self, raft: &Raft, status: &mut Status) {
+    fn list_members(&self, raft: &RaftCore, status: &mut Status) {
         let (lags, seats): (Vec<Lag>, _) = (raft.lags().collect(), self.cluster.seats(self.bonds));
         let member = |seat: &Seat| Member {
             seat: *seat,
@@ -304,7 +305,7 @@ impl View<'_> {
         self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(stores).or_else(members)
     }
 
-    fn without_leader(&self, raft: &Raft) -> Blocked {
+    fn without_leader(&self, raft: &RaftCore) -> Blocked {
         if !raft.holds() {
             let led = self.bonds.peers().any(|(_, announced)| announced.leads || announced.holds);
             return if !led && self.cluster.must_wait_for_voter(self.config) {
@@ -374,7 +375,7 @@ fn can_elect(
 
 /// Returns the index of the last durable command, unless the start of the log is not durable yet.
 /// Scans from the end of the log, where the few unsynced entries are.
-fn durable(raft: &Raft) -> Option<Index> {
+fn durable(raft: &RaftCore) -> Option<Index> {
     let (log, durable) = (raft.log(), raft.durable());
     if durable < log.base().index {
         return None;

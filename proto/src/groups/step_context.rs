@@ -3,7 +3,7 @@
 use super::{Notice, Output, bonds::Bonds, context::Cx};
 use crate::{
     ids::{GroupId, PeerId},
-    raft::{Lineage, Raft, Role},
+    raft::{Lineage, RaftCore, Role},
     time::Instant,
 };
 
@@ -12,7 +12,7 @@ use crate::{
 pub(super) struct Step<'a, 'c> {
     pub(super) group: GroupId,
     /// The Raft instance, if this member belongs to a lineage.
-    pub(super) raft: Option<&'a Raft>,
+    pub(super) raft: Option<&'a RaftCore>,
     /// GRP-26: true if the state machine has failed and serves no requests.
     pub(super) fenced: bool,
     pub(super) bonds: &'a mut Bonds,
@@ -26,7 +26,7 @@ impl Step<'_, '_> {
 
     /// Returns the lineage that this member belongs to.
     pub(super) fn lineage(&self) -> Option<Lineage> {
-        self.raft.map(Raft::lineage)
+        self.raft.map(RaftCore::lineage)
     }
 
     /// Returns the current leader, if one is known.

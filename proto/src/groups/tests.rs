@@ -17,12 +17,12 @@ use crate::{
 
 /// A node and one peer, which is played by the test.
 struct Harness {
-    groups: Groups,
+    groups: GroupsCore,
     catalog: Catalog,
     paths: Paths,
     now: Now,
     peer: LocalEntry,
-    out: Outbox<Action>,
+    out: Outbox<CoreOutput>,
 }
 
 fn config(name: &str) -> GroupConfig {
@@ -45,7 +45,7 @@ impl Harness {
         })
         .expect("small");
         let mut harness = Self {
-            groups: Groups::new(me.id(), Rng::new([1; 32])),
+            groups: GroupsCore::new(me.id(), Rng::new([1; 32])),
             catalog: Catalog::new(network, me.id()),
             paths: Paths::default(),
             now: Now { mono: Instant::from_millis(1), wall: UnixMillis(1_000) },
@@ -56,61 +56,61 @@ impl Harness {
         harness
     }
 
-    fn link(&mut self, link: u64) -> Vec<Action> {
+    fn link(&mut self, link: u64) -> Vec<CoreOutput> {
         let peer = self.peer.id();
         let path = Path { link: LinkId(link), rtt: Duration::ZERO, side: Side::Dialer };
         self.paths.set(peer, Some(path));
-        self.step(Event::Connected { peer, link: LinkId(link), binding: [link as u8; 32] })
+        self.step(CoreInput::Connected { peer, link: LinkId(link), binding: [link as u8; 32] })
     }
 
-    fn step(&mut self, event: Event) -> Vec<Action> {
+    fn step(&mut self, event: CoreInput) -> Vec<CoreOutput> {
         let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
         self.groups.handle(env, event, &mut self.out);
         self.out.drain().collect()
     }
 
-    fn join(&mut self, name: &str) -> Vec<Action> {
+    fn join(&mut self, name: &str) -> Vec<CoreOutput> {
         let input = Input::Join(Box::new(config(name)));
-        self.step(Event::Input { group: config(name).id, input })
+        self.step(CoreInput::Input { group: config(name).id, input })
     }
 
-    fn leave(&mut self, name: &str) -> Vec<Action> {
-        self.step(Event::Input { group: config(name).id, input: Input::Leave })
+    fn leave(&mut self, name: &str) -> Vec<CoreOutput> {
+        self.step(CoreInput::Input { group: config(name).id, input: Input::Leave })
     }
 
-    fn advance(&mut self, millis: u64) -> Vec<Action> {
+    fn advance(&mut self, millis: u64) -> Vec<CoreOutput> {
         self.now.mono = self.now.mono + Duration::from_millis(millis);
-        self.step(Event::Timeout)
+        self.step(CoreInput::Timeout)
     }
 
     /// Delivers `bytes` on a new channel from the peer. Returns the close code if the channel is
     /// closed.
     fn deliver_raw(&mut self, channel: u64, bytes: &[u8]) -> Option<CloseCode> {
         let channel = ChannelId::driver(channel);
-        self.step(Event::Accepted { peer: self.peer.id(), channel });
+        self.step(CoreInput::Accepted { peer: self.peer.id(), channel });
         let chunk = Bytes::copy_from_slice(bytes);
-        closed(&self.step(Event::Data { channel, chunk }), channel)
+        closed(&self.step(CoreInput::Data { channel, chunk }), channel)
     }
 }
 
-fn closed(actions: &[Action], of: ChannelId) -> Option<CloseCode> {
+fn closed(actions: &[CoreOutput], of: ChannelId) -> Option<CloseCode> {
     actions.iter().find_map(|action| match action {
-        Action::Close { channel, code } if *channel == of => Some(*code),
+        CoreOutput::Close { channel, code } if *channel == of => Some(*code),
         _ => None,
     })
 }
 
-fn opened(actions: &[Action]) -> Vec<ChannelId> {
-    let channel = |action: &Action| match action {
-        Action::Open { channel, .. } => Some(*channel),
+fn opened(actions: &[CoreOutput]) -> Vec<ChannelId> {
+    let channel = |action: &CoreOutput| match action {
+        CoreOutput::Open { channel, .. } => Some(*channel),
         _ => None,
     };
     actions.iter().filter_map(channel).collect()
 }
 
-fn is_closed(actions: &[Action], name: &str) -> bool {
+fn is_closed(actions: &[CoreOutput], name: &str) -> bool {
     actions.iter().any(|action| {
-        matches!(action, Action::Output { group, output: Output::Closed } if *group == config(name).id)
+        matches!(action, CoreOutput::Output { group, output: Output::Closed } if *group == config(name).id)
     })
 }
 
@@ -163,9 +163,10 @@ fn grp_03_a_channel_without_a_first_frame_times_out() {
     assert_eq!(harness.groups.deadline(), None);
     // A channel may also be closed by the peer, or with its connection.
     harness.deliver_raw(2, &[]);
-    harness.step(Event::ChannelDown { channel: ChannelId::driver(2), reason: DownReason::Lost });
+    harness
+        .step(CoreInput::ChannelDown { channel: ChannelId::driver(2), reason: DownReason::Lost });
     harness.deliver_raw(3, &[]);
-    harness.step(Event::Disconnected { peer: harness.peer.id() });
+    harness.step(CoreInput::Disconnected { peer: harness.peer.id() });
     assert_eq!(harness.groups.deadline(), None);
     assert!(harness.groups.shared.channels.is_empty());
 }
@@ -175,15 +176,15 @@ fn grp_03_a_channel_without_a_first_frame_times_out() {
 fn grp_03_groups_share_a_link() {
     let mut harness = Harness::new(true);
     let joined = [harness.join("a"), harness.join("b")].concat();
-    let wants = |actions: &[Action]| {
-        let want = |action: &&Action| matches!(action, Action::Want(_));
+    let wants = |actions: &[CoreOutput]| {
+        let want = |action: &&CoreOutput| matches!(action, CoreOutput::Want(_));
         actions.iter().filter(want).count()
     };
     assert_eq!(wants(&joined), 1);
     let channels = opened(&harness.link(1));
     assert_eq!(channels.len(), 2);
-    let unwants = |actions: &[Action]| {
-        actions.iter().filter(|action| matches!(action, Action::Unwant(_))).count()
+    let unwants = |actions: &[CoreOutput]| {
+        actions.iter().filter(|action| matches!(action, CoreOutput::Unwant(_))).count()
     };
     let left = harness.leave("a");
     assert!(is_closed(&left, "a"), "alone: at once");
@@ -211,11 +212,11 @@ fn shutdown_closes_all_groups() {
     let mut harness = Harness::new(true);
     harness.join("a");
     harness.join("b");
-    let actions = harness.step(Event::Shutdown);
+    let actions = harness.step(CoreInput::Shutdown);
     assert!(is_closed(&actions, "a") && is_closed(&actions, "b"));
-    let left = |action: &&Action| matches!(action, Action::Left);
+    let left = |action: &&CoreOutput| matches!(action, CoreOutput::Left);
     assert_eq!(actions.iter().filter(left).count(), 1);
-    assert!(matches!(actions.last(), Some(Action::Left)), "behind everything else");
+    assert!(matches!(actions.last(), Some(CoreOutput::Left)), "behind everything else");
 }
 
 /// NODE-02: no group is joined during shutdown, because the leave message would have to wait for
@@ -227,8 +228,8 @@ fn node_02_no_group_is_joined_after_shutdown() {
         if joined {
             harness.join("a");
         }
-        let actions = harness.step(Event::Shutdown);
-        assert!(matches!(actions.last(), Some(Action::Left)), "there are none any more");
+        let actions = harness.step(CoreInput::Shutdown);
+        assert!(matches!(actions.last(), Some(CoreOutput::Left)), "there are none any more");
         let late = harness.join("a");
         assert!(is_closed(&late, "a") && late.len() == 1, "it ends at once: {late:?}");
         assert!(harness.groups.groups.is_empty());
@@ -243,18 +244,18 @@ fn a_group_can_be_joined_again() {
     harness.catalog = Catalog::new(*harness.catalog.network_id(), harness.catalog.local_id());
     let durable = || Box::new(GroupConfig { durable: true, ..config("a") });
     let group = config("a").id;
-    harness.step(Event::Input { group, input: Input::Join(durable()) });
+    harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
     let (seat, stored) = (SeatId([1; 16]), crate::raft::Stored::default());
     let loaded = Loaded { seat, boot: 1, boots: Vec::new(), stored, snapshot: None };
-    harness.step(Event::Input { group, input: Input::Loaded(Box::new(loaded)) });
+    harness.step(CoreInput::Input { group, input: Input::Loaded(Box::new(loaded)) });
     // The member bootstraps and has a command that is not yet durable, so leaving is not immediate.
     harness.advance(10_000);
     let mut data = Vec::new();
     crate::streams::item::append(&mut data, b"command");
     let input = Input::Execute { first: 0, count: 1, data: data.into() };
-    harness.step(Event::Input { group, input });
+    harness.step(CoreInput::Input { group, input });
     assert!(!is_closed(&harness.leave("a"), "a"));
-    harness.step(Event::Input { group, input: Input::Join(durable()) });
+    harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
     assert!(harness.groups.groups[&group].seat().is_some(), "still the first");
     assert!(is_closed(&harness.advance(1_000), "a"));
     assert!(harness.groups.groups[&group].seat().is_none(), "it waits for its store again");
@@ -285,12 +286,12 @@ fn bonded(harness: &mut Harness) -> ChannelId {
     let proof = prover.proof(&[1; 32], &harness.peer.id(), bonds::key::End::Opener, &said);
     let open = frames::Open { group: config.id, class: frames::Class::Bond, serial: 1 };
     let sealed = [&proof.as_bytes()[..], &said].concat();
-    harness.step(Event::Accepted { peer: harness.peer.id(), channel });
+    harness.step(CoreInput::Accepted { peer: harness.peer.id(), channel });
     let mut bytes = Vec::new();
     let mut sink = |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());
     frames::put_open(&open, &sealed, &mut Vec::new(), &mut sink);
     frames::put_ready(&mut sink);
-    harness.step(Event::Data { channel, chunk: bytes.into() });
+    harness.step(CoreInput::Data { channel, chunk: bytes.into() });
     channel
 }
 
@@ -321,12 +322,12 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
         frames::put_frame(&frame, 2, &mut Vec::new(), &mut sink);
         Bytes::from(bytes)
     };
-    let answers = |actions: &[Action]| {
+    let answers = |actions: &[CoreOutput]| {
         // Raft messages have frame kind 4.
-        let raft = |action: &&Action| matches!(action, Action::Write { head, .. } if head.as_slice()[0] == 4);
+        let raft = |action: &&CoreOutput| matches!(action, CoreOutput::Write { head, .. } if head.as_slice()[0] == 4);
         actions.iter().filter(raft).count()
     };
-    let first = answers(&harness.step(Event::Data { channel, chunk: append(0) }));
+    let first = answers(&harness.step(CoreInput::Data { channel, chunk: append(0) }));
     assert_eq!(first, 2, "it follows, and requests a read index (GRP-71)");
     let large = append(100_000);
     for step in 0..10 {
@@ -334,7 +335,7 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
         for part in 0..3 {
             let from = (step * 3 + part) * 1_000;
             let chunk = large.slice(from..from + 1_000);
-            let said = answers(&harness.step(Event::Data { channel, chunk }));
+            let said = answers(&harness.step(CoreInput::Data { channel, chunk }));
             assert_eq!(said, usize::from(part == 0), "now and then");
         }
     }

@@ -7,7 +7,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Action, DeletionClaim, Env, Groups, Report, Tombstone,
+    CoreOutput, DeletionClaim, Env, GroupsCore, Report, Tombstone,
     bonds::frames,
     context::{Cx, Timer},
     tombstones::{Delivery, names},
@@ -98,11 +98,11 @@ impl Cx<'_> {
     }
 }
 
-impl Groups {
+impl GroupsCore {
     pub(super) const fn context<'a>(
         &'a mut self,
         env: Env<'a>,
-        out: &'a mut Outbox<Action>,
+        out: &'a mut Outbox<CoreOutput>,
     ) -> Cx<'a> {
         Cx { env, me: self.me, shared: &mut self.shared, out }
     }
@@ -112,7 +112,7 @@ impl Groups {
         &mut self,
         env: Env<'_>,
         tombstones: &[Tombstone],
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<CoreOutput>,
     ) {
         self.context(env, out).add_tombstones(tombstones);
         for tombstone in tombstones {
@@ -122,10 +122,10 @@ impl Groups {
 
     /// Passes the claims that are new to this node to the driver, and acknowledges the delivery by
     /// closing the channel.
-    pub(super) fn on_claims(&mut self, opened: &Opened, out: &mut Outbox<Action>) {
+    pub(super) fn on_claims(&mut self, opened: &Opened, out: &mut Outbox<CoreOutput>) {
         let Opened { peer, channel, .. } = *opened;
         let Ok(mut claims) = wire::decode::<Vec<DeletionClaim>>(&opened.frame.payload) else {
-            return out.push(Action::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
+            return out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
         let known: BTreeSet<_> = self.shared.tombstones.claims().map(|claim| claim.token).collect();
         claims.retain(|claim| !known.contains(&claim.token));
@@ -133,7 +133,7 @@ impl Groups {
         if !claims.is_empty() && self.shared.reports.len() < limits::BONDS {
             self.shared.reports.push_back(Report::DeletionClaims { peer, claims });
         }
-        out.push(Action::Close { channel, code: CloseCode::GRACEFUL_SHUTDOWN });
+        out.push(CoreOutput::Close { channel, code: CloseCode::GRACEFUL_SHUTDOWN });
     }
 
     /// Handles the end of a channel if it delivered tombstones, and returns true if so.
@@ -141,7 +141,7 @@ impl Groups {
         &mut self,
         env: Env<'_>,
         (channel, reason): (ChannelId, DownReason),
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<CoreOutput>,
     ) -> bool {
         let Some((NO_GROUP, peer)) = self.shared.channels.owner(channel) else { return false };
         self.shared.channels.end(channel);

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{
-    Action, Counter, Env, Link, Links, Path, Phase, Policy, Timer,
+    Counter, Env, Link, LinksCore, Output, Path, Phase, Policy, Timer,
     hello::{self, Hello, Refusal},
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     wire::{CloseCode, Head, header},
 };
 
-impl Links {
+impl LinksCore {
     /// Returns the slot for the node's ticket deadlines.
     pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
         &mut self.ticket_deadlines
@@ -29,7 +29,7 @@ impl Links {
         env: Env<'_>,
         link: LinkId,
         payload: &[u8],
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(state) = self.links.get(&link) else { return };
         let (peer, side) = (state.peer, state.side);
@@ -67,13 +67,13 @@ impl Links {
             self.send_hello(control, Head::new(), out);
         } else {
             let head = Head::new().with(&header(hello::READY, 0));
-            out.push(Action::Write { channel: control, head, body: Bytes::new() });
+            out.push(Output::Write { channel: control, head, body: Bytes::new() });
             self.admit(env, link, out);
         }
     }
 
     /// LINK-14: sets a new admission policy and applies it to the existing connections.
-    pub(super) fn on_policy(&mut self, env: Env<'_>, policy: Policy, out: &mut Outbox<Action>) {
+    pub(super) fn on_policy(&mut self, env: Env<'_>, policy: Policy, out: &mut Outbox<Output>) {
         let before = core::mem::replace(&mut self.policy, policy);
         if before.secrets() != self.policy.secrets() {
             self.on_secrets_changed(env, out);
@@ -88,7 +88,7 @@ impl Links {
         &mut self,
         env: Env<'_>,
         peer: &PeerId,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(link) = self.paths.get(peer).map(|path| path.link) else { return };
         let phase = self.links.get_mut(&link).map(|state| &mut state.phase);
@@ -103,7 +103,7 @@ impl Links {
     }
 
     /// TKT-06, TKT-20: checks a connected peer again, although its record has not changed.
-    pub(super) fn recheck(&mut self, env: Env<'_>, peer: &PeerId, out: &mut Outbox<Action>) {
+    pub(super) fn recheck(&mut self, env: Env<'_>, peer: &PeerId, out: &mut Outbox<Output>) {
         if env.catalog.get(peer).is_some() || self.policy.validators().is_empty() {
             return self.on_entry_changed(env, peer, out);
         }
@@ -140,7 +140,7 @@ impl Links {
         peer: PeerId,
         order: (u64, u64),
         succession: CloseCode,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) -> Result<(), CloseCode> {
         let chosen = self.chosen.get(&peer).copied();
         if let Some(chosen) = chosen.filter(|chosen| self.links[chosen].order >= order) {
@@ -164,7 +164,7 @@ impl Links {
         Ok(())
     }
 
-    pub(super) fn admit(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    pub(super) fn admit(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let Some(Link { phase: Phase::AwaitReady(entry), side, .. }) = self.links.get(&link) else {
             return;
         };
@@ -191,13 +191,13 @@ impl Links {
         self.paths.set(peer, Some(Path { link, rtt, side }));
         self.paths.set_process_start(peer, entry.started_at().timestamp_millis());
         tracing::debug!(?peer, ?link, ?side, "connection admitted");
-        out.push(Action::Count(Counter::Admitted));
-        out.push(Action::Path { peer, rtt: Some(rtt) });
-        out.push(Action::Connected { peer, link, side, entry, binding });
+        out.push(Output::Count(Counter::Admitted));
+        out.push(Output::Path { peer, rtt: Some(rtt) });
+        out.push(Output::Connected { peer, link, side, entry, binding });
         self.consider_idle(env, link);
     }
 
-    pub(super) fn send_hello(&mut self, channel: ChannelId, head: Head, out: &mut Outbox<Action>) {
+    pub(super) fn send_hello(&mut self, channel: ChannelId, head: Head, out: &mut Outbox<Output>) {
         let local = self
             .local
             .as_ref()
@@ -205,6 +205,6 @@ impl Links {
         let body = Hello::encode(&self.network, self.serial, local);
         self.serial += 1;
         let head = head.with(&header(hello::HELLO, body.len() as u32));
-        out.push(Action::Write { channel, head, body });
+        out.push(Output::Write { channel, head, body });
     }
 }

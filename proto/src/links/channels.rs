@@ -7,7 +7,7 @@ use alloc::{
 
 use bytes::{Buf as _, Bytes};
 
-use super::{Action, Counter, LinkLimits};
+use super::{Counter, LinkLimits, Output};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId},
@@ -82,12 +82,12 @@ impl Channels {
         link: LinkId,
         channel: ChannelId,
         limits: &LinkLimits,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Count { all, unnamed } = self.counts.get(&link).copied().unwrap_or_default();
         if all >= limits.channels_per_link || unnamed >= limits.unnamed_channels_per_link {
-            out.push(Action::Count(Counter::ChannelRefused));
-            out.push(Action::CloseChannel { channel, code: CloseCode::BUSY });
+            out.push(Output::Count(Counter::ChannelRefused));
+            out.push(Output::CloseChannel { channel, code: CloseCode::BUSY });
         } else {
             self.insert(channel, Channel { link, protocol: None, control: false });
         }

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::cmp::Reverse;
 
-use super::{DialError, DownReason, Links};
+use super::{DialError, DownReason, LinksCore};
 use crate::{
     ids::PeerId,
     inspect::Obstacle,
@@ -14,7 +14,7 @@ use crate::{
     wire::CloseCode,
 };
 
-impl Links {
+impl LinksCore {
     /// Records that one side refused the connection.
     pub(super) fn refused(&mut self, peer: PeerId, by: By, code: CloseCode, now: Instant) {
         // This node never dials a connected peer except to migrate, so a replaced connection means

@@ -14,7 +14,7 @@ use crate::{
     wire::{CloseCode, Head, Protocol},
 };
 
-/// The read-only environment of one step of [`Links`](super::Links).
+/// The read-only environment of one step of [`LinksCore`](super::LinksCore).
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     /// The monotonic and the wall clock.
@@ -35,9 +35,9 @@ pub enum Interest {
     Groups = 4,
 }
 
-/// An input event for [`Links`](super::Links).
+/// An input event for [`LinksCore`](super::LinksCore).
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// The transport established a connection and authenticated the peer's key.
@@ -176,10 +176,10 @@ pub enum Event {
     Shutdown,
 }
 
-/// An action that [`Links`](super::Links) asks the transport, another core or the driver to
+/// An action that [`LinksCore`](super::LinksCore) asks the transport, another core or the driver to
 /// perform.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum Output {
     /// Asks the transport to connect to a peer, and to report `LinkUp` or `DialFailed`.
     Dial {
         /// The peer to connect to.

@@ -1,6 +1,6 @@
 //! Dialling the peers that other cores need, and closing idle connections.
 
-use super::{Action, Env, Interest, Link, Links, Phase, Timer};
+use super::{Env, Interest, Link, LinksCore, Output, Phase, Timer};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId},
@@ -22,7 +22,7 @@ const EVENTUAL: u8 = 32;
 /// The interests whose peers are members (LINK-19).
 const MEMBERS: u8 = Interest::Groups as u8 | EVENTUAL;
 
-impl Links {
+impl LinksCore {
     /// Sets whether a local caller needs a connection to the peer.
     pub(crate) fn want_for_functions(&mut self, env: Env<'_>, peer: PeerId, wanted: bool) {
         if wanted {
@@ -78,7 +78,7 @@ impl Links {
     }
 
     /// LINK-08: closes the connection to a leaving peer after its data in flight has arrived.
-    pub(super) fn on_retire(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    pub(super) fn on_retire(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.retiring = true;
         self.timers.set(Timer::Retire(link), Some(env.now.mono + limits::FAREWELL));
@@ -86,7 +86,7 @@ impl Links {
     }
 
     /// Checks whether a connection is still needed after one of its channels closed.
-    pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let retiring = self.links.get(&link).is_some_and(|state| state.retiring);
         if !retiring {
             self.review_keep_alive(link);
@@ -118,7 +118,7 @@ impl Links {
         self.timers.set(Timer::Dial(peer), at);
     }
 
-    pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         while let Some(timer) = self.timers.pop_due(env.now.mono) {
             match timer {
                 Timer::Handshake(link) => self.refuse(env, link, CloseCode::TIMEOUT, out),
@@ -145,7 +145,7 @@ impl Links {
     }
 
     /// Starts queued dials, up to the concurrency limits (LINK-17).
-    pub(super) fn start_waiting(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    pub(super) fn start_waiting(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         while let Some(peer) = self.dialing.next() {
             // The peer has connected to us or been denied in the meantime.
             if self.chosen.contains_key(&peer) || !self.policy.may_try(&peer) {
@@ -157,7 +157,7 @@ impl Links {
             let known = known.or_else(|| self.urgent.members.get(&peer));
             if let Some(addrs) = self.dialing.start(&peer, known, env.now.mono) {
                 self.paths.set_dialling(peer, Some(env.now.mono));
-                out.push(Action::Dial { peer, addrs });
+                out.push(Output::Dial { peer, addrs });
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use super::{Action, DownReason, Env, Links, Policy};
+use super::{DownReason, Env, LinksCore, Output, Policy};
 use crate::{
     core::Outbox,
     discovery::{Abilities, PeerEntry},
@@ -58,7 +58,7 @@ impl Steering {
     }
 }
 
-impl Links {
+impl LinksCore {
     /// Returns true if dials and connection events pass through the NAT traversal core.
     pub(crate) const fn is_steered(&self) -> bool {
         self.steering.on
@@ -68,7 +68,7 @@ impl Links {
         &self.policy
     }
 
-    pub(crate) fn steer(&mut self, env: Env<'_>, steer: Steer, out: &mut Outbox<Action>) {
+    pub(crate) fn steer(&mut self, env: Env<'_>, steer: Steer, out: &mut Outbox<Output>) {
         match steer {
             Steer::Want(peer) => self.on_want(env, INTEREST, peer, &[]),
             Steer::Unwant(peer) => self.on_unwant(env, INTEREST, peer),
@@ -78,7 +78,7 @@ impl Links {
                 self.consider_idle(env, link);
             }
             Steer::Lose { link, code } if self.links.contains_key(&link) => {
-                out.push(Action::CloseLink { link, code: CloseCode::UNEXPECTED });
+                out.push(Output::CloseLink { link, code: CloseCode::UNEXPECTED });
                 let moved = code == CloseCode::MOVED;
                 let reason = if moved { DownReason::Closed(code) } else { DownReason::Lost };
                 self.on_link_down(env, link, reason, out);

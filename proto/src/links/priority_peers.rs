@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::SocketAddr;
 
-use super::{Env, Links};
+use super::{Env, LinksCore};
 use crate::{discovery::EndpointAddr, ids::PeerId, limits};
 
 /// The group members and seeds, which are redialled without backoff because a group may depend on
@@ -22,7 +22,7 @@ impl Urgent {
     }
 }
 
-impl Links {
+impl LinksCore {
     pub(crate) fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
         self.urgent.seeds = seeds.take(limits::SEED_DIALS).collect();
         self

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Action, Env, Link, Links, Phase, Timer, hello, secrets::MAC_BYTES};
+use super::{Env, Link, LinksCore, Output, Phase, Timer, hello, secrets::MAC_BYTES};
 use crate::{
     core::Outbox,
     ids::{LinkId, PeerId, Side},
@@ -11,13 +11,13 @@ use crate::{
     wire::{CloseCode, Head, header},
 };
 
-impl Links {
+impl LinksCore {
     /// Sends a proof of each of our secrets, after the bytes of `head`.
-    pub(super) fn send_proof(&self, state: &Link, head: Head, out: &mut Outbox<Action>) {
+    pub(super) fn send_proof(&self, state: &Link, head: Head, out: &mut Outbox<Output>) {
         let Some((secrets, channel)) = self.policy.secrets().zip(state.control) else { return };
         let body = secrets.prove(&message(state, state.side, &self.me, &state.peer));
         let head = head.with(&header(hello::PROOF, body.len() as u32));
-        out.push(Action::Write { channel, head, body: body.into() });
+        out.push(Output::Write { channel, head, body: body.into() });
     }
 
     /// Handles the peer's first proof (LINK-21), or a later one after its secrets changed
@@ -27,7 +27,7 @@ impl Links {
         env: Env<'_>,
         link: LinkId,
         proof: &[u8],
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(state) = self.links.get_mut(&link) else { return };
         if proof.is_empty() || !proof.len().is_multiple_of(MAC_BYTES) {
@@ -43,7 +43,7 @@ impl Links {
     }
 
     /// LINK-23: proves the new secrets on every connection, and rechecks the peers' proofs.
-    pub(super) fn on_secrets_changed(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    pub(super) fn on_secrets_changed(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         for link in self.links.keys().copied().collect::<Vec<_>>() {
             let Some(state) = self.links.get(&link) else { continue };
             match (&state.phase, state.side) {
@@ -58,7 +58,7 @@ impl Links {
         }
     }
 
-    fn on_first_proof(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    fn on_first_proof(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         if !self.is_proven(link) {
             return self.refuse(env, link, CloseCode::SECRET_MISMATCH, out);
         }
@@ -72,7 +72,7 @@ impl Links {
 
     /// Closes a connection whose ends no longer share a secret. An admitted one gets a grace
     /// period, because the peer's next proof may be in flight.
-    fn review_proof(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Action>) {
+    fn review_proof(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let timer = Timer::Secret(link);
         if self.policy.secrets().is_none() || self.is_proven(link) {
             self.timers.cancel(&timer);

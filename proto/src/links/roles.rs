@@ -1,12 +1,12 @@
 //! Chooses each connection's keep-alive mode from its role in discovery and its use (LINK-25).
 
-use super::{Env, Interest, KeepAlive, Links, Timer};
+use super::{Env, Interest, KeepAlive, LinksCore, Timer};
 use crate::{
     ids::{LinkId, PeerId},
     paths::LinkRole,
 };
 
-impl Links {
+impl LinksCore {
     /// Sets the role that discovery gives to a connection.
     pub(crate) fn set_role(&mut self, env: Env<'_>, link: LinkId, role: LinkRole) {
         let Some(state) = self.links.get_mut(&link) else { return };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Action, DownReason, Env, Links, Phase, Timer,
+    DownReason, Env, LinksCore, Output, Phase, Timer,
     channels::{Route, first_byte},
 };
 use crate::{
@@ -12,13 +12,13 @@ use crate::{
     wire::{CloseCode, Head, Protocol},
 };
 
-impl Links {
+impl LinksCore {
     pub(super) fn on_channel_up(
         &mut self,
         env: Env<'_>,
         link: LinkId,
         channel: ChannelId,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let Some(state) = self.links.get_mut(&link) else { return };
         match state.phase {
@@ -44,7 +44,7 @@ impl Links {
         env: Env<'_>,
         channel: ChannelId,
         mut chunk: Bytes,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match self.channels.name(channel, &mut chunk, self.steering.on) {
             Route::Unknown | Route::Waiting => {}
@@ -57,21 +57,21 @@ impl Links {
             Route::Owned { link, protocol, fresh } => {
                 if fresh {
                     let peer = self.links[&link].peer;
-                    out.push(Action::Accepted { peer, channel, protocol });
+                    out.push(Output::Accepted { peer, channel, protocol });
                 }
                 if !chunk.is_empty() {
-                    out.push(Action::Data { channel, protocol, chunk });
+                    out.push(Output::Data { channel, protocol, chunk });
                 }
             }
         }
     }
 
-    pub(super) fn on_drained(&self, channel: ChannelId, bytes: u32, out: &mut Outbox<Action>) {
+    pub(super) fn on_drained(&self, channel: ChannelId, bytes: u32, out: &mut Outbox<Output>) {
         match self.channels.owner(channel) {
             Some((link, Protocol::Control)) if self.is_control(link, channel) => {
-                out.push(Action::ControlDrained { link, bytes })
+                out.push(Output::ControlDrained { link, bytes })
             }
-            Some((_, protocol)) => out.push(Action::Drained { channel, protocol, bytes }),
+            Some((_, protocol)) => out.push(Output::Drained { channel, protocol, bytes }),
             None => {}
         }
     }
@@ -81,18 +81,18 @@ impl Links {
         env: Env<'_>,
         channel: ChannelId,
         reason: DownReason,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match self.channels.owner(channel) {
             // A connection is useless without its control channel. A disconnect may first appear as
             // closed channels, so keep the channel's reason.
             Some((link, Protocol::Control)) if self.is_control(link, channel) => {
-                out.push(Action::CloseLink { link, code: CloseCode::UNEXPECTED });
+                out.push(Output::CloseLink { link, code: CloseCode::UNEXPECTED });
                 self.on_link_down(env, link, reason, out);
             }
             Some((link, protocol)) => {
                 self.channels.close(channel);
-                out.push(Action::ChannelDown { channel, protocol, reason });
+                out.push(Output::ChannelDown { channel, protocol, reason });
                 self.channel_ended(env, link, out);
             }
             None => {
@@ -108,19 +108,19 @@ impl Links {
         link: LinkId,
         channel: ChannelId,
         protocol: Protocol,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let admitted = self.links.get(&link).is_some_and(|l| matches!(l.phase, Phase::Admitted(_)));
         if admitted {
             self.channels.open(link, channel, protocol);
-            out.push(Action::OpenChannel { link, channel, protocol });
+            out.push(Output::OpenChannel { link, channel, protocol });
             let head = Head::new().with(&[first_byte(protocol)]);
-            out.push(Action::Write { channel, head, body: Bytes::new() });
+            out.push(Output::Write { channel, head, body: Bytes::new() });
             self.timers.cancel(&Timer::Idle(link));
             self.review_keep_alive(link);
         } else {
             // The connection closed during this step.
-            out.push(Action::ChannelDown { channel, protocol, reason: DownReason::Lost });
+            out.push(Output::ChannelDown { channel, protocol, reason: DownReason::Lost });
         }
     }
 

@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use super::{
-    LogIndex, Raft,
+    LogIndex, RaftCore,
     progress::{Progress, ReplicationMode},
 };
 use crate::{limits, time::Instant};
@@ -55,7 +55,7 @@ impl Progress {
     }
 }
 
-impl Raft {
+impl RaftCore {
     /// RAFT-22: enables thrifty replication. A busy leader then sends fewer and larger messages to
     /// the voters outside the fastest quorum, which lag by about [`limits::SPARE_HOLD`]. Groups
     /// enable this.

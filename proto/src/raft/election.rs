@@ -4,8 +4,8 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::{
-    Action, HardState, Membership, Message, Position, Raft, Seat, State, Term, replication::Leader,
-    store::Deferred,
+    HardState, Membership, Message, Output, Position, RaftCore, Seat, State, Term,
+    replication::Leader, store::Deferred,
 };
 use crate::{core::Outbox, time::Instant};
 
@@ -31,7 +31,7 @@ impl VoteTally {
     }
 }
 
-impl Raft {
+impl RaftCore {
     /// Restarts the election timer with a new random timeout.
     pub(super) fn reset_election_timer(&mut self, now: Instant) {
         let jitter = self.jitter();
@@ -81,7 +81,7 @@ impl Raft {
         !self.leadership_blocked && self.holds()
     }
 
-    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Output>) {
         if matches!(self.state, State::Leader(_)) {
             return self.on_leader_timeout(now, out);
         }
@@ -100,7 +100,7 @@ impl Raft {
 
     /// RAFT-01: starts a pre-vote, which asks whether an election would succeed without changing
     /// any term.
-    fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Output>) {
         let tally = VoteTally::of(self.seat());
         let alone = tally.wins(self.membership(), |seat| self.is_superseded(seat));
         if alone {
@@ -113,7 +113,7 @@ impl Raft {
 
     /// RAFT-02: starts an election in the next term. Votes are requested once this member's own
     /// vote is durable.
-    pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Output>) {
         let term = self.hard.term.next();
         self.set_hard(HardState { term, vote: Some(self.seat()) });
         self.voted = Some(now);
@@ -131,7 +131,7 @@ impl Raft {
         term: Term,
         transfer: bool,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let State::Candidate(tally) = &mut self.state else { return };
         if term != self.hard.term {
@@ -143,7 +143,7 @@ impl Raft {
     }
 
     /// RAFT-31: asks a voter that connects during an election, because it may break a tie.
-    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Action>) {
+    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Output>) {
         if matches!(&self.state, State::Candidate(tally) if tally.votes_requested)
             && self.membership().lists(&seat)
         {
@@ -152,13 +152,13 @@ impl Raft {
         }
     }
 
-    fn send_to_voters(&self, message: &Message, out: &mut Outbox<Action>) {
+    fn send_to_voters(&self, message: &Message, out: &mut Outbox<Output>) {
         for seat in self.membership().seats() {
             self.send(seat, message.clone(), out);
         }
     }
 
-    fn count_votes(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    fn count_votes(&mut self, now: Instant, out: &mut Outbox<Output>) {
         let superseded = |seat: &Seat| self.is_superseded(seat);
         match &self.state {
             State::PreCandidate(tally) if tally.wins(self.membership(), superseded) => {
@@ -209,7 +209,7 @@ impl Raft {
         term: Term,
         last: Position,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         let later = term > self.hard.term;
         if later && self.leader == Some(from) {
@@ -233,7 +233,7 @@ impl Raft {
         term: Term,
         granted: bool,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if !granted && term > self.hard.term {
             return self.step_down(term, now);
@@ -252,7 +252,7 @@ impl Raft {
         last: Position,
         transfer: bool,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if self.has_recent_leader(now) && !transfer {
             return;
@@ -290,7 +290,7 @@ impl Raft {
         term: Term,
         granted: bool,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if term > self.hard.term {
             return self.step_down(term, now);
@@ -303,7 +303,7 @@ impl Raft {
     }
 
     /// Starts an election immediately, because the leader is transferring leadership (§3.10).
-    pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Output>) {
         let follows = matches!(self.state, State::Follower) && term == self.hard.term;
         if follows && self.config.can_vote && self.may_campaign() {
             self.campaign(true, now, out);

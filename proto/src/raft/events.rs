@@ -376,7 +376,7 @@ impl Founders {
 
 /// An event for a Raft member.
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A member of this cluster is connected, and messages to it arrive in order. Repeated when its
@@ -441,7 +441,7 @@ pub enum Event {
 
 /// An action that a Raft member asks its host to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum Output {
     /// Send a message to a connected member.
     Send {
         /// The member to send the message to.
@@ -449,21 +449,21 @@ pub enum Action {
         /// The message to send.
         message: Message,
     },
-    /// Write to the store, and report with [`Event::Persisted`].
+    /// Write to the store, and report with [`Input::Persisted`].
     Persist {
         /// The number of the write.
         ticket: Ticket,
         /// The changes to write. Boxed, so that other actions stay small.
         write: Box<Write>,
     },
-    /// Entries were appended for the last [`Event::Propose`].
+    /// Entries were appended for the last [`Input::Propose`].
     Accepted {
         /// The first of these entries.
         first: Position,
         /// The number of entries.
         count: u32,
     },
-    /// The last [`Event::Propose`] or [`Event::Read`] was refused, and changed nothing.
+    /// The last [`Input::Propose`] or [`Input::Read`] was refused, and changed nothing.
     Refused(Refused),
     /// Apply these entries, which are committed and follow those applied so far.
     Apply(Run),
@@ -476,7 +476,7 @@ pub enum Action {
     },
     /// The uncommitted entries from this index onwards were removed from the log.
     Truncated(LogIndex),
-    /// Fetch a snapshot that holds this entry, and report with [`Event::Install`].
+    /// Fetch a snapshot that holds this entry, and report with [`Input::Install`].
     Fetch {
         /// The leader, which has the snapshot. Any other member that has it may serve it too.
         from: Seat,

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{
-    Ack, Action, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Position, Raft,
+    Ack, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Output, Position, RaftCore,
     Run, Seat, Snapshot, State, Term, min_leader_timeout,
 };
 use crate::{core::Outbox, time::Instant};
@@ -27,7 +27,7 @@ enum Match {
     Contradiction,
 }
 
-impl Raft {
+impl RaftCore {
     /// RAFT-04: accepts the sender as the leader. Returns `false` if its term is stale, or if this
     /// member leads that term.
     fn follow(
@@ -36,7 +36,7 @@ impl Raft {
         term: Term,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) -> bool {
         if term < self.hard.term {
             // The answer tells the former leader of the new term.
@@ -46,7 +46,7 @@ impl Raft {
             return false;
         }
         if term == self.hard.term && matches!(self.state, State::Leader(_)) {
-            out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
+            out.push(Output::Faulty { seat: from, fault: Fault::Nonsense });
             return false;
         }
         if self.leader != Some(from) || term > self.hard.term {
@@ -75,10 +75,10 @@ impl Raft {
         from: Seat,
         append: Append,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if !append.is_valid() {
-            return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
+            return out.push(Output::Faulty { seat: from, fault: Fault::Nonsense });
         }
         if !self.follow(from, append.term, append.round, now, out) {
             return;
@@ -95,7 +95,7 @@ impl Raft {
             }
             Match::Contradiction => {
                 let fault = Fault::ContradictsCommit;
-                return out.push(Action::Faulty { seat: from, fault });
+                return out.push(Output::Faulty { seat: from, fault });
             }
             Match::UpTo(known) => self.take(known, runs, out),
         }
@@ -138,7 +138,7 @@ impl Raft {
     }
 
     /// Appends the entries after `known`, replacing any conflicting ones in the log.
-    fn take(&mut self, known: LogIndex, runs: alloc::vec::Vec<Run>, out: &mut Outbox<Action>) {
+    fn take(&mut self, known: LogIndex, runs: alloc::vec::Vec<Run>, out: &mut Outbox<Output>) {
         for run in runs {
             if run.end().index <= known {
                 continue;
@@ -182,7 +182,7 @@ impl Raft {
         term: Term,
         commit: LogIndex,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if term == self.hard.term && self.leader == Some(from) && from != self.seat() {
             self.heard = Some(now);
@@ -198,7 +198,7 @@ impl Raft {
         base: Position,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         if !self.follow(from, term, round, now, out) {
             return;
@@ -213,7 +213,7 @@ impl Raft {
         let outcome = Outcome::Conflict { at: base.index, hint: self.log.last() };
         let ack = Ack { term: self.hard.term, round, outcome };
         self.send(from, Message::Ack(ack), out);
-        out.push(Action::Fetch { from, base });
+        out.push(Output::Fetch { from, base });
     }
 
     pub(super) fn on_install(&mut self, term: Term, snapshot: Snapshot, now: Instant) {
@@ -248,7 +248,7 @@ impl Raft {
     }
 
     /// Sends the pending acknowledgement to the leader, if it is due.
-    pub(super) fn acknowledge(&mut self, out: &mut Outbox<Action>) {
+    pub(super) fn acknowledge(&mut self, out: &mut Outbox<Output>) {
         if !core::mem::take(&mut self.pending_ack.now) {
             return;
         }
@@ -291,16 +291,16 @@ mod tests {
     use crate::{
         core::{Core as _, Outbox},
         fixtures::seat,
-        raft::{Config, Event, Lineage, Membership, Role, Stored, Ticket, Voters},
+        raft::{Config, Input, Lineage, Membership, Role, Stored, Ticket, Voters},
         rng::Rng,
     };
 
     /// Returns one of three voters, which follows replica 2.
-    fn follower() -> Raft {
+    fn follower() -> RaftCore {
         follower_with(false)
     }
 
-    fn follower_with(durable: bool) -> Raft {
+    fn follower_with(durable: bool) -> RaftCore {
         let lineage = Lineage([1; 16]);
         let config = Config { lineage, durable, ..Config::new(seat(1)) };
         let membership = Membership::single(Voters::new([1, 2, 3].map(seat)));
@@ -308,24 +308,24 @@ mod tests {
             base: Snapshot { lineage, membership, ..Snapshot::default() },
             ..Stored::default()
         };
-        let mut raft = Raft::new(config, stored, Rng::new([1; 32]), Instant::ZERO);
+        let mut raft = RaftCore::new(config, stored, Rng::new([1; 32]), Instant::ZERO);
         let mut out = Outbox::new();
         for n in [2, 3] {
-            raft.handle(Instant::ZERO, Event::Linked { seat: seat(n), can_vote: true }, &mut out);
+            raft.handle(Instant::ZERO, Input::Linked { seat: seat(n), can_vote: true }, &mut out);
         }
         let (term, prev, commit) = (Term(1), Position::default(), LogIndex(0));
         let message = Message::Append(Append { term, prev, runs: alloc::vec![], commit, round: 1 });
-        raft.handle(Instant::ZERO, Event::Message { from: seat(2), message }, &mut out);
+        raft.handle(Instant::ZERO, Input::Message { from: seat(2), message }, &mut out);
         assert_eq!(raft.leader(), Some(seat(2)));
         raft
     }
 
-    fn asks(out: &mut Outbox<Action>) -> (usize, usize) {
+    fn asks(out: &mut Outbox<Output>) -> (usize, usize) {
         let (mut votes, mut acks) = (0, 0);
         for action in out.drain() {
             match action {
-                Action::Send { message: Message::PreVote { .. }, .. } => votes += 1,
-                Action::Send { to, message: Message::Ack(_) } if to == seat(2) => acks += 1,
+                Output::Send { message: Message::PreVote { .. }, .. } => votes += 1,
+                Output::Send { to, message: Message::Ack(_) } if to == seat(2) => acks += 1,
                 _ => {}
             }
         }
@@ -347,12 +347,12 @@ mod tests {
             for (prev, runs) in [(prev, alloc::vec![run]), (last, alloc::vec![])] {
                 let append = Append { term, prev, runs, commit: LogIndex(0), round: index };
                 let message = Message::Append(append);
-                raft.handle(Instant::ZERO, Event::Message { from: seat(2), message }, &mut out);
+                raft.handle(Instant::ZERO, Input::Message { from: seat(2), message }, &mut out);
             }
             for action in out.drain() {
                 match action {
-                    Action::Persist { ticket, .. } => tickets.push(ticket),
-                    Action::Send { message: Message::Ack(ack), .. } => confirmed.push(ack.outcome),
+                    Output::Persist { ticket, .. } => tickets.push(ticket),
+                    Output::Send { message: Message::Ack(ack), .. } => confirmed.push(ack.outcome),
                     _ => {}
                 }
             }
@@ -362,10 +362,10 @@ mod tests {
         assert_eq!(confirmed, [1, 2, 3, 0, 0, 0].map(received));
         // Ticket 1 wrote the term, the others wrote entries.
         for ticket in (1..=tickets.len() as u64 + 1).map(Ticket) {
-            raft.handle(Instant::ZERO, Event::Persisted(ticket), &mut out);
+            raft.handle(Instant::ZERO, Input::Persisted(ticket), &mut out);
         }
         let last = out.drain().filter_map(|action| match action {
-            Action::Send { message: Message::Ack(ack), .. } => Some(ack.outcome),
+            Output::Send { message: Message::Ack(ack), .. } => Some(ack.outcome),
             _ => None,
         });
         let all = Outcome::Matched { received: LogIndex(6), durable: LogIndex(6) };
@@ -381,10 +381,10 @@ mod tests {
             for step in 1..=20 {
                 let now = Instant::ZERO + Duration::from_millis(500 * step);
                 if let Some(from) = from {
-                    raft.handle(now, Event::Receiving(seat(from)), &mut out);
+                    raft.handle(now, Input::Receiving(seat(from)), &mut out);
                 }
                 if raft.deadline().is_some_and(|at| at <= now) && raft.role() == Role::Follower {
-                    raft.handle(now, Event::Timeout, &mut out);
+                    raft.handle(now, Input::Timeout, &mut out);
                 }
                 let (votes, acks) = asks(&mut out);
                 asked = (asked.0 + votes, asked.1 + acks);
@@ -404,32 +404,32 @@ mod tests {
         let prev = Position::default();
         let append = Append { term, prev, runs: alloc::vec![run], commit: index, round: 2 };
         let message = Message::Append(append);
-        raft.handle(now, Event::Message { from, message }, &mut out);
+        raft.handle(now, Input::Message { from, message }, &mut out);
         // Replica 3, whose log is empty, elects this member.
         let from = seat(3);
         while raft.role() != Role::Leader {
             now = now + Duration::from_millis(100);
-            raft.handle(now, Event::Timeout, &mut out);
+            raft.handle(now, Input::Timeout, &mut out);
             for action in out.drain().collect::<Vec<_>>() {
                 let (term, granted) = (Term(2), true);
                 let message = match action {
-                    Action::Send { to, message: Message::PreVote { .. } } if to == from => {
+                    Output::Send { to, message: Message::PreVote { .. } } if to == from => {
                         Message::PreVoteReply { term, granted }
                     }
-                    Action::Send { to, message: Message::Vote { .. } } if to == from => {
+                    Output::Send { to, message: Message::Vote { .. } } if to == from => {
                         Message::VoteReply { term, granted }
                     }
                     _ => continue,
                 };
-                raft.handle(now, Event::Message { from, message }, &mut out);
+                raft.handle(now, Input::Message { from, message }, &mut out);
             }
         }
-        let mut ack = |outcome, out: &mut Outbox<Action>| {
+        let mut ack = |outcome, out: &mut Outbox<Output>| {
             out.drain();
             let message = Message::Ack(Ack { term: Term(2), round: 0, outcome });
-            raft.handle(now, Event::Message { from, message }, out);
-            let sent = |action: &Action| match action {
-                Action::Send { to, message: Message::Append(append) } if *to == from => {
+            raft.handle(now, Input::Message { from, message }, out);
+            let sent = |action: &Output| match action {
+                Output::Send { to, message: Message::Append(append) } if *to == from => {
                     Some((append.prev.index.0, append.runs.len()))
                 }
                 _ => None,

@@ -4,10 +4,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Config, HardState, Kind, Origin, Raft, Run, Snapshot, Stored, events, sole};
+use super::{Config, HardState, Kind, Origin, RaftCore, Run, Snapshot, Stored, events, sole};
 use crate::{rng::Rng, time::Instant};
 
-impl Raft {
+impl RaftCore {
     /// Creates the only voter of a new cluster from `old`'s log. The new log has all of `old`'s
     /// entries after `base`, followed by `mark`, a control entry of the host. The member becomes
     /// leader at the first timeout, which is due immediately.
@@ -93,18 +93,18 @@ mod tests {
     use crate::{
         core::{Core as _, Outbox},
         fixtures::seat,
-        raft::{Action, Event, Lineage, LogIndex, Role, Ticket},
+        raft::{Input, Lineage, LogIndex, Output, Role, Ticket},
     };
 
     fn config(lineage: u8) -> Config {
         Config { durable: true, lineage: Lineage([lineage; 16]), ..Config::new(seat(1)) }
     }
 
-    fn tickets(raft: &mut Raft, event: Event) -> Vec<Ticket> {
+    fn tickets(raft: &mut RaftCore, event: Input) -> Vec<Ticket> {
         let mut out = Outbox::new();
         raft.handle(Instant::from_millis(1), event, &mut out);
         let ticket = |action| match action {
-            Action::Persist { ticket, .. } => Some(ticket),
+            Output::Persist { ticket, .. } => Some(ticket),
             _ => None,
         };
         out.drain().filter_map(ticket).collect()
@@ -114,21 +114,21 @@ mod tests {
     #[test]
     fn raft_05_writes_of_the_old_lineage_do_not_count() {
         let rng = || Rng::new([1; 32]);
-        let mut old = Raft::found(config(1), rng(), Instant::ZERO);
-        let under_way = tickets(&mut old, Event::Timeout);
+        let mut old = RaftCore::found(config(1), rng(), Instant::ZERO);
+        let under_way = tickets(&mut old, Input::Timeout);
         assert!(!under_way.is_empty());
         let (config, mark) = (config(2), Bytes::from_static(b"mark"));
         let membership = sole(config.seat);
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
-        let mut new = Raft::fork(config, &old, base, mark, rng(), Instant::ZERO);
-        let mut written = tickets(&mut new, Event::Timeout);
+        let mut new = RaftCore::fork(config, &old, base, mark, rng(), Instant::ZERO);
+        let mut written = tickets(&mut new, Input::Timeout);
         assert!(written.iter().all(|ticket| !under_way.contains(ticket)), "{written:?}");
         for ticket in under_way {
-            written.extend(tickets(&mut new, Event::Persisted(ticket)));
+            written.extend(tickets(&mut new, Input::Persisted(ticket)));
         }
         assert!(new.durable() == LogIndex(0) && new.commit() == LogIndex(0));
         while let Some(ticket) = written.pop() {
-            written.extend(tickets(&mut new, Event::Persisted(ticket)));
+            written.extend(tickets(&mut new, Input::Persisted(ticket)));
         }
         assert_eq!((new.role(), new.commit()), (Role::Leader, new.log().last().index));
     }

@@ -3,10 +3,10 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Action, Position, Raft, Run, State};
+use super::{Output, Position, RaftCore, Run, State};
 use crate::{core::Outbox, ids::PeerId, time::Instant};
 
-/// An input from the groups core. It supplements [`Event`](super::Event), which is public and
+/// An input from the groups core. It supplements [`Input`](super::Input), which is public and
 /// exhaustive and so cannot gain variants.
 #[derive(Clone, Debug)]
 pub(crate) enum InternalEvent {
@@ -31,13 +31,13 @@ pub(crate) enum InternalEvent {
     Page(Vec<Run>),
 }
 
-impl Raft {
+impl RaftCore {
     /// Performs one step, like [`handle`](crate::core::Core::handle).
     pub(crate) fn handle_internal(
         &mut self,
         now: Instant,
         event: InternalEvent,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         match (event, &mut self.state) {
             (InternalEvent::SuspectLeader, State::Follower) => self.step_down(self.hard.term, now),

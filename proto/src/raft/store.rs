@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
-use super::{Action, HardState, LogIndex, Message, Raft, Seat, State, Term, Ticket, Write};
+use super::{HardState, LogIndex, Message, Output, RaftCore, Seat, State, Term, Ticket, Write};
 use crate::{core::Outbox, limits, time::Instant};
 
 /// An action that is deferred until a write is durable.
@@ -89,7 +89,7 @@ impl Store {
     }
 }
 
-impl Raft {
+impl RaftCore {
     /// Returns when the oldest write that is not durable yet was issued.
     pub(crate) fn oldest_write(&self) -> Option<Instant> {
         self.store.pending.front().map(|pending| pending.since)
@@ -123,7 +123,7 @@ impl Raft {
     }
 
     /// RAFT-05: defers `deferred` until all changes of the current step are durable.
-    pub(super) fn defer(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
+    pub(super) fn defer(&mut self, deferred: Deferred, out: &mut Outbox<Output>) {
         if self.config.durable {
             self.store.fresh.push_back(deferred);
         } else {
@@ -131,7 +131,7 @@ impl Raft {
         }
     }
 
-    fn release(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
+    fn release(&mut self, deferred: Deferred, out: &mut Outbox<Output>) {
         match deferred {
             // A message from an earlier term is obsolete.
             Deferred::Send(to, message) if message.term() == self.hard.term => {
@@ -145,7 +145,7 @@ impl Raft {
     }
 
     /// Emits the changes of the current step as one storage write.
-    pub(super) fn flush(&mut self, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn flush(&mut self, now: Instant, out: &mut Outbox<Output>) {
         if !self.config.durable {
             return;
         }
@@ -156,7 +156,7 @@ impl Raft {
             let bytes = write.runs.iter().map(|run| run.data.len() + limits::RUN_COST).sum();
             self.store.unwritten += bytes;
             self.store.pending.push_back(Pending { ticket, last, bytes, since: now, done: false });
-            out.push(Action::Persist { ticket, write });
+            out.push(Output::Persist { ticket, write });
         }
         while let Some(deferred) = self.store.fresh.pop_front() {
             if self.store.pending.is_empty() {
@@ -169,7 +169,7 @@ impl Raft {
 
     /// RAFT-06: handles a completed write. It counts once all earlier writes are complete, and only
     /// for entries still in the log.
-    pub(super) fn on_persisted(&mut self, ticket: Ticket, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_persisted(&mut self, ticket: Ticket, now: Instant, out: &mut Outbox<Output>) {
         if let Some(pending) = self.store.pending.iter_mut().find(|p| p.ticket == ticket) {
             pending.done = true;
         }
@@ -198,14 +198,14 @@ impl Raft {
     ///
     /// # Panics
     /// If that would remove committed entries (INV-RAFT-5). Callers check this first.
-    pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
+    pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Output>) {
         assert!(index > self.commit, "committed entries must never be truncated");
         self.log.truncate(index);
         self.memberships.truncate(index.0);
         if self.config.durable {
             self.store.truncate(index);
         }
-        out.push(Action::Truncated(index));
+        out.push(Output::Truncated(index));
     }
 
     /// Resets the stored log to start after a snapshot.

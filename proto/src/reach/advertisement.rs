@@ -4,10 +4,10 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
-    Reach,
+    ReachCore,
     addresses::Addresses,
     context::{Cx, Timer},
-    events::{Action, Advert, Config, Report},
+    events::{Advert, Config, Output, Report},
     status::{Reachability, RelayMode},
 };
 use crate::{
@@ -68,7 +68,7 @@ impl Config {
     }
 }
 
-impl Reach {
+impl ReachCore {
     pub(super) fn review_soon(&mut self, cx: &Cx<'_>) {
         let spacing = REVIEW_SPACING * self.neighbours.iter().len() as u32;
         self.review_by(cx.now.max(self.publisher.reviewed + spacing));
@@ -141,7 +141,7 @@ impl Reach {
         via.sort_by_key(|peer| cx.env.paths.is_redirected(peer));
         via.truncate(limits::VIA_PEERS);
         let added = via.iter().filter(|peer| !before.contains(peer));
-        cx.out.extend(added.map(|peer| Action::Steer(Steer::Want(*peer))));
+        cx.out.extend(added.map(|peer| Output::Steer(Steer::Want(*peer))));
         let short = via.len() < if hidden { 1 } else { limits::VIA_PEERS };
         self.publisher.via = via;
         before.into_iter().for_each(|peer| self.end_lease(peer, cx));

@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
-    Reach,
+    ReachCore,
     context::{Cx, Timer},
-    events::Action,
+    events::Output,
     status::RelayMode,
 };
 use crate::{
@@ -37,7 +37,7 @@ pub(super) struct Attempt {
     began: Instant,
 }
 
-impl Reach {
+impl ReachCore {
     /// Starts a connection attempt requested by the links core (REACH-05).
     pub(super) fn on_dial(&mut self, peer: PeerId, mut addrs: Vec<SocketAddr>, cx: &mut Cx<'_>) {
         let silent_addrs = self.neighbours.take_silent_addr(&peer);
@@ -82,7 +82,7 @@ impl Reach {
         let addrs = addrs.filter(|_| !conceal);
         let failure = addrs.is_none().then_some(DialError::NoAddress);
         self.attempts.insert(peer, Attempt { awaited, failure, called: Vec::new(), began: cx.now });
-        cx.out.extend(addrs.map(|addrs| Action::Dial { peer, addrs }));
+        cx.out.extend(addrs.map(|addrs| Output::Dial { peer, addrs }));
         if failure.is_some() || access.is_some_and(|access| access.closed) {
             self.advance_attempt(peer, cx);
         } else {
@@ -158,7 +158,7 @@ impl Reach {
     pub(super) fn end_attempt(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.timers.cancel(&Timer::Attempt(peer));
         if let Some(Attempt { awaited: true, failure, .. }) = self.attempts.remove(&peer) {
-            cx.out.push(Action::DialFailed { peer, reason: failure.unwrap_or(DialError::Timeout) });
+            cx.out.push(Output::DialFailed { peer, reason: failure.unwrap_or(DialError::Timeout) });
         }
         if let Some(channel) = self.calls.pending(peer) {
             self.close_introduction(channel, CloseCode::CANCELLED, cx);
@@ -170,12 +170,12 @@ impl Reach {
     /// it alive like any other channel.
     pub(super) fn lease(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.timers.set(Timer::Lease(peer), Some(cx.now + limits::ATTEMPT));
-        cx.out.push(Action::Steer(Steer::Want(peer)));
+        cx.out.push(Output::Steer(Steer::Want(peer)));
     }
 
     pub(super) fn end_lease(&self, peer: PeerId, cx: &mut Cx<'_>) {
         if !self.publisher.via.contains(&peer) {
-            cx.out.push(Action::Steer(Steer::Unwant(peer)));
+            cx.out.push(Output::Steer(Steer::Unwant(peer)));
         }
     }
 }

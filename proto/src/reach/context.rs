@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::events::{Action, Env, Report};
+use super::events::{Env, Output, Report};
 use crate::{
     core::Outbox,
     ids::{ChannelId, LinkId, PeerId},
@@ -32,16 +32,16 @@ pub(super) enum Timer {
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) now: Instant,
-    pub(super) out: &'a mut Outbox<Action>,
+    pub(super) out: &'a mut Outbox<Output>,
 }
 
 impl Cx<'_> {
     pub(super) fn report(&mut self, report: Report) {
-        self.out.push(Action::Report(report));
+        self.out.push(Output::Report(report));
     }
 
     /// Sends a frame on the control channel of a link.
     pub(super) fn send(&mut self, link: LinkId, kind: u8, message: &impl Serialize) {
-        self.out.push(Action::Send { link, kind, payload: wire::encode(message) });
+        self.out.push(Output::Send { link, kind, payload: wire::encode(message) });
     }
 }

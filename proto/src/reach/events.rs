@@ -184,15 +184,15 @@ pub(crate) struct Env<'a> {
 
 /// An input to the NAT traversal core.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum Input {
     Timeout,
     Request(Request),
-    /// The links core wants a connection, and expects one `LinkUp` or one [`Action::DialFailed`].
+    /// The links core wants a connection, and expects one `LinkUp` or one [`Output::DialFailed`].
     Dial {
         peer: PeerId,
         addrs: Vec<SocketAddr>,
     },
-    /// The transport reports that an [`Action::Dial`] failed.
+    /// The transport reports that an [`Output::Dial`] failed.
     DialFailed {
         peer: PeerId,
         reason: DialError,
@@ -222,7 +222,7 @@ pub(crate) enum Event {
 
 /// An output of the NAT traversal core, for the driver or for another core.
 #[derive(Debug)]
-pub(crate) enum Action {
+pub(crate) enum Output {
     Report(Report),
     /// Asks the transport for a direct dial.
     Dial {

@@ -8,9 +8,9 @@ use alloc::{
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
-    Reach,
+    ReachCore,
     context::{Cx, Timer},
-    events::{Action, Counter, Report},
+    events::{Counter, Output, Report},
     frames::{self, Party},
     hole_punching::Lead,
     status::RelayMode,
@@ -76,7 +76,7 @@ impl Calls {
     }
 }
 
-impl Reach {
+impl ReachCore {
     /// Asks the neighbour `by` for an introduction to `peer` (REACH-07). Returns false if no
     /// channel can be opened.
     pub(super) fn call(&mut self, peer: PeerId, by: PeerId, cx: &mut Cx<'_>) -> bool {
@@ -98,7 +98,7 @@ impl Reach {
         if allowed && self.legs.add(channel, peer) {
             self.timers.set(Timer::Call(channel), Some(cx.now + 2 * limits::TUNNEL_DIAL));
         } else {
-            cx.out.push(Action::Close { channel, code: CloseCode::BUSY });
+            cx.out.push(Output::Close { channel, code: CloseCode::BUSY });
         }
     }
 
@@ -250,7 +250,7 @@ impl Reach {
         let Some(call) = self.calls.all.remove(&channel) else { return };
         self.calls.by_peer.remove(&(call.other.peer, channel));
         match call.stage {
-            Stage::Carrying(link) => cx.out.push(Action::Steer(Steer::Lose { link, code })),
+            Stage::Carrying(link) => cx.out.push(Output::Steer(Steer::Lose { link, code })),
             Stage::Lingering => {}
             _ if call.ours => self.advance_attempt(call.other.peer, cx),
             _ => {}

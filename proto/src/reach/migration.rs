@@ -5,10 +5,10 @@ use alloc::collections::BTreeSet;
 use core::net::{IpAddr, SocketAddr};
 
 use super::{
-    Reach,
+    ReachCore,
     address_votes::Seen,
     context::{Cx, Timer},
-    events::{Action, Report, Route},
+    events::{Output, Report, Route},
     status::Way,
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     token_bucket::Bucket,
 };
 
-impl Reach {
+impl ReachCore {
     /// Handles an interface change by redialling the incoming links that used a lost address.
     /// Outgoing links migrate by themselves.
     pub(super) fn on_interfaces(&mut self, addrs: BTreeSet<SocketAddr>, cx: &mut Cx<'_>) {
@@ -48,7 +48,7 @@ impl Reach {
     pub(super) fn on_woke(&mut self, cx: &mut Cx<'_>) {
         self.review(cx);
         cx.report(Report::Moved);
-        cx.out.push(Action::Retry);
+        cx.out.push(Output::Retry);
     }
 
     /// Records the address at which a peer observes this node (REACH-01).

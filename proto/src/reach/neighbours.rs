@@ -4,9 +4,9 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
-    Reach,
+    ReachCore,
     context::{Cx, Timer},
-    events::{Action, Counter, Report, Route},
+    events::{Counter, Output, Report, Route},
     frames,
     status::Way,
 };
@@ -118,7 +118,7 @@ impl Neighbours {
     }
 }
 
-impl Reach {
+impl ReachCore {
     /// Records the path of a new connection, and tells the links core to keep it even if it did not
     /// request it (REACH-15).
     pub(super) fn on_arriving(
@@ -139,7 +139,7 @@ impl Reach {
                 Some(by) => Way::Relayed { by },
                 None => {
                     self.end_attempt(peer, cx);
-                    return cx.out.push(Action::Steer(Steer::Refuse(link)));
+                    return cx.out.push(Output::Steer(Steer::Refuse(link)));
                 }
             },
         };
@@ -158,7 +158,7 @@ impl Reach {
         });
         if welcome {
             let replaces = present.map(|present| present.link);
-            cx.out.push(Action::Steer(Steer::Invite { link, replaces }));
+            cx.out.push(Output::Steer(Steer::Invite { link, replaces }));
             self.timers.set(Timer::Improve(peer), replaces.map(|_| cx.now + limits::ROUND));
         }
         // This connection completes the attempt.
@@ -192,7 +192,7 @@ impl Reach {
             // Either end may win a hole punch, so the caller is the one that closes the link when
             // idle (LINK-07).
             let ours = wanted || self.calls.pending(peer).is_some();
-            cx.out.push(Action::Steer(Steer::Own { link, ours }));
+            cx.out.push(Output::Steer(Steer::Own { link, ours }));
             cx.report(Report::Count(Counter::RoundWon));
         }
         if let Way::Relayed { by } = way {

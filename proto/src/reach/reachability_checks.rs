@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    Reach,
+    ReachCore,
     context::{Cx, Timer},
     events::Report,
     frames::{self, Checked},
@@ -41,7 +41,7 @@ impl Checks {
     }
 }
 
-impl Reach {
+impl ReachCore {
     /// Requests the checks that are due. Each goes to a random neighbour, so a false result does
     /// not last.
     pub(super) fn ask_for_check(&mut self, cx: &mut Cx<'_>) {

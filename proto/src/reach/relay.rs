@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::{
-    Reach,
+    ReachCore,
     context::{Cx, Timer},
     events::{Counter, Report},
     frames::{self, Party},
@@ -72,7 +72,7 @@ impl Relay {
     }
 }
 
-impl Reach {
+impl ReachCore {
     /// Forwards an introduction request to the neighbour that it names (REACH-07, REACH-12).
     pub(super) fn introduce(
         &mut self,

@@ -6,7 +6,7 @@ use alloc::collections::BTreeMap;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::{context::Cx, events::Action, frames};
+use super::{context::Cx, events::Output, frames};
 use crate::{
     ids::{ChannelId, LinkId, PeerId},
     limits,
@@ -44,7 +44,7 @@ impl Legs {
         let channel = Protocol::Control.channel(FIRST + self.opened);
         self.opened += 1;
         self.add(channel, peer).then(|| {
-            cx.out.push(Action::Open { link, channel });
+            cx.out.push(Output::Open { link, channel });
             channel
         })
     }
@@ -109,13 +109,13 @@ impl Legs {
         if let Some(count) = self.per_peer.remove(&leg.peer).filter(|count| *count > 1) {
             self.per_peer.insert(leg.peer, count - 1);
         }
-        cx.out.push(Action::Close { channel, code });
+        cx.out.push(Output::Close { channel, code });
     }
 
     fn write(&mut self, channel: ChannelId, kind: u8, body: Bytes, cx: &mut Cx<'_>) {
         let Some(leg) = self.all.get_mut(&channel) else { return };
         let head = Head::new().with(&header(kind, body.len() as u32));
         leg.unsent += (head.len() + body.len()) as u64;
-        cx.out.push(Action::Write { channel, head, body });
+        cx.out.push(Output::Write { channel, head, body });
     }
 }

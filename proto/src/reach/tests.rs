@@ -18,7 +18,7 @@ use crate::{
 
 /// A NAT traversal core that is connected to neighbours 1 and 2.
 struct Harness {
-    reach: Reach,
+    reach: ReachCore,
     catalog: Catalog,
     paths: Paths,
     now: Now,
@@ -51,15 +51,15 @@ fn party(n: u8) -> Bytes {
     })
 }
 
-fn closed(actions: &[Action]) -> Vec<CloseCode> {
+fn closed(actions: &[Output]) -> Vec<CloseCode> {
     let code =
-        |action: &Action| if let Action::Close { code, .. } = action { Some(*code) } else { None };
+        |action: &Output| if let Output::Close { code, .. } = action { Some(*code) } else { None };
     actions.iter().filter_map(code).collect()
 }
 
-fn written(actions: Vec<Action>) -> Option<(ChannelId, Bytes)> {
+fn written(actions: Vec<Output>) -> Option<(ChannelId, Bytes)> {
     actions.into_iter().find_map(|action| match action {
-        Action::Write { channel, body, .. } => Some((channel, body)),
+        Output::Write { channel, body, .. } => Some((channel, body)),
         _ => None,
     })
 }
@@ -67,10 +67,10 @@ fn written(actions: Vec<Action>) -> Option<(ChannelId, Bytes)> {
 impl Harness {
     fn new() -> Self {
         let (reach, catalog) =
-            (Reach::new(Rng::new([0; 32])), Catalog::new("reach".into(), peer(0)));
+            (ReachCore::new(Rng::new([0; 32])), Catalog::new("reach".into(), peer(0)));
         let mut harness =
             Self { reach, catalog, paths: Paths::default(), now: Now::default(), accepted: 0 };
-        harness.step(Event::Request(Request::Start {
+        harness.step(Input::Request(Request::Start {
             config: Config::default(),
             interfaces: [addr(0)].into(),
         }));
@@ -78,25 +78,25 @@ impl Harness {
             let (link, side) = (LinkId(n.into()), Side::Listener);
             harness.arrive(n, side, Route::Direct { remote: addr(n), local: None });
             harness.paths.set(peer(n), Some(Path { link, rtt: Duration::ZERO, side }));
-            harness.step(Event::Connected { link, entry: entry(n).signed().entry().clone() });
+            harness.step(Input::Connected { link, entry: entry(n).signed().entry().clone() });
         }
         harness
     }
 
-    fn step(&mut self, event: Event) -> Vec<Action> {
+    fn step(&mut self, event: Input) -> Vec<Output> {
         let (mut out, policy) = (Outbox::new(), &Policy::default());
         let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths, policy };
         self.reach.handle(env, event, &mut out);
         out.drain().collect()
     }
 
-    fn wait(&mut self, time: Duration) -> Vec<Action> {
+    fn wait(&mut self, time: Duration) -> Vec<Output> {
         self.now.mono = self.now.mono + time;
-        self.step(Event::Timeout)
+        self.step(Input::Timeout)
     }
 
-    fn arrive(&mut self, n: u8, side: Side, route: Route) -> Vec<Action> {
-        self.step(Event::Request(Request::Arriving {
+    fn arrive(&mut self, n: u8, side: Side, route: Route) -> Vec<Output> {
+        self.step(Input::Request(Request::Arriving {
             link: LinkId(n.into()),
             peer: peer(n),
             side,
@@ -104,19 +104,19 @@ impl Harness {
         }))
     }
 
-    fn accept(&mut self, from: u8) -> (ChannelId, Vec<Action>) {
+    fn accept(&mut self, from: u8) -> (ChannelId, Vec<Output>) {
         self.accepted += 1;
         let channel = ChannelId::driver(self.accepted);
-        (channel, self.step(Event::Channel(channel, ChannelEvent::Accepted(peer(from)))))
+        (channel, self.step(Input::Channel(channel, ChannelEvent::Accepted(peer(from)))))
     }
 
-    fn frame(&mut self, channel: ChannelId, kind: u8, payload: &[u8]) -> Vec<Action> {
+    fn frame(&mut self, channel: ChannelId, kind: u8, payload: &[u8]) -> Vec<Output> {
         let bytes = [&wire::header(kind, payload.len() as u32), payload].concat();
-        self.step(Event::Channel(channel, ChannelEvent::Data(bytes.into())))
+        self.step(Input::Channel(channel, ChannelEvent::Data(bytes.into())))
     }
 
-    fn control(&mut self, n: u8, kind: u8, payload: Bytes) -> Vec<Action> {
-        self.step(Event::Control {
+    fn control(&mut self, n: u8, kind: u8, payload: Bytes) -> Vec<Output> {
+        self.step(Input::Control {
             peer: peer(n),
             link: LinkId(n.into()),
             frame: Frame { kind, payload },
@@ -154,7 +154,7 @@ fn reach_03_checks_only_dial_the_requester_and_are_rate_limited() {
         .collect();
     assert!((1..20).contains(&checks.len()));
     assert!(checks.iter().all(
-        |it| matches!(it, Action::Report(Report::Check { addr: to, .. }) if to.ip() == addr(1).ip())
+        |it| matches!(it, Output::Report(Report::Check { addr: to, .. }) if to.ip() == addr(1).ip())
     ));
 }
 
@@ -177,7 +177,7 @@ fn reach_04_entry_updates_caused_by_a_peer_are_rate_limited() {
         harness.control(1, frames::SEEN, wire::encode(&addr(n)));
         let actions = harness.wait(Duration::from_millis(100));
         adverts +=
-            actions.iter().filter(|it| matches!(it, Action::Report(Report::Advertise(_)))).count();
+            actions.iter().filter(|it| matches!(it, Output::Report(Report::Advertise(_)))).count();
     }
     assert_eq!(adverts, limits::ADVERTS_AT_ONCE as usize);
 }
@@ -207,11 +207,11 @@ fn reach_05_reach_10_a_silent_address_is_skipped_once() {
     let mut harness = Harness::new();
     harness.arrive(5, Side::Dialer, Route::Direct { remote: addr(5), local: None });
     harness.wait(Duration::from_secs(5));
-    harness.step(Event::Closed(LinkId(5)));
+    harness.step(Input::Closed(LinkId(5)));
     for expected in [vec![addr(6)], vec![addr(5), addr(6)]] {
-        let actions = harness.step(Event::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
+        let actions = harness.step(Input::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
         assert!(
-            matches!(&actions[..], [Action::Dial { addrs, .. }] if *addrs == expected),
+            matches!(&actions[..], [Output::Dial { addrs, .. }] if *addrs == expected),
             "{actions:?}"
         );
     }
@@ -224,7 +224,7 @@ fn reach_11_a_tunnel_takes_one_link_of_its_caller() {
     harness.frame(channel, frames::RING, &party(5));
     for (from, refused) in [(6, true), (5, false), (5, true)] {
         let actions = harness.arrive(from, Side::Listener, Route::Tunnel(channel));
-        assert_eq!(matches!(actions[..], [Action::Steer(Steer::Refuse(_))]), refused);
+        assert_eq!(matches!(actions[..], [Output::Steer(Steer::Refuse(_))]), refused);
     }
 }
 
@@ -238,7 +238,7 @@ fn reach_12_a_relay_keeps_its_queue_and_its_rate() {
         for _ in 0..1_000 {
             passed += written(harness.frame(first, frames::PACKET, &packet))
                 .map_or(0, |(_, body)| body.len() as u64);
-            harness.step(Event::Channel(second, ChannelEvent::Drained(drained)));
+            harness.step(Input::Channel(second, ChannelEvent::Drained(drained)));
         }
         assert!(passed.abs_diff(limit) <= packet.len() as u64, "{passed} of {limit}");
     }
@@ -277,8 +277,8 @@ fn random_frames_leak_no_state() {
                     continue;
                 }
                 2 if !core::mem::replace(&mut awaited, true) => {
-                    harness.step(Event::Dial { peer: peer(5), addrs: Vec::new() });
-                    harness.step(Event::DialFailed {
+                    harness.step(Input::Dial { peer: peer(5), addrs: Vec::new() });
+                    harness.step(Input::DialFailed {
                         peer: peer(5),
                         reason: crate::links::DialError::NoAddress,
                     })
@@ -288,8 +288,8 @@ fn random_frames_leak_no_state() {
             };
             for action in actions {
                 match action {
-                    Action::Open { channel, .. } => channels.push(channel),
-                    Action::DialFailed { .. } => {
+                    Output::Open { channel, .. } => channels.push(channel),
+                    Output::DialFailed { .. } => {
                         assert!(core::mem::take(&mut awaited), "seed {seed}")
                     }
                     _ => {}
@@ -297,7 +297,7 @@ fn random_frames_leak_no_state() {
             }
         }
         for channel in channels {
-            harness.step(Event::Channel(channel, ChannelEvent::Down(DownReason::Lost)));
+            harness.step(Input::Channel(channel, ChannelEvent::Down(DownReason::Lost)));
             assert!(
                 !harness.reach.calls.has(channel) && harness.reach.legs.peer(channel).is_none()
             );

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use self::worker::first_frame;
 use super::{
-    Action, Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Owner,
+    Backoff, Change, ConsumerConfig, Counter, Delivery, EndReason, Output, Owner,
     context::{Cx, Direction, Route, Timer},
     frames::{self, Accept, Credit, Position, Undecodable, Violation},
     incoming_subscription::{Arrival, Incoming, Phase},
@@ -299,7 +299,7 @@ impl Consumer {
     /// Closes the channel to a producer that violated the protocol, and resubscribes after a
     /// backoff.
     pub(super) fn on_violation(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        cx.out.push(Action::Count(Counter::Violation(self.config.stream)));
+        cx.out.push(Output::Count(Counter::Violation(self.config.stream)));
         if let Some(channel) = self.producers.get(peer).and_then(Incoming::channel) {
             cx.close(channel, CloseCode::PROTOCOL_VIOLATION);
         }
@@ -432,7 +432,7 @@ impl Consumer {
         let next = first + u64::from(items);
         self.report(peer, arrival, cx);
         let delivery = Delivery { consumer: self.id, subscription, first, items, data };
-        cx.out.push(Action::Deliver(delivery));
+        cx.out.push(Output::Deliver(delivery));
         let (owner, Credit { items, bytes }) = (self.owner(), delivered);
         cx.publish(Change::Progress { owner, subscription, items, bytes, next, before: 0 });
         Ok(())

@@ -9,7 +9,7 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    Action, Change, DeadJob, Env, Report,
+    Change, DeadJob, Env, Output, Report,
     loopback::{LoopbackChannels, is_loopback},
     reports::Reports,
     type_matching::Types,
@@ -139,7 +139,7 @@ impl Shared {
     }
 }
 
-impl super::Streams {
+impl super::StreamsCore {
     /// Returns the slot for the node's ticket deadlines.
     pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
         &mut self.shared.ticket_deadlines
@@ -151,7 +151,7 @@ impl super::Streams {
 pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) shared: &'a mut Shared,
-    pub(super) out: &'a mut Outbox<Action>,
+    pub(super) out: &'a mut Outbox<Output>,
 }
 
 impl Shared {
@@ -192,7 +192,7 @@ impl<'a> Cx<'a> {
     }
 
     pub(super) fn publish(&mut self, change: Change) {
-        self.out.push(Action::Publish(change));
+        self.out.push(Output::Publish(change));
     }
 
     pub(super) fn set_timer(&mut self, timer: Timer, at: Option<Instant>) {
@@ -219,7 +219,7 @@ impl<'a> Cx<'a> {
         } else {
             let link = self.env.paths.get(peer)?.link;
             let channel = self.shared.channels.open(route);
-            self.out.push(Action::Open { link, channel });
+            self.out.push(Output::Open { link, channel });
             return Some(channel);
         };
         self.shared.channels.assign(channel, route);
@@ -230,7 +230,7 @@ impl<'a> Cx<'a> {
         if is_loopback(channel) {
             self.shared.loopback.write(channel, head, body);
         } else {
-            self.out.push(Action::Write { channel, head, body });
+            self.out.push(Output::Write { channel, head, body });
         }
     }
 
@@ -240,7 +240,7 @@ impl<'a> Cx<'a> {
         if is_loopback(channel) {
             self.shared.loopback.close(channel, code);
         } else {
-            self.out.push(Action::Close { channel, code });
+            self.out.push(Output::Close { channel, code });
         }
     }
 
@@ -248,14 +248,14 @@ impl<'a> Cx<'a> {
     /// this node.
     pub(super) fn follow(&mut self, peer: PeerId, consumer: ConsumerId) {
         if self.shared.followers.add(peer, consumer) && peer != self.env.catalog.local_id() {
-            self.out.push(Action::Want(peer));
+            self.out.push(Output::Want(peer));
         }
     }
 
     /// Records that a consumer no longer needs a connection to a peer.
     pub(super) fn unfollow(&mut self, peer: PeerId, consumer: ConsumerId) {
         if self.shared.followers.remove(&peer, &consumer) && peer != self.env.catalog.local_id() {
-            self.out.push(Action::Unwant(peer));
+            self.out.push(Output::Unwant(peer));
         }
     }
 

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Env, Streams,
+    Env, StreamsCore,
     context::Direction,
     type_matching::{Found, find},
 };
@@ -16,7 +16,7 @@ use crate::{
     why::{Finding, Findings, Question, Reason, Topic, What},
 };
 
-impl Streams {
+impl StreamsCore {
     /// Returns the status of each peer for the streams with this name. `link` explains why a peer
     /// is not connected.
     pub(crate) fn why(

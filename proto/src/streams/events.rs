@@ -66,7 +66,7 @@ pub struct ProducerConfig {
     pub tail_items: u64,
     /// The replay buffer size in bytes; see [`limits::TAIL_BYTES`].
     pub tail_bytes: u64,
-    /// Whether to return items that reached no consumer to the host ([`Action::Undelivered`]).
+    /// Whether to return items that reached no consumer to the host ([`Output::Undelivered`]).
     pub undelivered: bool,
 }
 
@@ -172,7 +172,7 @@ impl fmt::Debug for ConsumerConfig {
 
 /// An input event for the streams core.
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A connection to a peer was established and admitted.
@@ -263,7 +263,7 @@ pub enum Event {
     Shutdown,
 }
 
-impl Event {
+impl Input {
     /// Converts a channel event into an event of this core.
     pub(crate) fn of_channel(channel: ChannelId, event: ChannelEvent) -> Self {
         match event {
@@ -277,7 +277,7 @@ impl Event {
 
 /// An action that the streams core asks the links core or the host to perform.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum Output {
     /// To links: a link to this peer is needed.
     Want(PeerId),
     /// To links: a link to this peer is not needed any more.

@@ -7,7 +7,7 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Action, Env, Streams};
+use super::{Env, Output, StreamsCore};
 use crate::{
     core::Outbox,
     ids::ChannelId,
@@ -72,9 +72,9 @@ impl LoopbackChannels {
     }
 }
 
-impl Streams {
+impl StreamsCore {
     /// STR-26: delivers the queued events of all loopback channels.
-    pub(super) fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    pub(super) fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         while let Some((channel, due)) = self.shared.loopback.pop() {
             match due {
                 LoopbackEvent::Accepted => {

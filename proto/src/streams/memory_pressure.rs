@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
-use super::{Action, Env, Streams, consumer::Consumer, context::Timer, producer::Producer};
+use super::{Env, Output, StreamsCore, consumer::Consumer, context::Timer, producer::Producer};
 use crate::{budget::Budget, core::Outbox, limits, time::Instant};
 
-impl Streams {
+impl StreamsCore {
     /// Sets the budget for producers and subscriptions that are opened from now on.
     pub(crate) fn set_budget(&mut self, budget: Budget) {
         self.shared.budget = budget;
@@ -19,7 +19,7 @@ impl Streams {
     }
 
     /// Shrinks every window and replay buffer to its share. Busy ones also do that by themselves.
-    pub(super) fn reclaim(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+    pub(super) fn reclaim(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         for id in self.consumers.keys().copied().collect::<Vec<_>>() {
             self.with_consumer(env, id, out, Consumer::reclaim);
         }

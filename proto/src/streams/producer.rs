@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use self::{eviction::EvictedGroups, window::ReplayBuffer};
 use super::{
-    Action, Change, Counter, Owner, ProducerConfig, State, StreamKind,
+    Change, Counter, Output, Owner, ProducerConfig, State, StreamKind,
     consumer_group::ConsumerGroup,
     context::{Cx, Direction, Route, Timer},
     disconnected_consumers::DisconnectedConsumers,
@@ -228,7 +228,7 @@ impl Producer {
         cx.publish(Change::Channel { owner, subscription, peer, state, terms });
         self.update_online(cx);
         cx.write(channel, head, body);
-        cx.out.push(Action::Count(Counter::Accepted(self.config.stream)));
+        cx.out.push(Output::Count(Counter::Accepted(self.config.stream)));
         subscription
     }
 
@@ -287,7 +287,7 @@ impl Producer {
 
     /// Ends the subscription of a consumer that broke the protocol.
     pub(super) fn on_violation(&mut self, subscription: SubscriptionId, cx: &mut Cx<'_>) {
-        cx.out.push(Action::Count(Counter::Violation(self.config.stream)));
+        cx.out.push(Output::Count(Counter::Violation(self.config.stream)));
         self.end(subscription, End::Close(CloseCode::PROTOCOL_VIOLATION), cx);
     }
 
@@ -431,7 +431,7 @@ impl Producer {
             return self.end(subscription, End::Close(CloseCode::GRACEFUL_SHUTDOWN), cx);
         }
         let stream = self.config.stream;
-        cx.out.push(Action::Count(Counter::Dropped { stream, items }));
+        cx.out.push(Output::Count(Counter::Dropped { stream, items }));
         // STR-18: no consumer is too slow for a lossy producer, but the producer must be able to
         // close.
         let lossy = self.config.kind == StreamKind::Lossy;
@@ -459,7 +459,7 @@ impl Producer {
                 let left = end - cursor.seq;
                 let Some(slice) = self.log.take(&mut cursor, left, u64::MAX, false) else { break };
                 let (items, data) = (slice.items, slice.data);
-                cx.out.push(Action::Undelivered { producer: self.id, items, data });
+                cx.out.push(Output::Undelivered { producer: self.id, items, data });
             }
         }
     }
@@ -507,7 +507,7 @@ impl Producer {
                 cx.publish(Change::Gap { owner, subscription, first, last });
                 if self.config.kind == StreamKind::Lossy {
                     let items = last - first + 1;
-                    cx.out.push(Action::Count(Counter::Dropped { stream, items }));
+                    cx.out.push(Output::Count(Counter::Dropped { stream, items }));
                 }
             }
             if let Some(unsent) = &mut self.unsent {
@@ -516,7 +516,7 @@ impl Producer {
             let (items, bytes) = (frame.items, frame.payload as u32);
             spans::send(&self.spans, (frame.first, items), consumer, cx);
             cx.write(channel, frame.head, frame.body);
-            cx.out.push(Action::Count(Counter::Sent { stream, items, bytes }));
+            cx.out.push(Output::Count(Counter::Sent { stream, items, bytes }));
             progress = true;
         }
         let behind = consumer.cursor.seq < self.log.next();

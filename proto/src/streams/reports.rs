@@ -1,11 +1,11 @@
-//! Reports from the streams core to its host. They supplement [`Action`](super::Action), which
+//! Reports from the streams core to its host. They supplement [`Output`](super::Output), which
 //! cannot gain variants.
 
 use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Claim, DeadJob, JobStatus, Streams};
+use super::{Claim, DeadJob, JobStatus, StreamsCore};
 use crate::{
     ids::{ConsumerId, PeerId, ProducerId, SubscriptionId},
     limits,
@@ -28,7 +28,7 @@ pub enum Report {
         subscription: SubscriptionId,
     },
     /// The smallest window of a consumer changed, because the memory budget is short or has room
-    /// again. The host reports [`Event::Consumed`](super::Event::Consumed) at least after each
+    /// again. The host reports [`Input::Consumed`](super::Input::Consumed) at least after each
     /// quarter of it (WIN-05).
     Window {
         /// The consumer whose window changed.
@@ -180,7 +180,7 @@ pub struct Jobs {
     pub data: Bytes,
 }
 
-impl Streams {
+impl StreamsCore {
     /// Returns the next report for the host. Call it after each step until it returns `None`.
     #[inline]
     pub fn report(&mut self) -> Option<Report> {

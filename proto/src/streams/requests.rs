@@ -1,10 +1,10 @@
-//! Optional requests from a host to the streams core. They supplement [`Event`](super::Event) and
-//! [`Action`], which cannot gain variants.
+//! Optional requests from a host to the streams core. They supplement [`Input`](super::Input) and
+//! [`Output`], which cannot gain variants.
 
 use alloc::string::String;
 
 use super::{
-    Action, Claim, Env, JobUpdate, StreamType, Streams,
+    Claim, Env, JobUpdate, Output, StreamType, StreamsCore,
     consumer::Consumer,
     frames::{Settle, Undecodable},
     producer::Producer,
@@ -125,9 +125,9 @@ pub enum Request {
     FixTail(ProducerId),
 }
 
-impl Streams {
+impl StreamsCore {
     /// Handles a request from the host, as one step like [`handle`](crate::Core::handle).
-    pub fn request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
+    pub fn request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
         match request {
             Request::Await { producer, upto } => {
                 self.with_producer(env, producer, out, |producer, _| producer.wait_for(upto));

@@ -1,10 +1,10 @@
 //! Passes each expired timer to the producer or consumer that set it.
 
-use super::{Action, EndReason, Env, Streams, context::Timer, producer::Producer, terms::End};
+use super::{EndReason, Env, Output, StreamsCore, context::Timer, producer::Producer, terms::End};
 use crate::{core::Outbox, paths::DownReason, wire::CloseCode};
 
-impl Streams {
-    pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Action>) {
+impl StreamsCore {
+    pub(super) fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         let now = env.now.mono;
         loop {
             let next = self.shared.timers.next();

@@ -7,7 +7,7 @@ use crate::{
     authorization::Stage,
     discovery::PeerEntry,
     functions::{
-        Action, Demands, Ranking, Report,
+        Demands, Output, Ranking, Report,
         context::{Cx, Timer},
         handlers::{Caller, Handler},
     },
@@ -43,7 +43,7 @@ impl Client {
         cx.shared.timers.cancel(&Timer::Probe(id));
         for peer in caller.handlers.keys() {
             if self.known.remove(peer, &id) && !cx.is_me(peer) {
-                cx.out.push(Action::Unwant(*peer));
+                cx.out.push(Output::Unwant(*peer));
                 // A monitoring client calls many nodes in turn, and each open channel would keep
                 // its connection alive.
                 let visits = cx.env.catalog.local().is_some_and(|ours| ours.is_guest());
@@ -176,9 +176,9 @@ impl Client {
             cx.report(Report::Handlers { caller: id, peers });
         }
         if knows && !known && self.known.add(*peer, id) && remote {
-            cx.out.push(Action::Want(*peer));
+            cx.out.push(Output::Want(*peer));
         } else if known && !knows && self.known.remove(peer, &id) && remote {
-            cx.out.push(Action::Unwant(*peer));
+            cx.out.push(Output::Unwant(*peer));
         }
         self.recheck_former(id, peer, cx);
         if knows || changed {

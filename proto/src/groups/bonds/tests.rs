@@ -4,7 +4,7 @@ mod messages;
 
 use self::harness::{Harness, Side};
 use super::*;
-use crate::groups::Action;
+use crate::groups::CoreOutput;
 
 fn peers(harness: &Harness) -> [PeerId; 2] {
     [harness.sides[0].me, harness.sides[1].me]
@@ -31,7 +31,7 @@ fn deliver_raw(side: &mut Side, peer: PeerId, channel: u64, bytes: Bytes) -> Opt
     side.accept(peer, channel);
     side.data(channel, bytes);
     side.out.drain().find_map(|action| match action {
-        Action::Close { channel: closed, code } if closed == channel => Some(code),
+        CoreOutput::Close { channel: closed, code } if closed == channel => Some(code),
         _ => None,
     })
 }

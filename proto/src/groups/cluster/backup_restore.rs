@@ -9,7 +9,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, Origin, Raft, Role},
+    raft::{Kind, Lineage, Origin, RaftCore, Role},
 };
 
 /// What a freshly restored member does instead of leading.
@@ -64,14 +64,15 @@ impl ClusterState {
     /// STORE-30: returns `true` while the log contains the index gap of a restore, which older
     /// versions would miscount.
     pub(in crate::groups) fn has_gap(&self) -> bool {
-        let log = self.raft().map(Raft::log).filter(|log| log.commands() >= limits::RESTORE_GAP);
+        let log =
+            self.raft().map(RaftCore::log).filter(|log| log.commands() >= limits::RESTORE_GAP);
         log.is_some_and(|log| log.runs().any(|run| run.gap() > 0))
     }
 }
 
 /// Returns the parent lineage of a restored cluster that has had no command and no second voter
 /// since the restore.
-fn unused_restore(raft: &Raft) -> Option<Lineage> {
+fn unused_restore(raft: &RaftCore) -> Option<Lineage> {
     let mut since = raft
         .log()
         .runs_from_the_end()

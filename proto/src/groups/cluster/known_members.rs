@@ -14,7 +14,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{Lineage, Raft},
+    raft::{Lineage, RaftCore},
     time::Instant,
 };
 
@@ -149,7 +149,7 @@ impl KnownMembers {
 
     /// GRP-57: returns true if this sole voter of an empty log must not lead: it does not reach a
     /// majority of the known members, or they have moved to another lineage.
-    pub(super) fn blocks_leadership(&self, raft: &Raft, bonds: &Bonds) -> bool {
+    pub(super) fn blocks_leadership(&self, raft: &RaftCore, bonds: &Bonds) -> bool {
         let (here, away) = self.count();
         let mine = Some(raft.lineage());
         let elsewhere = || {

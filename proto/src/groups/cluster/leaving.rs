@@ -3,7 +3,7 @@
 use super::ClusterState;
 use crate::{
     groups::bonds::{Bonds, frames::Announcement},
-    raft::{Lag, Position, Raft, Seat},
+    raft::{Lag, Position, RaftCore, Seat},
     time::Instant,
 };
 
@@ -133,7 +133,7 @@ impl ClusterState {
 }
 
 /// Returns true if this member is no longer a voter, or no other member could take over its vote.
-fn is_released(raft: &Raft, bonds: &Bonds) -> bool {
+fn is_released(raft: &RaftCore, bonds: &Bonds) -> bool {
     if !raft.holds() {
         return true;
     }

@@ -8,8 +8,8 @@ use crate::{
     groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
     ids::PeerId,
     raft::{
-        Action, Event, InternalEvent, Lineage, Log, LogIndex, Membership, Message, Position, Raft,
-        Role, Run, Seat, Snapshot,
+        Input, InternalEvent, Lineage, Log, LogIndex, Membership, Message, Output, Position,
+        RaftCore, Role, Run, Seat, Snapshot,
     },
     time::Instant,
     wire,
@@ -35,7 +35,7 @@ pub(in crate::groups) enum Phase {
 /// A member's replica in one lineage: the Raft instance and related state.
 #[derive(Debug)]
 pub(in crate::groups) struct Replica {
-    raft: Raft,
+    raft: RaftCore,
     /// The lineage that this one was forked from, and the index of its last command.
     parent: Option<(Lineage, Index)>,
     /// True if the lineage is never discarded automatically: its log has listed a second voter, or
@@ -76,7 +76,7 @@ struct LeaderProgress {
 
 impl Replica {
     /// Wraps a Raft instance, given the voters and committed commands at the start of its log.
-    pub(super) fn new(raft: Raft, voters: Membership, committed: u64) -> Self {
+    pub(super) fn new(raft: RaftCore, voters: Membership, committed: u64) -> Self {
         Self {
             raft: raft.thrifty().paced(),
             parent: None,
@@ -114,7 +114,7 @@ impl Replica {
 
     // --- views -----------------------------------------------------------------------------
 
-    pub(in crate::groups) const fn raft(&self) -> &Raft {
+    pub(in crate::groups) const fn raft(&self) -> &RaftCore {
         &self.raft
     }
 
@@ -192,8 +192,8 @@ impl Replica {
     pub(in crate::groups) fn handle(
         &mut self,
         now: Instant,
-        event: Event,
-        out: &mut Outbox<Action>,
+        event: Input,
+        out: &mut Outbox<Output>,
     ) {
         self.raft.handle(now, event, out);
     }
@@ -203,7 +203,7 @@ impl Replica {
         &mut self,
         now: Instant,
         event: InternalEvent,
-        out: &mut Outbox<Action>,
+        out: &mut Outbox<Output>,
     ) {
         self.raft.handle_internal(now, event, out);
     }
@@ -288,13 +288,13 @@ impl Replica {
     /// GRP-21: returns an event with the replica ids of all connected members, in any lineage, if
     /// they changed. A voter that returned empty loses its vote even if it joined another lineage
     /// first.
-    pub(in crate::groups) fn meet(&mut self, bonds: &Bonds) -> Option<Event> {
+    pub(in crate::groups) fn meet(&mut self, bonds: &Bonds) -> Option<Input> {
         let met = bonds.peers().map(|(peer, announced)| Seat { peer, id: announced.seat });
         let met: Vec<Seat> = met.collect();
         let changed = self.met != met;
         changed.then(|| {
             self.met.clone_from(&met);
-            Event::Met(met)
+            Input::Met(met)
         })
     }
 
@@ -305,7 +305,7 @@ impl Replica {
         bonds: &Bonds,
         admits: impl Fn(&PeerId) -> bool,
         reads: impl Fn(&PeerId) -> bool,
-    ) -> Vec<Event> {
+    ) -> Vec<Input> {
         let lineage = Some(self.lineage());
         let members =
             bonds.peers().filter(|(_, announced)| announced.lineage == lineage && !announced.left);
@@ -321,9 +321,9 @@ impl Replica {
         let known = core::mem::replace(&mut self.linked, wanted);
         let stays = |seat: &Seat| self.linked.iter().any(|(linked, _)| linked == seat);
         let gone = known.iter().filter(|(seat, _)| !stays(seat));
-        let mut events: Vec<Event> = gone.map(|(seat, _)| Event::Unlinked(*seat)).collect();
+        let mut events: Vec<Input> = gone.map(|(seat, _)| Input::Unlinked(*seat)).collect();
         let new = self.linked.iter().filter(|member| !known.contains(member));
-        events.extend(new.map(|&(seat, can_vote)| Event::Linked { seat, can_vote }));
+        events.extend(new.map(|&(seat, can_vote)| Input::Linked { seat, can_vote }));
         events
     }
 

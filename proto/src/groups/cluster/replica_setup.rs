@@ -16,7 +16,7 @@ use crate::{
         Index, bonds::Bonds, commands::control::Control, config::GroupConfig, precedence::Beginning,
     },
     ids::PeerId,
-    raft::{self, Lineage, Membership, Raft, Run, Seat, SeatId, Snapshot, Stored, sole},
+    raft::{self, Lineage, Membership, RaftCore, Run, Seat, SeatId, Snapshot, Stored, sole},
     rng::Rng,
     time::{Instant, Now, UnixMillis},
 };
@@ -36,7 +36,7 @@ impl ClusterState {
         if bonds.gave_up_on_store() {
             lineage = Beginning::DespiteStore.mark(lineage);
         }
-        let raft = Raft::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
+        let raft = RaftCore::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
         self.known_members.forget_unreachable();
         Some(Replica::new(raft, sole(seat), 0).founded())
     }
@@ -50,7 +50,7 @@ impl ClusterState {
     ) -> Option<Replica> {
         let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
         let config = raft_config(config, seat, lineage);
-        let raft = Raft::new(config, Stored::default(), self.fresh_rng(), now);
+        let raft = RaftCore::new(config, Stored::default(), self.fresh_rng(), now);
         Some(Replica::new(raft, Membership::default(), 0))
     }
 
@@ -92,7 +92,7 @@ impl ClusterState {
             self.replica().map(|it| (it.lineage(), it.raft().log().commands()))?;
         let mark = Control::Fork { from: parent }.encode();
         let (config, rng) = (raft_config(config, seat, base.lineage), self.fresh_rng());
-        let raft = Raft::fork_with_gap(config, self.raft()?, base.clone(), mark, gap, rng, now);
+        let raft = RaftCore::fork_with_gap(config, self.raft()?, base.clone(), mark, gap, rng, now);
         self.known_members.forget_unreachable();
         Some(
             Replica::new(raft, base.membership, base.commands).with_parent(parent, Index(commands)),
@@ -108,7 +108,7 @@ impl ClusterState {
     ) -> Option<Replica> {
         let Snapshot { lineage, membership, commands, .. } = stored.base.clone();
         let config = raft_config(config, self.store.seat?, lineage);
-        let raft = Raft::new(config, stored, self.fresh_rng(), now);
+        let raft = RaftCore::new(config, stored, self.fresh_rng(), now);
         Some(Replica::new(raft, membership, commands).resumed())
     }
 

@@ -45,7 +45,7 @@ impl Group {
             self.unreadable_entry().and_then(|at| self.snapshots.last().filter(|last| *last >= at));
         if let Some(index) = replaced.or(due) {
             self.changes |= Changes::BONDS.when(self.cluster.has_gap());
-            self.raft(raft::Event::Compact(index), cx);
+            self.raft(raft::Input::Compact(index), cx);
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     groups::context::{Cx, Timer},
     ids::PeerId,
     limits,
-    raft::{InternalEvent, Raft, Seat},
+    raft::{InternalEvent, RaftCore, Seat},
 };
 
 impl Group {
@@ -53,7 +53,7 @@ impl Group {
 
     /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.
     /// Having one candidate avoids a split vote.
-    fn is_best_candidate(&self, raft: &Raft) -> bool {
+    fn is_best_candidate(&self, raft: &RaftCore) -> bool {
         if raft.leader().is_some() || !self.votes() {
             return false;
         }

@@ -33,7 +33,7 @@ impl Group {
     pub(super) fn append_gap(&mut self, other: u64, cx: &mut Cx<'_>) -> bool {
         let gap = self.gap_after(other, cx);
         let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
-        let event = raft::Event::Propose { kind, count: 1, origin, data, asker: None };
+        let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
         gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
     }
 

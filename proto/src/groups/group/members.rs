@@ -60,7 +60,7 @@ impl Group {
             self.config.can_vote = can_vote;
             self.changes |= Changes::ALL;
             self.update_rejection();
-            self.raft(raft::Event::CanVote(can_vote), cx);
+            self.raft(raft::Input::CanVote(can_vote), cx);
         }
     }
 
@@ -173,9 +173,9 @@ impl Group {
         self.on_options(self.options, cx);
         self.changes |= Changes::BONDS | Changes::STATUS;
         if resigns {
-            self.raft(raft::Event::CanVote(false), cx);
+            self.raft(raft::Input::CanVote(false), cx);
         } else {
-            self.raft(raft::Event::Transfer(None), cx);
+            self.raft(raft::Input::Transfer(None), cx);
         }
     }
 
@@ -193,7 +193,7 @@ impl Group {
         match self.leaving.next_step(&self.cluster, self.commands.is_idle(), &self.bonds) {
             Departure::Later => {}
             Departure::HandOver => {
-                self.raft(raft::Event::Transfer(None), cx);
+                self.raft(raft::Input::Transfer(None), cx);
             }
             Departure::Confirm(leader, at) => {
                 let asked = self.bonds.signal(&leader.peer, Signal::Leaving, cx);

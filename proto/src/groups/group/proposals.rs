@@ -44,7 +44,7 @@ impl Group {
             return Err(RefusalReason::NotLeader);
         }
         let asker = self.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
-        match self.raft(raft::Event::Propose { kind, count, origin, data, asker }, cx) {
+        match self.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx) {
             Some(taken) => taken.map_err(RefusalReason::from),
             None => Err(RefusalReason::NotLeader),
         }
@@ -54,13 +54,13 @@ impl Group {
     /// Raft's check for them comes first.
     fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
         self.cluster.delays_first_command(&self.bonds, cx)
-            && self.cluster.raft().is_some_and(raft::Raft::founders_are_here)
+            && self.cluster.raft().is_some_and(raft::RaftCore::founders_are_here)
     }
 
     /// GRP-50: returns true if this member is the only voter and its storage is failing. Commands
     /// then stay out of the log, so their outcome is never in doubt.
     fn is_stalled(&self) -> bool {
-        let alone = |raft: &raft::Raft| raft.membership().seats().len() == 1;
+        let alone = |raft: &raft::RaftCore| raft.membership().seats().len() == 1;
         self.faults.store().is_some() && self.cluster.raft().is_some_and(alone)
     }
 
@@ -71,7 +71,7 @@ impl Group {
         cx: &mut Cx<'_>,
     ) -> Option<LogIndex> {
         let (kind, origin, data) = (Kind::Control, Origin::default(), control.encode());
-        let event = raft::Event::Propose { kind, count: 1, origin, data, asker: None };
+        let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
         self.raft(event, cx).and_then(AppendResult::ok)
     }
 
@@ -133,7 +133,7 @@ impl Group {
     /// Submits the queued reads and commands. Returns true if Raft got local input, which may have
     /// committed entries.
     pub(super) fn submit(&mut self, cx: &mut Cx<'_>) -> bool {
-        let Some(lineage) = self.cluster.raft().map(raft::Raft::lineage) else { return false };
+        let Some(lineage) = self.cluster.raft().map(raft::RaftCore::lineage) else { return false };
         let mut submitted = self.submit_reads(cx);
         let Some(leader) = self.cluster.leader() else { return submitted };
         if leader != cx.me {
@@ -154,7 +154,7 @@ impl Group {
 
     fn submit_reads(&mut self, cx: &mut Cx<'_>) -> bool {
         let Some(id) = self.commands.next_read() else { return false };
-        if let Some(Err(_)) = self.raft(raft::Event::Read { id }, cx) {
+        if let Some(Err(_)) = self.raft(raft::Input::Read { id }, cx) {
             self.commands.on_read_refused();
         }
         true
@@ -242,11 +242,11 @@ impl Group {
         replica.on_installed(&snapshot);
         self.commands.start_after(&snapshot);
         self.commands.restore_sessions(&fetched.sessions, last.index);
-        self.raft(raft::Event::Install { term, snapshot: snapshot.clone() }, cx);
+        self.raft(raft::Input::Install { term, snapshot: snapshot.clone() }, cx);
         let Some(replica) = self.cluster.replica_mut() else { return };
         if replica.keeps_log(&snapshot, base) {
             // The log after the snapshot is kept. Storage drops only the entries that it covers.
-            self.raft(raft::Event::Compact(last.index), cx);
+            self.raft(raft::Input::Compact(last.index), cx);
             self.output(Output::Compact(last), cx);
         }
         cx.count(Counter::SnapshotFetched(self.config.id));
@@ -300,7 +300,7 @@ impl Group {
                 if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
                     self.reply(earlier, Err(OperatorError::TimedOut), cx);
                 }
-                self.raft(raft::Event::Transfer(seat), cx);
+                self.raft(raft::Input::Transfer(seat), cx);
             }
             Err(error) => self.reply(request, Err(error), cx),
         }

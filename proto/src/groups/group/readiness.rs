@@ -12,7 +12,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{self, LogIndex, Raft},
+    raft::{self, LogIndex, RaftCore},
     time::{Instant, earliest},
 };
 
@@ -84,7 +84,7 @@ impl Group {
     /// GRP-72: a leader with stalled storage hands over, but only to voters that have stored what
     /// it has not. If all disks are that slow, no election could finish.
     pub(super) fn step_down_if_stalled(&mut self) {
-        let replaceable = |raft: &Raft| {
+        let replaceable = |raft: &RaftCore| {
             raft.commit() > raft.durable()
                 && raft.membership().has_majority(|it| self.bonds.is_usable(&it.peer), |_| false)
         };
@@ -124,7 +124,7 @@ impl Group {
         };
         self.with_freshness(|freshness| freshness.start(stage, commit, cx.now()));
         if let Stage::ReadIndex(id) = stage {
-            self.raft(raft::Event::Read { id }, cx);
+            self.raft(raft::Input::Read { id }, cx);
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, InternalEvent, LogIndex, Raft, Seat},
+    raft::{self, InternalEvent, LogIndex, RaftCore, Seat},
 };
 
 impl Group {
@@ -22,7 +22,7 @@ impl Group {
     /// Asks every voter to show that it stores entries.
     pub(in crate::groups) fn check_redundancy(&mut self, request: RequestId, cx: &mut Cx<'_>) {
         let id = cx.next_serial();
-        let commit = self.cluster.raft().map(Raft::commit).unwrap_or_default();
+        let commit = self.cluster.raft().map(RaftCore::commit).unwrap_or_default();
         let mut ask = |this: &mut Self, peer: PeerId| {
             if peer == cx.me {
                 this.on_check(peer, id);
@@ -144,7 +144,7 @@ impl Group {
                 None if replica.responses.is_due() => {
                     let id = read_id(cx);
                     replica.responses.advance(Stage::ReadIndex(id));
-                    self.raft(raft::Event::Read { id }, cx);
+                    self.raft(raft::Input::Read { id }, cx);
                 }
                 Some(Stage::Commit(index)) if replica.raft().commit() >= index => {
                     self.handle_internal(InternalEvent::RewriteState, cx);

@@ -10,7 +10,7 @@ use crate::{
         dirty_flags::Changes,
     },
     ids::PeerId,
-    raft::{Fault, InternalEvent, Raft},
+    raft::{Fault, InternalEvent, RaftCore},
     wire::CloseCode,
 };
 
@@ -42,7 +42,7 @@ impl Group {
         if self.cluster.holds() {
             return self.reject_copy(peer, cx);
         }
-        let lineage = self.cluster.raft().map(Raft::lineage);
+        let lineage = self.cluster.raft().map(RaftCore::lineage);
         if self
             .bonds
             .get(&peer)

@@ -69,7 +69,7 @@ impl Group {
             .is_some_and(|replica| replica.block_leadership(back, cx.now()))
         {
             self.changes |= Changes::STATUS;
-            self.raft(raft::Event::Timeout, cx);
+            self.raft(raft::Input::Timeout, cx);
         }
         back
     }
@@ -105,7 +105,7 @@ impl Group {
         }
         if let Some(replica) = self.cluster.found(&self.config, &self.bonds, cx.env.now) {
             self.enter(replica, cx);
-            self.raft(raft::Event::Timeout, cx);
+            self.raft(raft::Input::Timeout, cx);
         }
     }
 
@@ -140,7 +140,7 @@ impl Group {
         if let Some(replica) = self.cluster.fork(base, gap, &self.config, cx.now()) {
             self.commands.on_fork();
             self.enter(replica, cx);
-            self.raft(raft::Event::Timeout, cx);
+            self.raft(raft::Input::Timeout, cx);
         }
     }
 
@@ -313,7 +313,7 @@ impl Group {
     /// GRP-50: keeps running while storage is failing. Messages that need a durable write are
     /// delayed, so leadership is transferred.
     fn await_store(&mut self, cx: &mut Cx<'_>) {
-        self.raft(raft::Event::Transfer(None), cx);
+        self.raft(raft::Input::Transfer(None), cx);
         self.faults.on_probe_issued();
         self.output(Output::Persist { ticket: STORAGE_PROBE, write: Write::default().into() }, cx);
     }

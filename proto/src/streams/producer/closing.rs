@@ -8,7 +8,7 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     limits,
     streams::{
-        Action, StreamKind,
+        Output, StreamKind,
         context::{Cx, Timer},
         disconnected_consumers::DisconnectedConsumer,
         frames::{self, Subscribe, SubscribeRequest},
@@ -88,7 +88,7 @@ impl Producer {
             cx.shared.subscribers.remove(&disconnected.peer, &(self.id, subscription));
         }
         cx.shared.timers.cancel(&Timer::ReplayBuffer(self.id));
-        cx.out.push(Action::Finished(self.id));
+        cx.out.push(Output::Finished(self.id));
     }
 
     /// STR-28: starts waiting for a disconnected consumer that had items in flight.

@@ -8,7 +8,7 @@ use crate::{
     ids::{ChannelId, PeerId, SubscriptionId},
     limits,
     streams::{
-        Action, Change, Counter, Criteria, DeadJob,
+        Change, Counter, Criteria, DeadJob, Output,
         consumer_group::{Assignment, ConsumerGroup, DeadLetter},
         context::{Cx, Timer},
         frames::{self, Credit, Notice, Order, Resize, Settle, Share, Subscribe, Undecodable},
@@ -129,7 +129,7 @@ impl Producer {
             worker.sent.bytes += items.payload;
             cx.write(worker.channel, head, items.data);
             let (count, bytes) = (items.items, items.payload as u32);
-            cx.out.push(Action::Count(Counter::Sent { stream, items: count, bytes }));
+            cx.out.push(Output::Count(Counter::Sent { stream, items: count, bytes }));
             // A worker never lags, because items that it has no room for go to other workers.
             let (Credit { items, bytes }, next, before) = (worker.sent, u64::MAX, u64::MAX);
             cx.publish(Change::Progress { owner, subscription, items, bytes, next, before });
@@ -353,7 +353,7 @@ impl Producer {
         }
         if self.config.undelivered {
             for (_, data) in group.take_jobs() {
-                cx.out.push(Action::Undelivered { producer, items: 1, data });
+                cx.out.push(Output::Undelivered { producer, items: 1, data });
             }
         }
     }

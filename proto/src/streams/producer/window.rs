@@ -6,7 +6,7 @@ use crate::{
     ids::SubscriptionId,
     limits,
     streams::{
-        Action, ProducerConfig, StreamKind,
+        Output, ProducerConfig, StreamKind,
         autotune::DEFAULT,
         context::{Cx, Timer},
         frames::{self, Credit},
@@ -154,7 +154,7 @@ impl Producer {
         if grown && !self.closing && window != self.window {
             self.window = window;
             let Credit { items, bytes } = window;
-            cx.out.push(Action::Window { producer: self.id, items, bytes });
+            cx.out.push(Output::Window { producer: self.id, items, bytes });
         }
         if let Some(reservation) = &mut self.replay_buffer.reservation {
             let open = self.window.minus(self.offered).bytes;

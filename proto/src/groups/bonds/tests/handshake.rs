@@ -8,7 +8,7 @@ use super::{
     harness::{self, Due, Harness, Side, announcement, config, with_tickets},
     not_found, peers,
 };
-use crate::{Digest, groups::Action, time::UnixMillis};
+use crate::{Digest, groups::CoreOutput, time::UnixMillis};
 
 // --- GRP-02: proof ---------------------------------------------------------------------------
 
@@ -21,7 +21,7 @@ fn grp_02_a_peer_without_the_secret_learns_nothing() {
         harness.run();
         assert_eq!(harness.closed[1], [not_found()]);
         assert!(harness.sides.iter_mut().all(|side| side.take_events().is_empty()));
-        let said = harness.sides[1].actions.iter().any(|a| matches!(a, Action::Write { .. }));
+        let said = harness.sides[1].actions.iter().any(|a| matches!(a, CoreOutput::Write { .. }));
         assert!(!said, "an unauthenticated peer gets no announcement");
     }
 }
@@ -147,11 +147,11 @@ fn grp_03_two_members_bond_as_soon_as_they_can() {
         assert_eq!(harness.sides[0].bonds.get(&second), Some(&announcement(2, Some(7))));
         assert_eq!(harness.sides[1].bonds.get(&first), Some(&announcement(1, None)));
         let wants = |side: &Side| {
-            side.actions.iter().filter(|action| matches!(action, Action::Want(_))).count()
+            side.actions.iter().filter(|action| matches!(action, CoreOutput::Want(_))).count()
         };
         assert_eq!(harness.sides.each_ref().map(wants), [1, 1]);
         let opens = |side: &Side| {
-            side.actions.iter().filter(|action| matches!(action, Action::Open { .. })).count()
+            side.actions.iter().filter(|action| matches!(action, CoreOutput::Open { .. })).count()
         };
         assert_eq!(harness.sides.each_ref().map(opens), [1, 0], "the smaller id opens");
     }
@@ -339,7 +339,7 @@ fn grp_03_a_member_that_leaves_is_not_redialled() {
     harness.advance(100);
     assert_eq!(harness.sides[0].take_events(), [BondEvent::Down(second)]);
     let unwanted = |side: &Side, peer| {
-        side.actions.iter().any(|action| matches!(action, Action::Unwant(p) if *p == peer))
+        side.actions.iter().any(|action| matches!(action, CoreOutput::Unwant(p) if *p == peer))
     };
     assert!(unwanted(&harness.sides[0], second) && unwanted(&harness.sides[1], first));
     assert!(harness.sides[0].shared.timers.is_empty(), "nothing is tried again");

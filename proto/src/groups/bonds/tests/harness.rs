@@ -13,7 +13,7 @@ use crate::{
     core::Outbox,
     crypto::SecretKey,
     discovery::{Catalog, LocalEntry, PeerEntry},
-    groups::{Action, Env, context::Link, context::Shared},
+    groups::{CoreOutput, Env, context::Link, context::Shared},
     ids::{LinkId, Side as LinkSide},
     links::{Path, Paths},
     raft::{Lineage, LogIndex, Position, SeatId},
@@ -79,9 +79,9 @@ pub(super) struct Side {
     pub(super) shared: Shared,
     pub(super) catalog: Catalog,
     pub(super) paths: Paths,
-    pub(super) out: Outbox<Action>,
+    pub(super) out: Outbox<CoreOutput>,
     pub(super) events: Vec<BondEvent>,
-    pub(super) actions: Vec<Action>,
+    pub(super) actions: Vec<CoreOutput>,
 }
 
 impl Side {
@@ -166,7 +166,7 @@ impl Side {
         let kept =
             self.act(|bonds, cx| bonds.on_opened(peer, (channel, reader), &open, &sealed, cx));
         if let Err(code) = kept {
-            self.out.push(Action::Close { channel, code });
+            self.out.push(CoreOutput::Close { channel, code });
         }
     }
 
@@ -305,18 +305,18 @@ impl Harness {
             let actions: Vec<_> = self.sides[at].out.drain().collect();
             for action in actions {
                 match &action {
-                    Action::Open { channel, .. } => {
+                    CoreOutput::Open { channel, .. } => {
                         self.next += 1;
                         let theirs = ChannelId::driver(self.next);
                         self.channels[at].insert(*channel, theirs);
                         self.channels[1 - at].insert(theirs, *channel);
                         self.queues[1 - at].push_back((theirs, Due::Up));
                     }
-                    Action::Write { channel, head, body } => {
+                    CoreOutput::Write { channel, head, body } => {
                         let bytes = [head.as_slice(), body].concat().into();
                         self.send(at, *channel, Due::Data(bytes));
                     }
-                    Action::Close { channel, code } => {
+                    CoreOutput::Close { channel, code } => {
                         self.closed[at].push(*code);
                         self.send(at, *channel, Due::Down);
                     }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Digest,
-    groups::{Action, bonds::frames::Told},
+    groups::{CoreOutput, bonds::frames::Told},
     raft::{Lineage, SeatId},
 };
 
@@ -298,7 +298,7 @@ fn grp_08_a_malformed_frame_closes_the_bond() {
         assert_eq!(harness.closed[1], [CloseCode::PROTOCOL_VIOLATION]);
         assert_eq!(harness.sides[1].take_events(), [BondEvent::Down(first)]);
         let counted = |side: &Side| {
-            side.actions.iter().any(|a| matches!(a, Action::Count(Counter::Violation(_))))
+            side.actions.iter().any(|a| matches!(a, CoreOutput::Count(Counter::Violation(_))))
         };
         assert!(counted(&harness.sides[1]));
         harness.advance(100);
