@@ -14,6 +14,7 @@ use crate::{
     discovery::{PeerEntry, PeerInfo},
     limits,
     paths::Paths,
+    resources::Resources,
     tickets::{Refusal, TicketDeadlines, TicketValidator},
     time::{Instant, Now, earliest},
     wire::CloseCode,
@@ -31,7 +32,7 @@ impl Requirements<'_> {
     pub(crate) fn check(
         self,
         subject: Subject<'_>,
-        deadlines: &mut TicketDeadlines,
+        resources: &mut Resources,
         now: Now,
     ) -> Decision {
         // A predicate may read state that changes without an event.
@@ -42,7 +43,7 @@ impl Requirements<'_> {
         if self.validators.is_empty() {
             return Decision { outcome: Ok(()), recheck: tick };
         }
-        match deadlines.validate(self.validators, subject.entry, now) {
+        match resources.validate(self.validators, subject.entry, now) {
             Ok(verdict) => {
                 let recheck = earliest([tick, TicketDeadlines::next_check(verdict, now)]);
                 Decision { outcome: Ok(()), recheck }
@@ -141,7 +142,7 @@ mod tests {
         let min_rtt = min_rtt_ms.map(Duration::from_millis);
         let subject = Subject { entry: local.signed().entry(), rtt, min_rtt };
         let now = Now { mono: Instant::from_millis(1_300), wall: UnixMillis(0) };
-        Requirements { predicate, validators: &[] }.check(subject, &mut TicketDeadlines::new(), now)
+        Requirements { predicate, validators: &[] }.check(subject, &mut Resources::new(), now)
     }
 
     #[test]

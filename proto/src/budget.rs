@@ -50,11 +50,14 @@ impl Budget {
         self.0.as_ref().map_or(0, |pool| pool.used.load(Relaxed) as u64)
     }
 
+    /// Returns whether [`take_shortage`](Self::take_shortage) would return true.
+    pub(crate) fn is_short(&self) -> bool {
+        self.0.as_ref().is_some_and(|pool| pool.short.load(Relaxed))
+    }
+
     /// Returns whether a buffer was allowed less than it wanted since the last call.
     pub(crate) fn take_shortage(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_some_and(|pool| pool.short.load(Relaxed) && pool.short.swap(false, Relaxed))
+        self.0.as_ref().is_some_and(|pool| pool.short.swap(false, Relaxed))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The channel table, which maps each channel of a protocol to its owner.
 //!
-//! Each core that accepts channels (streams, groups) has one table. An incoming channel is
+//! Each core that accepts channels has one table, and so has the node. An incoming channel is
 //! *pending* until its first frame, which must arrive before a timeout, says what it
 //! is for. The core then assigns an owner or refuses it. Outgoing channels have an owner from the
 //! start.
@@ -8,7 +8,7 @@
 //! ```text
 //! accept ─► pending ──► first_frame ─► Opened ─► assign ─► owner ─► end
 //!               │                         └────► Close      ▲
-//!               └─► pop_expired ─► Close            open ───┘
+//!               └─► pop_expired ─► Close          assign ───┘
 //! ```
 //!
 //! The table never closes a channel. The core decides that, and chooses the close code.
@@ -22,23 +22,17 @@ use crate::{
     ids::{ChannelId, PeerId},
     paths::DownReason,
     time::{Instant, TimerQueue},
-    wire::{Frame, FrameError, FrameReader, Protocol},
+    wire::{Frame, FrameError, FrameReader},
 };
-
-/// The kind of the first frame of a stream channel that belongs to an eventual collection.
-pub(crate) const EVENTUAL_OPEN: u8 = 48;
 
 /// The table of one protocol's channels. `O` is the core's type for a channel's owner.
 #[derive(Debug)]
 pub(crate) struct ChannelTable<O> {
-    protocol: Protocol,
     /// The timeout for the first frame of an incoming channel.
     timeout: Duration,
     owners: BTreeMap<ChannelId, O>,
     pending: BTreeMap<ChannelId, PendingChannel>,
     deadlines: TimerQueue<ChannelId>,
-    /// The number of channels that this node opened.
-    opened: u64,
 }
 
 /// An incoming channel whose first frame has not arrived yet.
@@ -60,18 +54,10 @@ pub(crate) struct Opened {
     pub(crate) reader: FrameReader,
 }
 
-/// A channel event that one core received and forwards to another.
-#[derive(Debug)]
-pub(crate) enum Forwarded {
-    /// The first frame arrived.
-    Opened(Opened),
-    /// An event of a channel after its first frame.
-    Channel(ChannelId, ChannelEvent),
-}
-
-/// A transport event of one channel, for the core that owns the channel's protocol.
-#[derive(Debug)]
-pub(crate) enum ChannelEvent {
+/// A transport event of one channel, for the core that owns it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ChannelEvent {
     /// This peer opened the channel.
     Accepted(PeerId),
     /// Bytes arrived on the channel.
@@ -84,14 +70,12 @@ pub(crate) enum ChannelEvent {
 
 impl<O: Copy> ChannelTable<O> {
     /// Creates an empty channel table.
-    pub(crate) const fn new(protocol: Protocol, timeout: Duration) -> Self {
+    pub(crate) const fn new(timeout: Duration) -> Self {
         Self {
-            protocol,
             timeout,
             owners: BTreeMap::new(),
             pending: BTreeMap::new(),
             deadlines: TimerQueue::new(),
-            opened: 0,
         }
     }
 
@@ -127,14 +111,6 @@ impl<O: Copy> ChannelTable<O> {
     /// Returns when the next pending channel [times out](Self::pop_expired).
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadlines.next()
-    }
-
-    /// Allocates the id of a channel that this node opens for `owner`.
-    pub(crate) fn open(&mut self, owner: O) -> ChannelId {
-        let channel = self.protocol.channel(self.opened);
-        self.opened += 1;
-        self.assign(channel, owner);
-        channel
     }
 
     /// Gives a channel an owner.
@@ -189,7 +165,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(5);
 
     fn table() -> ChannelTable<&'static str> {
-        ChannelTable::new(Protocol::Stream, TIMEOUT)
+        ChannelTable::new(TIMEOUT)
     }
 
     fn limit(kind: u8) -> Option<u32> {
@@ -242,14 +218,5 @@ mod tests {
             [Some(other), None]
         );
         assert!(table.is_empty());
-    }
-
-    #[test]
-    fn outgoing_channels_have_an_owner_from_the_start() {
-        let mut table = table();
-        let (one, two) = (table.open("one"), table.open("two"));
-        assert_ne!(one, two);
-        assert_eq!((table.owner(one), table.owner(two)), (Some("one"), Some("two")));
-        assert_eq!(table.owned(), [one, two]);
     }
 }

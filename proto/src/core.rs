@@ -29,6 +29,24 @@ pub trait Core {
     fn deadline(&self) -> Option<Instant>;
 }
 
+/// Names a core of a node that uses connections. Each value is one bit of a mask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum CoreId {
+    /// Discovery, for gossip, bootstrap or a sync.
+    Discovery = 1,
+    /// Streams, for a subscription.
+    Streams = 2,
+    /// Groups, for a peer that is or may be a member.
+    Groups = 4,
+    /// NAT traversal, for an introduction or a relay.
+    Reach = 8,
+    /// Functions, for a caller.
+    Functions = 16,
+    /// Eventual collections, for a neighbour.
+    Eventual = 32,
+}
+
 /// The buffer that collects the actions of a step. The caller owns and reuses it, so that emitting
 /// actions does not allocate in the steady state.
 #[derive(Debug)]
@@ -46,6 +64,11 @@ impl<A> Outbox<A> {
     /// Appends an action.
     pub fn push(&mut self, action: A) {
         self.items.push(action);
+    }
+
+    /// Inserts actions before the one at position `at`.
+    pub(crate) fn insert(&mut self, at: usize, actions: impl IntoIterator<Item = A>) {
+        self.items.splice(at..at, actions);
     }
 
     /// Removes all actions in the order in which they were pushed, keeping the capacity.

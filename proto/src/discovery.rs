@@ -76,6 +76,7 @@ mod alarms;
 mod bootstrap;
 mod catalog;
 mod clocks;
+mod compat;
 mod config;
 mod connect_reasons;
 mod connections;
@@ -114,8 +115,8 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub(crate) use self::peer_search::SearchStatus;
-pub use self::{DiscoveryCore as Discovery, Input as Event, Output as Action};
+#[doc(hidden)]
+pub use self::compat::{Action, Discovery, Event};
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
@@ -126,9 +127,9 @@ pub use self::{
     extensions::Abilities,
     local_record::{Draft, EntryError, LocalEntry},
     peer_info::PeerInfo,
-    peer_search::SearchEvent,
+    peer_search::{SearchEvent, SearchStatus},
     rejection::Refused,
-    seeds::{NamedSeed, SeedAnswer},
+    seeds::{MissingSeeds, NamedSeed, SeedAnswer},
     stored_group::StoredGroup,
     tombstone::Tombstone,
     validate::{EntryRules, Verifier},
@@ -157,6 +158,7 @@ use crate::{
     ids::{LinkId, NetworkId, PeerId},
     limits,
     paths::{LinkRole, Paths},
+    resources::Resources,
     rng::Rng,
     time::{Instant, Now, TimerQueue},
     why::{Findings, Reason},
@@ -183,7 +185,7 @@ pub struct DiscoveryCore {
     pulls: Pulls,
     join: Option<Join>,
     seeds: BTreeMap<PeerId, Seed>,
-    /// The changes of connection roles that the links core has not been told.
+    /// The changes of connection roles in this step, of which only the last is output.
     roles: BTreeMap<LinkId, LinkRole>,
     liveness: Liveness,
     reports: Reports,
@@ -194,6 +196,7 @@ pub struct DiscoveryCore {
     refused: BTreeMap<PeerId, (Refused, Instant)>,
     clocks: Clocks,
     zones: Zones,
+    resources: Resources,
     timers: TimerQueue<Timer>,
     /// The number of peers that the application asked to dial.
     named: usize,
@@ -255,6 +258,7 @@ impl DiscoveryCore {
             refused: BTreeMap::new(),
             clocks: Clocks::default(),
             zones: Zones::default(),
+            resources: Resources::unshared(0),
             timers,
             named: 0,
             hints: 0,
@@ -267,6 +271,13 @@ impl DiscoveryCore {
         discovery.sought = discovery.config.no_automatic_bootstrap;
         discovery.arm_announce(now.mono);
         discovery
+    }
+
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.resources = resources.clone();
+        self
     }
 
     /// Returns the catalog of known peers.
@@ -305,8 +316,9 @@ impl DiscoveryCore {
         self.clocks.ahead_of_most()
     }
 
-    pub(crate) const fn set_verifier(&mut self, verify: Verifier) {
+    pub(crate) const fn with_verifier(mut self, verify: Verifier) -> Self {
         self.verify = verify;
+        self
     }
 
     fn is_linked(&self, peer: &PeerId) -> bool {
@@ -345,6 +357,11 @@ impl DiscoveryCore {
             Input::Command { request, command } => self.command(request, command, step),
             Input::Cancel(request) => self.cancel(request, step),
             Input::Depart(tombstone) => self.depart(&tombstone, step),
+            Input::Silent(link, silent) => self.on_silence(link, silent, step),
+            Input::Retry => self.retry(step.now.mono),
+            Input::Zones(ours) => self.enter_zones(ours, step),
+            Input::Search(event) => self.on_search(event, step),
+            Input::ReviewSearch => self.review_search(step),
         }
     }
 
@@ -369,11 +386,7 @@ impl DiscoveryCore {
                 self.queues.insert(link, SendQueue::new(peer, step.now.mono));
                 self.send_leave(link, step);
             }
-            Input::Local(_)
-            | Input::Unreachable { .. }
-            | Input::Found(_)
-            | Input::Cancel(_)
-            | Input::Depart(_) => {}
+            _ => {}
         }
         // Peers close the connection when they get the leave message. Closing it here as soon as
         // the transport accepts the bytes could overtake them (DISC-35).
@@ -496,6 +509,10 @@ impl Core for DiscoveryCore {
             self.step(event, &mut step);
         }
         self.flush(&mut step);
+        while !self.roles.is_empty() {
+            out.extend(self.roles.pop_first().map(|(link, role)| Output::Role(link, role)));
+        }
+        self.search.request_review(out);
     }
 
     fn deadline(&self) -> Option<Instant> {

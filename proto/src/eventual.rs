@@ -44,8 +44,8 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 use bytes::Bytes;
 
-pub(crate) use self::context::is_eventual_channel;
 use self::context::{Cx, Search, Shared};
+pub(crate) use self::frames::first_limit as first_frame_limit;
 pub use self::{
     collection::Collection,
     content::{Content, Entry, IntoIter},
@@ -62,6 +62,7 @@ use crate::{
     channels::Opened,
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
+    resources::Resources,
     rng::Rng,
     time::{Instant, TimerQueue, earliest},
     wire::CloseCode,
@@ -96,19 +97,21 @@ impl Replicas {
         }
     }
 
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.shared.resources = resources.clone();
+        self
+    }
+
     /// Returns a replica from [`Input::Open`] until [`Report::Closed`].
     #[must_use]
     pub fn get(&self, collection: &GroupId) -> Option<&Collection> {
         self.collections.get(collection)
     }
 
-    /// Returns true if the channel belongs to a replica.
-    pub(crate) fn owns(&self, channel: ChannelId) -> bool {
-        self.shared.channels.owner(channel).is_some()
-    }
-
     /// Handles a channel whose first frame is `OPEN`.
-    pub(crate) fn on_opened(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
+    fn on_opened(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Action>) {
         let Opened { peer, channel, frame, .. } = opened;
         let mut result = Err(CloseCode::PROTOCOL_VIOLATION);
         if let (&[id, proof], []) = frame.payload.as_chunks() {

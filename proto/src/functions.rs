@@ -43,7 +43,7 @@ mod context;
 mod diagnostics;
 mod events;
 mod flow_control;
-pub(crate) mod frames;
+mod frames;
 mod handlers;
 mod health;
 mod idempotency_key;
@@ -56,27 +56,25 @@ mod send_queue;
 mod server;
 
 pub use self::events::{
-    Demands, Env, Failure, Flow, Form, Ranking, Report, Request, Returned, Target, Terms,
+    Demands, Env, Failure, Flow, Form, Input, Output, Ranking, Report, Request, Returned, Target,
+    Terms,
 };
-pub(crate) use self::{FunctionsCore as Functions, Input as Event, Output as Action};
+pub(crate) use self::frames::first_limit as first_frame_limit;
 use self::{
     client::Client,
-    context::{Cx, Shared, Timer, loopback},
+    context::{Cx, LOOPBACK, Shared, Timer},
     idempotency_key::Key,
     rpc_channel::{MessageHeader, Received, RpcChannel},
     server::{Incoming, Server},
 };
-pub(crate) use self::{
-    context::is_rpc_channel,
-    events::{Input, Output},
-};
 use crate::{
-    budget::Budget,
-    channels::{ChannelEvent, Opened},
-    core::Outbox,
+    channels::{ChannelEvent, ChannelTable, Opened},
+    core::{Core, Outbox},
     ids::ChannelId,
+    limits,
     refusals::Refusal,
-    time::Instant,
+    resources::Resources,
+    time::{Instant, earliest},
     wire::CloseCode,
 };
 
@@ -86,83 +84,34 @@ use bytes::Bytes;
 
 /// The sans-I/O state machine for function calls (RPC). See the [module](self) for how it works.
 #[derive(Debug)]
-pub(crate) struct FunctionsCore {
+pub struct FunctionsCore {
     client: Client,
     server: Server,
     shared: Shared,
+    /// The channels that peers have opened, until their first frame arrives.
+    incoming: ChannelTable<()>,
     /// True from [`Request::Drain`] until [`Report::Drained`].
     draining: bool,
 }
 
 impl FunctionsCore {
     /// Creates a core with no handlers or callers.
-    pub(crate) fn new() -> Self {
-        let (client, server, shared) = (Client::new(), Server::new(), Shared::new());
-        Self { client, server, shared, draining: false }
-    }
-
-    /// Sets the budget within which the windows of call streams grow.
-    pub(crate) fn set_budget(&mut self, budget: Budget) {
-        self.shared.budget = budget;
-    }
-
-    /// Handles an event.
-    pub(crate) fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
-        let Self { client, server, shared, .. } = self;
-        let cx = &mut Cx { env, shared, out };
-        match event {
-            Input::Timeout => self.on_timeout(env, out),
-            Input::Connected(peer) => client.connected(&peer, cx),
-            Input::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
-            Input::Packet(link) => client.on_packet(link, cx),
-            Input::PeerChanged(peer) => {
-                server.recheck(&peer, cx);
-                client.on_peer_changed(&peer, cx);
-            }
-            Input::Opened(Opened { peer, channel, frame: _, reader }) => {
-                shared.channels.insert(channel, RpcChannel::new(peer, false, reader));
-                server.on_opened(peer, channel, env);
-            }
-            Input::Channel(channel, ChannelEvent::Data(chunk)) => {
-                client.on_channel_data(channel, cx);
-                self.on_data(env, channel, chunk, out)
-            }
-            Input::Channel(channel, ChannelEvent::Drained(bytes)) => {
-                self.on_drained(env, channel, bytes, out)
-            }
-            Input::Channel(channel, ChannelEvent::Down(reason)) => {
-                client.on_channel_down(channel, cx);
-                let rpc = cx.forget(channel);
-                let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
-                self.ended(env, channel, rpc, denial, out);
-            }
-            Input::Channel(_, ChannelEvent::Accepted(_)) => {}
-            Input::Request(request) => self.on_request(env, request, out),
-            Input::Shutdown => {
-                client.shutdown(cx);
-                server.shutdown(cx);
-            }
-        }
-        loop {
-            self.client.advance(&mut Cx { env, shared: &mut self.shared, out: &mut *out });
-            if !core::mem::take(&mut self.shared.loopback_ready) {
-                break;
-            }
-            self.deliver_loopback(env, out);
-        }
-        if self.draining {
-            self.finish_drain(env, out);
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            client: Client::new(),
+            server: Server::new(),
+            shared: Shared::new(),
+            incoming: ChannelTable::new(limits::SUBSCRIBE_TIMEOUT),
+            draining: false,
         }
     }
 
-    /// Returns the next report for the host. Call it after each step until it returns `None`.
-    pub(crate) fn report(&mut self) -> Option<Report> {
-        self.shared.reports.pop_front()
-    }
-
-    /// Returns when the next timer expires.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.shared.timers.next()
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.shared.resources = resources.clone();
+        self
     }
 
     fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
@@ -230,11 +179,14 @@ impl FunctionsCore {
             } else {
                 server.flow_of((channel, number))
             };
-            cx.shared.reports.extend(flow.map(|flow| Report::Room(flow, room)));
+            cx.out.extend(flow.map(|flow| Output::Report(Report::Room(flow, room))));
         }
     }
 
     fn on_timeout(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+        while let Some(channel) = self.incoming.pop_expired(env.now.mono, None) {
+            out.push(Output::Close(channel, CloseCode::TIMEOUT));
+        }
         while let Some(timer) = self.shared.timers.pop_due(env.now.mono) {
             let cx = &mut Cx { env, shared: &mut self.shared, out: &mut *out };
             match timer {
@@ -257,7 +209,7 @@ impl FunctionsCore {
 
     /// FUN-14: moves frames between the two ends of the loopback channel for local calls.
     fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
-        let [client, server] = loopback();
+        let [client, server] = LOOPBACK;
         for (from, to) in [(client, server), (server, client)] {
             while let Some(rpc) = self.shared.channels.get_mut(&from)
                 && let Some((head, body)) = rpc.next()
@@ -279,7 +231,7 @@ impl FunctionsCore {
         self.draining = false;
         let channels: Vec<_> = served().map(|(channel, _)| *channel).collect();
         let cx = &mut Cx { env, shared: &mut self.shared, out };
-        for channel in channels.into_iter().filter(|channel| !loopback().contains(channel)) {
+        for channel in channels.into_iter().filter(|channel| !LOOPBACK.contains(channel)) {
             cx.with_channel(Some((channel, frames::ALL_CALLS)), |rpc, number| {
                 rpc.refuse(number, CloseCode::FUNCTION_DRAINING);
             });
@@ -373,5 +325,78 @@ impl FunctionsCore {
         } else {
             self.server.on_closed(&rpc.peer, channel, cx);
         }
+    }
+}
+
+impl Default for FunctionsCore {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Core for FunctionsCore {
+    type Env<'a> = Env<'a>;
+    type Event = Input;
+    type Action = Output;
+
+    fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
+        let Self { client, server, shared, .. } = self;
+        let cx = &mut Cx { env, shared, out };
+        match event {
+            Input::Timeout => self.on_timeout(env, out),
+            Input::Connected(peer) => client.connected(&peer, cx),
+            Input::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
+            Input::Packet(link) => client.on_packet(link, cx),
+            Input::PeerChanged(peer) => {
+                server.recheck(&peer, cx);
+                client.on_peer_changed(&peer, cx);
+            }
+            Input::Channel(channel, ChannelEvent::Accepted(peer)) => {
+                self.incoming.accept(peer, channel, env.now.mono);
+            }
+            Input::Channel(channel, ChannelEvent::Data(mut chunk)) => {
+                match self.incoming.first_frame(channel, &mut chunk, frames::first_limit) {
+                    Some(Ok(Opened { peer, reader, .. })) => {
+                        cx.shared.channels.insert(channel, RpcChannel::new(peer, false, reader));
+                        server.on_opened(peer, channel, env);
+                    }
+                    Some(Err(_)) => {
+                        cx.out.push(Output::Close(channel, CloseCode::PROTOCOL_VIOLATION))
+                    }
+                    None => {}
+                }
+                client.on_channel_data(channel, cx);
+                self.on_data(env, channel, chunk, out)
+            }
+            Input::Channel(channel, ChannelEvent::Drained(bytes)) => {
+                self.on_drained(env, channel, bytes, out)
+            }
+            Input::Channel(channel, ChannelEvent::Down(reason)) => {
+                self.incoming.end(channel);
+                client.on_channel_down(channel, cx);
+                let rpc = cx.forget(channel);
+                let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
+                self.ended(env, channel, rpc, denial, out);
+            }
+            Input::Request(request) => self.on_request(env, request, out),
+            Input::Shutdown => {
+                client.shutdown(cx);
+                server.shutdown(cx);
+            }
+        }
+        loop {
+            self.client.advance(&mut Cx { env, shared: &mut self.shared, out: &mut *out });
+            if !core::mem::take(&mut self.shared.loopback_ready) {
+                break;
+            }
+            self.deliver_loopback(env, out);
+        }
+        if self.draining {
+            self.finish_drain(env, out);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        earliest([self.shared.timers.next(), self.incoming.deadline()])
     }
 }

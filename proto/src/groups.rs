@@ -63,6 +63,7 @@ mod bonds;
 mod cluster;
 mod commands;
 mod commit_point;
+mod compat;
 mod config;
 mod context;
 mod diagnostics;
@@ -99,7 +100,8 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub use self::{CoreInput as Event, CoreOutput as Action, GroupsCore as Groups};
+#[doc(hidden)]
+pub use self::compat::{Action, Event, Groups};
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     cluster::LOST_STORE,
@@ -137,6 +139,7 @@ use crate::{
     ids::{ChannelId, GroupId, PeerId},
     limits,
     refusals::By,
+    resources::Resources,
     rng::Rng,
     time::{Instant, earliest},
     wire::CloseCode,
@@ -177,9 +180,11 @@ impl GroupsCore {
         }
     }
 
-    /// Sets the budget within which snapshot transfers grow.
-    pub(crate) fn set_budget(&mut self, budget: crate::budget::Budget) {
-        self.shared.budget = budget;
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.shared.resources = resources.clone();
+        self
     }
 
     // --- groups ----------------------------------------------------------------------------
@@ -258,9 +263,7 @@ impl GroupsCore {
         }
     }
 
-    /// Handles a [`Fact`] from the driver. This is separate from [`handle`](Core::handle) because
-    /// [`CoreInput`] is exhaustive and cannot gain variants.
-    pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
+    fn on_fact(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
         match fact {
             Fact::Looking(looking) => {
                 self.shared.search = if looking { Search::Running } else { Search::Done };
@@ -332,12 +335,6 @@ impl GroupsCore {
         for id in self.groups.keys().copied().collect::<Vec<_>>() {
             self.with_group(env, id, out, |group, _| group.on_search());
         }
-    }
-
-    /// Returns the next [`Report`] for the driver. Call this after each step until it returns
-    /// `None`.
-    pub fn report(&mut self) -> Option<Report> {
-        self.shared.reports.pop_front()
     }
 
     fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
@@ -541,6 +538,7 @@ impl Core for GroupsCore {
     type Action = CoreOutput;
 
     fn handle(&mut self, env: Env<'_>, event: CoreInput, out: &mut Outbox<CoreOutput>) {
+        let start = out.len();
         match event {
             CoreInput::Timeout => self.on_timeout(env, out),
             CoreInput::Connected { peer, link, binding } => {
@@ -560,7 +558,12 @@ impl Core for GroupsCore {
                 }
             }
             CoreInput::Input { group, input } => self.on_input(env, group, input, out),
+            CoreInput::Fact(fact) => self.on_fact(env, fact, out),
             CoreInput::Shutdown => self.on_shutdown(env, out),
+        }
+        // Reports go first: spans precede their commands, and a tombstone its `Wipe`.
+        if !self.shared.reports.is_empty() {
+            out.insert(start, self.shared.reports.drain(..).map(CoreOutput::Report));
         }
     }
 

@@ -42,6 +42,7 @@ mod channels;
 pub mod collections;
 #[doc(hidden)]
 pub mod compaction;
+mod compat;
 #[doc(hidden)]
 pub mod congestion;
 pub mod core;
@@ -68,6 +69,7 @@ mod paths;
 pub mod raft;
 pub mod reach;
 pub mod refusals;
+mod resources;
 pub mod rng;
 pub mod streams;
 pub mod tickets;
@@ -78,12 +80,13 @@ pub mod why;
 pub mod wire;
 
 pub use self::{
-    core::{Core, Outbox},
+    core::{Core, CoreId, Outbox},
     fmt::{
         Abbreviated, FmtItem, FmtIter, PlainFmt, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt,
         Short, ShortFmt, ShortFmtExt,
     },
     ids::{Digest, NetworkId, PeerId, UniqueId},
+    resources::Resources,
 };
 
 /// Syncs files for the other mosaik crates. The feature `host` adds its functions.

@@ -63,6 +63,7 @@
 
 mod admission;
 mod channels;
+mod compat;
 mod diagnostics;
 mod dialing;
 mod events;
@@ -78,31 +79,37 @@ mod roles;
 mod routing;
 mod secrets;
 
-use alloc::{boxed::Box, collections::BTreeMap};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use bytes::Bytes;
 
-pub use self::events::{Counter, Env, Input, Interest, Output};
+#[doc(hidden)]
+pub use self::compat::{Action, Event, Interest, Links};
+pub use self::events::{Counter, Env, Input, Output};
 pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};
-pub(crate) use self::nat_traversal::Steer;
+pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
-pub use self::{Input as Event, LinksCore as Links, Output as Action};
 use self::{
     channels::Channels, diagnostics::MismatchLog, dialing::Dialing, nat_traversal::Steering,
     priority_peers::Urgent,
 };
-pub use crate::paths::{DialError, DownReason, Path, Paths};
+pub use crate::{
+    channels::ChannelEvent,
+    paths::{DialError, DownReason, LinkRole, Path, Paths},
+};
 use crate::{
     core::{Core, Outbox},
     discovery::{self, SignedPeerEntry},
     ids::{ChannelId, LinkId, NetworkId, PeerId, Side},
     limits,
-    paths::LinkRole,
     refusals::{By, Refusals},
+    resources::Resources,
     rng::Rng,
-    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Frame, FrameError, FrameReader, Head, Protocol, header},
 };
@@ -186,17 +193,17 @@ pub struct LinksCore {
     /// The chosen connection to each peer (INV-LINK-1).
     chosen: BTreeMap<PeerId, LinkId>,
     paths: Paths,
-    keep_alive_changes: BTreeMap<LinkId, KeepAlive>,
     channels: Channels,
     dialing: Dialing,
     urgent: Urgent,
     steering: Steering,
     timers: TimerQueue<Timer>,
-    next_channel: u64,
     policy: Policy,
-    ticket_deadlines: TicketDeadlines,
+    resources: Resources,
     limits: LinkLimits,
     refusals: Refusals<PeerId>,
+    /// The seeds, while the node has not reached enough of them.
+    awaited_seeds: Option<BTreeSet<PeerId>>,
     mismatch_log: MismatchLog,
     /// True once the warning about another node using our key has been logged.
     warned_key_reuse: bool,
@@ -218,22 +225,28 @@ impl LinksCore {
             pending_handshakes: 0,
             chosen: BTreeMap::new(),
             paths: Paths::default(),
-            keep_alive_changes: BTreeMap::new(),
             channels: Channels::default(),
             dialing: Dialing::new(rng),
             urgent: Urgent::default(),
             steering: Steering::default(),
             timers: TimerQueue::new(),
-            next_channel: 0,
             policy: Policy::default(),
-            ticket_deadlines: TicketDeadlines::new(),
+            resources: Resources::unshared(0),
             limits: LinkLimits::default(),
             refusals: Refusals::new(),
+            awaited_seeds: None,
             mismatch_log: MismatchLog::default(),
             warned_key_reuse: false,
             unreachable: BTreeMap::new(),
             closed: false,
         }
+    }
+
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.resources = resources.clone();
+        self
     }
 
     /// Returns the admitted connections and their round-trip times.
@@ -314,8 +327,7 @@ impl LinksCore {
 
     /// Opens the control channel of an outgoing connection, and sends its first frame.
     fn open_control(&mut self, link: LinkId, state: &mut Link, out: &mut Outbox<Output>) {
-        let channel = Protocol::Control.channel(self.next_channel);
-        self.next_channel += 1;
+        let channel = self.resources.next_channel(Protocol::Control);
         state.control = Some(channel);
         self.channels.open(link, channel, Protocol::Control);
         out.push(Output::OpenChannel { link, channel, protocol: Protocol::Control });
@@ -339,7 +351,6 @@ impl LinksCore {
         self.timers.cancel(&Timer::Retire(link));
         self.timers.cancel(&Timer::Secret(link));
         self.timers.cancel(&Timer::Challenge(link));
-        self.keep_alive_changes.remove(&link);
         for (channel, protocol) in self.channels.close_link(link) {
             if state.control != Some(channel) {
                 out.push(Output::ChannelDown { channel, protocol, reason });
@@ -555,10 +566,8 @@ impl Core for LinksCore {
                 self.track_member(env, peer);
                 self.on_entry_changed(env, &peer, out);
             }
-            Input::Want { interest, peer, addrs } => {
-                self.on_want(env, interest as u8, peer, &addrs)
-            }
-            Input::Unwant { interest, peer } => self.on_unwant(env, interest as u8, peer),
+            Input::Want { interest, peer, addrs } => self.on_want(env, interest, peer, &addrs, out),
+            Input::Unwant { interest, peer } => self.on_unwant(env, interest, peer, out),
             Input::SendControl { link, kind, payload } => {
                 self.send_control(link, kind, payload, out);
             }
@@ -580,8 +589,12 @@ impl Core for LinksCore {
             }
             Input::CloseLink { link, code } => self.close(env, link, code, out),
             Input::RetireLink { link } => self.on_retire(env, link, out),
+            Input::Steer(steer) => self.on_steer(env, steer, out),
+            Input::Role(link, role) => self.on_role(env, link, role, out),
+            Input::AwaitedSeeds(seeds) => self.awaited_seeds = seeds,
             Input::Shutdown => self.on_shutdown(env, out),
         }
+        self.review_refusals(out);
     }
 
     fn deadline(&self) -> Option<Instant> {

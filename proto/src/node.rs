@@ -2,10 +2,10 @@
 //!
 //! # Theory of operation
 //!
-//! A `Node` has fields and a routing table; it has no protocol state of its own and no `if` on
-//! protocol facts. A step maps the outer event to one internal event and then works off a queue:
-//! pop, call the one child concerned, drain its outbox at once. Each drained action either leaves
-//! the node or becomes an internal event for a sibling. Nothing is left over when the step ends,
+//! A `Node` has its cores, a router and a table of channel owners. It changes a core only through
+//! [`Core::handle`]. A step turns the event into an input for one core, and then works off a queue:
+//! pop an input, pass it to its core, drain that core's outputs at once. Each output either leaves
+//! the node or becomes an input for another core. Nothing is left over when the step ends,
 //! and the work is iterative, so no chain of consequences can overflow the stack.
 //!
 //! ```text
@@ -20,8 +20,9 @@
 //!              └────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Children see their siblings' facts as read-only views in their `Env` (the catalog, the admitted
-//! links), never as copies. `route.rs` is the only file that names two children.
+//! Cores read each other's state through the views in their `Env` (the catalog, the admitted
+//! connections), and share their [`Resources`]. Only `route.rs` turns one core's outputs into another's
+//! inputs, and `channels.rs` decides which core owns a channel.
 //!
 //! The leave message is delayed until the node has left its groups (NODE-02), because a group needs
 //! the node's connections to transfer leadership.
@@ -29,33 +30,32 @@
 //! # Invariants
 //!
 //! - INV-NODE-1: after a step the work queue and all scratch outboxes are empty.
-//! - INV-NODE-2: a step passes at most [`limits::HOPS`] internal events.
+//! - INV-NODE-2: a step passes at most [`limits::HOPS`] inputs to its cores.
 
+mod channels;
 mod events;
 mod inspect;
 mod route;
 
-use alloc::collections::VecDeque;
-
 use self::events::StepOutput;
 pub use self::events::{Action, Event, Output};
-use self::route::Internal;
+use self::route::{Routed, Router};
 use crate::{
-    budget::Budget,
     core::{Core, Outbox},
-    discovery::{self, Catalog, Discovery, EndpointAddr, Tombstone},
+    discovery::{self, Catalog, DiscoveryCore, EndpointAddr},
     eventual::{self, Collection, Replicas},
-    functions::{self, Functions},
-    groups::{self, Groups},
+    functions::{self, FunctionsCore},
+    groups::{self, GroupsCore},
     ids::{GroupId, NetworkId, PeerId},
     limits,
-    links::{self, Links, Paths},
-    reach::{self, Reach},
+    links::{self, LinksCore, Paths},
+    reach::{self, ReachCore},
+    resources::Resources,
     rng::Rng,
-    streams::{self, Streams},
-    tickets::TicketDeadlines,
+    streams::{self, StreamsCore},
     time::{Instant, Now, earliest},
     why::{Findings, Question, Reason, What, Why},
+    wire::CloseCode,
 };
 
 /// The configuration of a node, grouped by core.
@@ -68,32 +68,27 @@ pub struct Config {
 /// The sans-I/O state machine of one node in a network. See the module's documentation.
 #[derive(Debug)]
 pub struct Node {
-    links: Links,
-    reach: Reach,
-    discovery: Discovery,
-    streams: Streams,
-    functions: Functions,
-    groups: Groups,
+    links: LinksCore,
+    reach: ReachCore,
+    discovery: DiscoveryCore,
+    streams: StreamsCore,
+    functions: FunctionsCore,
+    groups: GroupsCore,
     eventual: Replicas,
-    budget: Budget,
-    ticket_deadlines: TicketDeadlines,
-    /// True if the host's transport follows [`Output::KeepAlive`].
-    controls_keep_alive: bool,
-    /// The leave message, which is sent once the node has left every group.
-    leave_message: Option<Tombstone>,
-    work: VecDeque<Internal>,
+    resources: Resources,
+    router: Router,
     scratch: Scratch,
 }
 
 /// One reusable action buffer for each core.
 #[derive(Debug, Default)]
 struct Scratch {
-    links: Outbox<links::Action>,
-    reach: Outbox<reach::Action>,
-    discovery: Outbox<discovery::Action>,
-    streams: Outbox<streams::Action>,
-    functions: Outbox<functions::Action>,
-    groups: Outbox<groups::Action>,
+    links: Outbox<links::Output>,
+    reach: Outbox<reach::Output>,
+    discovery: Outbox<discovery::Output>,
+    streams: Outbox<streams::Output>,
+    functions: Outbox<functions::Output>,
+    groups: Outbox<groups::CoreOutput>,
     eventual: Outbox<eventual::Action>,
 }
 
@@ -105,20 +100,35 @@ impl Node {
         let rng = Rng::new(seed);
         let seeds = config.discovery.bootstrap.iter().map(|seed| seed.id);
         Self {
-            links: Links::new(network, me, rng.fork("links")).with_seeds(seeds),
-            reach: Reach::new(rng.fork("reach")),
-            discovery: Discovery::new(config.discovery, network, me, rng.fork("discovery"), now),
-            streams: Streams::new(me, rng.fork("streams")),
-            functions: Functions::new(),
-            groups: Groups::new(me, rng.fork("groups")),
+            links: LinksCore::new(network, me, rng.fork("links")).with_seeds(seeds),
+            reach: ReachCore::new(rng.fork("reach")),
+            discovery: DiscoveryCore::new(
+                config.discovery,
+                network,
+                me,
+                rng.fork("discovery"),
+                now,
+            ),
+            streams: StreamsCore::new(me, rng.fork("streams")),
+            functions: FunctionsCore::new(),
+            groups: GroupsCore::new(me, rng.fork("groups")),
             eventual: Replicas::new(me, rng.fork("eventual")),
-            budget: Budget::NONE,
-            ticket_deadlines: TicketDeadlines::new(),
-            controls_keep_alive: false,
-            leave_message: None,
-            work: VecDeque::new(),
+            resources: Resources::new(),
+            router: Router::new(),
             scratch: Scratch::default(),
         }
+        .share_resources()
+    }
+
+    fn share_resources(mut self) -> Self {
+        self.links = self.links.with_resources(&self.resources);
+        self.reach = self.reach.with_resources(&self.resources);
+        self.discovery = self.discovery.with_resources(&self.resources);
+        self.streams = self.streams.with_resources(&self.resources);
+        self.functions = self.functions.with_resources(&self.resources);
+        self.groups = self.groups.with_resources(&self.resources);
+        self.eventual = self.eventual.with_resources(&self.resources);
+        self
     }
 
     /// Lets stream windows, replay buffers, call streams and snapshot transfers grow with the
@@ -129,11 +139,8 @@ impl Node {
     /// [`streams::Report::Window`], unless it reports every consumed batch at once.
     #[must_use]
     pub fn with_memory_budget(mut self, bytes: u64) -> Self {
-        self.budget = Budget::new(bytes);
-        self.streams.set_budget(self.budget.clone());
-        self.functions.set_budget(self.budget.clone());
-        self.groups.set_budget(self.budget.clone());
-        self
+        self.resources = self.resources.with_memory_budget(bytes);
+        self.share_resources()
     }
 
     /// Makes [`step`](Self::step) emit [`Output::KeepAlive`]. A transport that follows it with a
@@ -141,7 +148,7 @@ impl Node {
     /// or more nodes, and the node detects failures sooner.
     #[must_use]
     pub const fn with_keep_alive_control(mut self) -> Self {
-        self.controls_keep_alive = true;
+        self.router.controls_keep_alive = true;
         self
     }
 
@@ -149,7 +156,7 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn with_verifier(mut self, verify: discovery::Verifier) -> Self {
-        self.discovery.set_verifier(verify);
+        self.discovery = self.discovery.with_verifier(verify);
         self
     }
 
@@ -157,7 +164,7 @@ impl Node {
     /// promised to peers as credit.
     #[must_use]
     pub fn memory_reserved(&self) -> u64 {
-        self.budget.used()
+        self.resources.budget.used()
     }
 
     /// Returns the catalog of known peers.
@@ -190,8 +197,8 @@ impl Node {
         }));
         if topics.is_empty() {
             let mut others = Findings::default();
-            Streams::others(env, &question.name, &mut others);
-            Functions::others(calls, &question.name, &mut others);
+            StreamsCore::others(env, &question.name, &mut others);
+            FunctionsCore::others(calls, &question.name, &mut others);
             let in_group = catalog.peers().filter(|entry| entry.has_group_of(&question.key));
             in_group.for_each(|entry| others.push(entry.id(), Reason::HasIt));
             topics.push(others.of(What::Nothing));
@@ -204,13 +211,13 @@ impl Node {
     }
 
     /// Returns the milliseconds to add to the timestamps of this node's peer record; see
-    /// [`Discovery::date_correction`].
+    /// [`DiscoveryCore::date_correction`].
     #[must_use]
     pub const fn date_correction(&self) -> i64 {
         self.discovery.date_correction()
     }
 
-    /// How far our wall clock is ahead of most linked peers' clocks; see [`Discovery::clock_ahead`].
+    /// How far our wall clock is ahead of most linked peers' clocks; see [`DiscoveryCore::clock_ahead`].
     #[must_use]
     pub fn clock_ahead(&self) -> i64 {
         self.discovery.clock_ahead()
@@ -241,155 +248,82 @@ impl Node {
         self.links.is_missing_member(peer)
     }
 
-    fn with_discovery<O: StepOutput>(
-        &mut self,
-        now: Now,
-        out: &mut Outbox<O>,
-        act: impl FnOnce(&mut Discovery, discovery::Env<'_>, &mut Outbox<discovery::Action>),
-    ) {
-        let env = discovery::Env { now, paths: self.links.paths() };
-        self.ticket_deadlines.lend(&mut self.discovery, Discovery::ticket_deadlines, |it| {
-            act(it, env, &mut self.scratch.discovery);
-        });
-        for action in self.scratch.discovery.drain() {
-            route::from_discovery(action, &mut self.work, out);
-        }
-        while let Some((link, role)) = self.discovery.next_role() {
-            self.work.push_back(Internal::Role(link, role));
-        }
-    }
-
-    fn with_links<O: StepOutput>(
-        &mut self,
-        now: Now,
-        out: &mut Outbox<O>,
-        act: impl FnOnce(&mut Links, links::Env<'_>, &mut Outbox<links::Action>),
-    ) {
-        let env = links::Env { now, catalog: self.discovery.catalog() };
-        self.ticket_deadlines.lend(&mut self.links, Links::ticket_deadlines, |it| {
-            act(it, env, &mut self.scratch.links);
-        });
-        for action in self.scratch.links.drain() {
-            route::from_links(action, self.links.is_steered(), &mut self.work, out);
-        }
-    }
-
-    fn handle_reach<O: StepOutput>(&mut self, now: Now, event: reach::Event, out: &mut Outbox<O>) {
-        let (catalog, paths, policy) =
-            (self.discovery.catalog(), self.links.paths(), self.links.policy());
-        self.reach.handle(
-            reach::Env { now, catalog, paths, policy },
-            event,
-            &mut self.scratch.reach,
-        );
-        for action in self.scratch.reach.drain() {
-            route::from_reach(action, &mut self.work, out);
-        }
-    }
-
-    fn with_groups<O: StepOutput>(
-        &mut self,
-        now: Now,
-        out: &mut Outbox<O>,
-        act: impl FnOnce(&mut Groups, groups::Env<'_>, &mut Outbox<groups::Action>),
-    ) {
-        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
-        self.ticket_deadlines.lend(&mut self.groups, Groups::ticket_deadlines, |it| {
-            act(it, groups::Env { now, catalog, paths }, &mut self.scratch.groups);
-        });
-        // Spans go out before their commands are applied.
-        while let Some(report) = self.groups.report() {
-            out.extend(O::group(report));
-        }
-        for action in self.scratch.groups.drain() {
-            route::from_groups(action, &mut self.leave_message, &mut self.work, out);
-        }
-    }
-
-    fn with_eventual<O: StepOutput>(
-        &mut self,
-        now: Now,
-        out: &mut Outbox<O>,
-        act: impl FnOnce(&mut Replicas, eventual::Env<'_>, &mut Outbox<eventual::Action>),
-    ) {
-        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
-        self.ticket_deadlines.lend(&mut self.eventual, Replicas::ticket_deadlines, |it| {
-            act(it, eventual::Env { now, catalog, paths }, &mut self.scratch.eventual);
-        });
-        for action in self.scratch.eventual.drain() {
-            route::from_eventual(action, &mut self.work, out);
-        }
-    }
-
-    fn handle_functions<O: StepOutput>(
-        &mut self,
-        now: Now,
-        event: functions::Event,
-        out: &mut Outbox<O>,
-    ) {
-        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
-        let env = functions::Env { now, catalog, paths };
-        self.ticket_deadlines.lend(&mut self.functions, Functions::ticket_deadlines, |it| {
-            it.handle(env, event, &mut self.scratch.functions);
-        });
-        for action in self.scratch.functions.drain() {
-            route::from_functions(action, &mut self.work);
-        }
-        while let Some(report) = self.functions.report() {
-            out.extend(O::call(report));
-        }
-    }
-
     /// Handles an event like [`handle`](Core::handle), and also outputs the reports of the cores.
     pub fn step(&mut self, now: Now, event: Event, out: &mut Outbox<Output>) {
         self.process(now, event, out);
     }
 
     fn process<O: StepOutput>(&mut self, now: Now, event: Event, out: &mut Outbox<O>) {
-        debug_assert!(self.work.is_empty(), "INV-NODE-1");
-        route::enter(event, self.links.is_steered(), &mut self.leave_message, &mut self.work);
-        self.drain_work(now, out);
-        // Last, so that groups know the peers that a search found before they learn of its end.
-        while self.discovery.is_search_stale() {
-            self.work.push_back(Internal::SearchStatus);
-            self.drain_work(now, out);
+        debug_assert!(
+            self.router.queue.is_empty() && self.router.deferred.is_empty(),
+            "INV-NODE-1"
+        );
+        while matches!(event, Event::Timeout)
+            && let Some(channel) = self.router.channels.pop_expired(now.mono)
+        {
+            self.router.refuse(channel, CloseCode::TIMEOUT, out);
         }
-        if self.links.review_refusals(self.discovery.awaited_seeds()) {
-            self.work.push_back(Internal::Fact(groups::Fact::Refusals));
-            self.drain_work(now, out);
-        }
-        self.streams.watch_budget(now.mono);
-        while let Some((link, mode)) = self.links.next_keep_alive() {
-            out.extend(O::keep_alive(link, mode).filter(|_| self.controls_keep_alive));
+        self.router.on_event(event, self.links.is_steered());
+        let mut hops = 0;
+        loop {
+            while let Some(input) = self.router.queue.pop_front() {
+                hops += 1;
+                assert!(hops < limits::HOPS, "INV-NODE-2: the cores exchange inputs endlessly");
+                self.dispatch(now, input, out);
+            }
+            if !self.router.deferred.is_empty() {
+                self.router.queue.extend(self.router.deferred.pop_front());
+            } else if self.resources.is_memory_short() {
+                self.router.queue.push_back(Routed::Streams(streams::Input::MemoryShort));
+            } else {
+                return;
+            }
         }
     }
 
-    fn with_streams<O: StepOutput>(
-        &mut self,
-        now: Now,
-        out: &mut Outbox<O>,
-        act: impl FnOnce(&mut Streams, streams::Env<'_>, &mut Outbox<streams::Action>),
-    ) {
-        let (catalog, paths) = (self.discovery.catalog(), self.links.paths());
-        self.ticket_deadlines.lend(&mut self.streams, Streams::ticket_deadlines, |it| {
-            act(it, streams::Env { now, catalog, paths }, &mut self.scratch.streams);
-        });
-        let reports = |streams: &mut Streams, out: &mut Outbox<O>| {
-            while let Some(report) = streams.report() {
-                out.extend(O::report(report));
+    /// Runs one step of one core, and routes its outputs.
+    fn dispatch<O: StepOutput>(&mut self, now: Now, input: Routed, out: &mut Outbox<O>) {
+        let Self { links, discovery, router, scratch, .. } = self;
+        match input {
+            Routed::Links(input) => {
+                let env = links::Env { now, catalog: discovery.catalog() };
+                links.handle(env, input, &mut scratch.links);
+                for output in scratch.links.drain() {
+                    router.on_links(output, links.is_steered(), now.mono, out);
+                }
             }
-        };
-        for action in self.scratch.streams.drain() {
-            if matches!(action, streams::Action::Finished(_) | streams::Action::Deliver(_)) {
-                // Reports about a producer's last items precede its `Finished` action, and spans
-                // precede their items.
-                reports(&mut self.streams, out);
+            Routed::Reach(input) => {
+                let env = reach::Env::new(now, discovery.catalog(), links.paths(), links.policy());
+                self.reach.handle(env, input, &mut scratch.reach);
+                scratch.reach.drain().for_each(|output| router.on_reach(output, out));
             }
-            route::from_streams(action, &mut self.work, out);
-        }
-        reports(&mut self.streams, out);
-        while let Some(event) = self.streams.call() {
-            self.work.push_back(Internal::Forwarded(event));
+            Routed::Discovery(input) => {
+                let env = discovery::Env { now, paths: links.paths() };
+                discovery.handle(env, input, &mut scratch.discovery);
+                scratch.discovery.drain().for_each(|output| router.on_discovery(output, out));
+            }
+            Routed::Streams(input) => {
+                let env = streams::Env { now, catalog: discovery.catalog(), paths: links.paths() };
+                self.streams.handle(env, input, &mut scratch.streams);
+                scratch.streams.drain().for_each(|output| router.on_streams(output, out));
+            }
+            Routed::Functions(input) => {
+                let env =
+                    functions::Env { now, catalog: discovery.catalog(), paths: links.paths() };
+                self.functions.handle(env, input, &mut scratch.functions);
+                scratch.functions.drain().for_each(|output| router.on_functions(output, out));
+            }
+            Routed::Groups(input) => {
+                let env = groups::Env { now, catalog: discovery.catalog(), paths: links.paths() };
+                self.groups.handle(env, input, &mut scratch.groups);
+                scratch.groups.drain().for_each(|output| router.on_groups(output, out));
+            }
+            Routed::Eventual(input) => {
+                let env = eventual::Env { now, catalog: discovery.catalog(), paths: links.paths() };
+                self.eventual.handle(env, input, &mut scratch.eventual);
+                scratch.eventual.drain().for_each(|output| router.on_eventual(output, out));
+            }
+            Routed::Stopped => out.push(Action::Stopped.into()),
         }
     }
 }
@@ -406,78 +340,7 @@ impl Core for Node {
     fn deadline(&self) -> Option<Instant> {
         let below = [self.links.deadline(), self.reach.deadline(), self.discovery.deadline()];
         let above = [self.streams.deadline(), self.functions.deadline(), self.groups.deadline()];
-        earliest([earliest(below), earliest(above), self.eventual.deadline()])
-    }
-}
-
-impl Node {
-    /// Routes internal events between the cores until the work queue is empty.
-    fn drain_work<O: StepOutput>(&mut self, now: Now, out: &mut Outbox<O>) {
-        let mut hops = 0;
-        while let Some(internal) = self.work.pop_front() {
-            hops += 1;
-            assert!(
-                hops < limits::HOPS,
-                "INV-NODE-2: events are routed between cores in an endless loop"
-            );
-            match internal {
-                Internal::Links(event) => {
-                    self.with_links(now, out, |links, env, out| links.handle(env, event, out));
-                }
-                Internal::Steer(steer) => {
-                    self.with_links(now, out, |links, env, out| links.steer(env, steer, out));
-                }
-                Internal::Reach(event) => self.handle_reach(now, event, out),
-                Internal::Retry => self.discovery.retry(now.mono),
-                Internal::Discovery(event) => {
-                    self.with_discovery(now, out, |it, env, out| it.handle(env, event, out));
-                }
-                Internal::Search(event) => {
-                    self.with_discovery(now, out, |it, env, out| it.on_search(env, event, out));
-                }
-                Internal::Silent(link, on) => {
-                    self.with_discovery(now, out, |it, env, out| it.on_silence(env, link, on, out));
-                }
-                Internal::Role(link, role) => {
-                    self.with_links(now, out, |it, env, _| it.set_role(env, link, role));
-                }
-                Internal::SearchStatus => {
-                    let (before, status) = self.discovery.review_search(now.mono);
-                    route::from_search(&before, status, &mut self.work);
-                }
-                Internal::Streams(event) => {
-                    self.with_streams(now, out, |it, env, out| it.handle(env, event, out));
-                }
-                Internal::Zones(ours) => {
-                    self.with_discovery(now, out, |it, env, out| it.enter_zones(env, ours, out));
-                }
-                Internal::Request(request) => {
-                    self.with_streams(now, out, |it, env, out| it.request(env, request, out));
-                }
-                Internal::FunctionsWant(peer, on) => {
-                    self.with_links(now, out, |it, env, _| it.want_for_functions(env, peer, on));
-                }
-                Internal::Functions(event) => self.handle_functions(now, event, out),
-                Internal::Eventual(event) => {
-                    self.with_eventual(now, out, |it, env, out| it.handle(env, event, out));
-                }
-                Internal::EventualWant(peer, on) => {
-                    self.with_links(now, out, |it, env, _| it.want_for_eventual(env, peer, on));
-                }
-                Internal::EventualOpened(opened) => {
-                    self.with_eventual(now, out, |it, env, out| it.on_opened(env, opened, out));
-                }
-                Internal::Forwarded(event) => {
-                    self.work.push_front(route::forwarded(event, |it| self.eventual.owns(it)));
-                }
-                Internal::Groups(event) => {
-                    self.with_groups(now, out, |groups, env, out| groups.handle(env, event, out));
-                }
-                Internal::Fact(fact) => {
-                    self.with_groups(now, out, |groups, env, out| groups.learn(env, fact, out));
-                }
-                Internal::Stopped => out.push(Action::Stopped.into()),
-            }
-        }
+        let others = [self.eventual.deadline(), self.router.channels.deadline()];
+        earliest([earliest(below), earliest(above), earliest(others)])
     }
 }

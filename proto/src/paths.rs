@@ -75,7 +75,7 @@ pub(crate) struct RefusedPeers {
     pub(crate) by_peer: BTreeMap<PeerId, DownReason>,
     /// The peer whose refusal keeps this node out of its network.
     pub(crate) lockout: Option<PeerId>,
-    /// True until groups have been told of a change.
+    /// True until the change has been reported.
     pub(crate) changed: bool,
 }
 
@@ -94,7 +94,8 @@ impl RefusedPeers {
 
 /// What discovery needs a connection for, which decides how closely it is monitored (DISC-43).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum LinkRole {
+#[non_exhaustive]
+pub enum LinkRole {
     /// The network is small, so all connections are monitored alike.
     #[default]
     Default,

@@ -50,12 +50,13 @@
 //! References: D. Ongaro, *Consensus: Bridging Theory and Practice* (2014), by section; rules
 //! RAFT-nn in `docs/spec/raft.md`.
 
+mod compat;
 mod deferred_replication;
 mod election;
 mod events;
 mod follower;
 mod forced_recovery;
-mod internal_events;
+mod host_inputs;
 mod log;
 mod membership;
 mod progress;
@@ -70,8 +71,8 @@ use alloc::{
 };
 use core::time::Duration;
 
-pub(crate) use self::internal_events::InternalEvent;
-pub use self::{Input as Event, Output as Action, RaftCore as Raft};
+#[doc(hidden)]
+pub use self::compat::{Action, Event, Raft};
 use self::{
     election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
     store::Store, voters::MembershipLog,
@@ -333,32 +334,11 @@ impl RaftCore {
         })
     }
 
-    // --- from the group around it ------------------------------------------------------------
-
-    /// RAFT-21: records the heartbeat interval that a connected member uses as leader.
-    pub(crate) fn note_heartbeat(&mut self, seat: &Seat, heartbeat: Duration) {
-        if let Some(peer) = self.peers.get_mut(seat) {
-            peer.heartbeat = heartbeat;
-            if self.leader == Some(*seat) {
-                self.min_leader_timeout = min_leader_timeout(heartbeat);
-            }
-        }
-    }
-
-    /// WIN-12: limits appends by the room that [`InternalEvent::Channel`] reports.
-    pub(crate) const fn paced(mut self) -> Self {
+    /// WIN-12: limits appends by the room that [`Input::Channel`] reports.
+    #[must_use]
+    pub const fn paced(mut self) -> Self {
         self.first_channel_room = limits::BOND_QUEUE_MIN as usize;
         self
-    }
-
-    /// RAFT-32: returns the log for unloading entries, which changes none of them.
-    pub(crate) const fn log_mut(&mut self) -> &mut Log {
-        &mut self.log
-    }
-
-    /// GRP-40: sets the log size at which a leader refuses proposals.
-    pub(crate) const fn limit_log(&mut self, bytes: u64) {
-        self.log_limit = bytes;
     }
 
     /// Returns `true` if the last committed membership or a later one lists this replica as a
@@ -367,20 +347,14 @@ impl RaftCore {
         self.memberships.lists(seat)
     }
 
-    /// Returns `true` if [`block_leadership`](Self::block_leadership) currently keeps this member from leading.
-    pub(crate) const fn leadership_blocked(&self) -> bool {
-        self.leadership_blocked
+    /// Returns the size that [`Input::LogLimit`] has set.
+    pub(crate) const fn log_limit(&self) -> u64 {
+        self.log_limit
     }
 
-    /// GRP-57: keeps this member, the only voter of a log without commands, from leading, or lets
-    /// it lead again. The actions that follow come with the next event.
-    pub(crate) fn block_leadership(&mut self, back: bool, now: Instant) {
-        self.leadership_blocked = back;
-        if !back {
-            self.election_at = now;
-        } else if matches!(self.state, State::Leader(_)) {
-            self.step_down(self.hard.term, now);
-        }
+    /// Returns `true` if [`Input::BlockLeadership`] currently keeps this member from leading.
+    pub(crate) const fn leadership_blocked(&self) -> bool {
+        self.leadership_blocked
     }
 
     // --- shared ----------------------------------------------------------------------------
@@ -550,6 +524,30 @@ impl Core for RaftCore {
                 self.sync_members(now);
             }
             Input::Transfer(to) => self.on_transfer(to, now, out),
+            Input::SuspectLeader => self.on_suspect_leader(now),
+            Input::Campaign => self.on_early_campaign(now, out),
+            Input::BlockLeadership(blocked) => self.on_block_leadership(blocked, now, out),
+            Input::Evict(peer) => self.on_evict(peer, now),
+            Input::Committed(at) if self.log.term_at(at.index) == Some(at.term) => {
+                self.commit_to(at.index, out);
+            }
+            Input::Committed(_) => {}
+            Input::RewriteState => self.set_hard(self.hard),
+            Input::VoteFloor(floor) => self.vote_floor = floor,
+            Input::Channel { peer, room, rtt } => self.on_channel(peer, room, rtt),
+            Input::Throttle(throttle) => {
+                self.store.ack_limit = throttle.then_some(self.verified);
+                self.schedule_ack();
+            }
+            Input::Page(runs) => self.log.add_page(runs),
+            // These make nothing ready to send or store, so the step needs no `settle`.
+            Input::Heartbeat(seat, interval) => return self.on_heartbeat(&seat, interval),
+            Input::LogLimit(bytes) => return self.log_limit = bytes,
+            Input::Unload { tail, applied } => return self.on_unload(tail, applied),
+            Input::UnloadedWeights(weights) => return self.log.set_unloaded_weights(weights),
+            Input::Release(snapshot) => {
+                return out.push(Output::Released(self.log.release(snapshot)));
+            }
         }
         self.settle(now, out);
     }

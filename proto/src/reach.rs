@@ -63,8 +63,6 @@ mod tests;
 use alloc::collections::BTreeMap;
 
 pub use self::address_votes::is_private;
-pub(crate) use self::events::{Env, Input, Output};
-pub(crate) use self::{Input as Event, Output as Action, ReachCore as Reach};
 use self::{
     addresses::Addresses,
     advertisement::Publisher,
@@ -78,14 +76,15 @@ use self::{
     signalling::Legs,
 };
 pub use self::{
-    events::{Advert, Config, Counter, Report, Request, Route},
+    events::{Advert, Config, Counter, Env, Input, Output, Report, Request, Route},
     status::{ParseRelayModeError, Reachability, RelayMode, Way},
 };
 use crate::{
     channels::ChannelEvent,
-    core::Outbox,
+    core::{Core, Outbox},
     ids::{ChannelId, LinkId, PeerId},
     paths::DownReason,
+    resources::Resources,
     rng::Rng,
     time::{Instant, TimerQueue},
     wire::{self, CloseCode, Frame},
@@ -93,7 +92,7 @@ use crate::{
 
 /// The NAT traversal state machine of one node.
 #[derive(Debug)]
-pub(crate) struct ReachCore {
+pub struct ReachCore {
     mode: RelayMode,
     neighbours: Neighbours,
     addresses: Addresses,
@@ -109,7 +108,9 @@ pub(crate) struct ReachCore {
 }
 
 impl ReachCore {
-    pub(crate) fn new(rng: Rng) -> Self {
+    /// Creates the core, which is idle until [`Request::Start`].
+    #[must_use]
+    pub fn new(rng: Rng) -> Self {
         Self {
             mode: RelayMode::default(),
             neighbours: Neighbours::default(),
@@ -126,27 +127,11 @@ impl ReachCore {
         }
     }
 
-    pub(crate) fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
-        let cx = &mut Cx { env, now: env.now.mono, out };
-        match event {
-            Input::Timeout => self.on_timeout(cx),
-            Input::Request(request) => self.on_request(request, cx),
-            Input::Dial { peer, addrs } => self.on_dial(peer, addrs, cx),
-            Input::DialFailed { peer, reason } => self.on_dial_failed(peer, reason, cx),
-            Input::Connected { link, entry } => self.on_connected(link, &entry, cx),
-            Input::Disconnected { peer, link, reason } => {
-                self.on_disconnected(peer, link, reason, cx);
-            }
-            Input::Closed(link) => self.on_closed(link, cx),
-            Input::PeerChanged(peer) => self.on_peer_changed(peer, cx),
-            Input::Control { peer, link, frame } => self.on_control(peer, link, &frame, cx),
-            Input::Channel(channel, event) => self.on_channel(channel, event, cx),
-            Input::Shutdown => self.relay.close(&mut self.legs, cx),
-        }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.timers.next()
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.legs.resources = resources.clone();
+        self
     }
 
     fn on_timeout(&mut self, cx: &mut Cx<'_>) {
@@ -197,7 +182,7 @@ impl ReachCore {
             _ => wire::decode(payload).map(|checked| self.on_checked(peer, checked, cx)),
         };
         if read.is_err() {
-            cx.out.push(Output::CloseLink { link, code: CloseCode::PROTOCOL_VIOLATION });
+            cx.out.push(Output::CloseLink(link, CloseCode::PROTOCOL_VIOLATION));
         }
     }
 
@@ -256,5 +241,34 @@ impl ReachCore {
             self.review_soon(cx);
         }
         self.end_call(channel, code, cx);
+    }
+}
+
+impl Core for ReachCore {
+    type Env<'a> = Env<'a>;
+    type Event = Input;
+    type Action = Output;
+
+    fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
+        let cx = &mut Cx { env, now: env.now.mono, out };
+        match event {
+            Input::Timeout => self.on_timeout(cx),
+            Input::Request(request) => self.on_request(request, cx),
+            Input::Dial(peer, addrs) => self.on_dial(peer, addrs, cx),
+            Input::DialFailed(peer, reason) => self.on_dial_failed(peer, reason, cx),
+            Input::Connected(link, entry) => self.on_connected(link, &entry, cx),
+            Input::Disconnected(peer, link, reason) => {
+                self.on_disconnected(peer, link, reason, cx);
+            }
+            Input::Closed(link) => self.on_closed(link, cx),
+            Input::PeerChanged(peer) => self.on_peer_changed(peer, cx),
+            Input::Control(peer, link, frame) => self.on_control(peer, link, &frame, cx),
+            Input::Channel(channel, event) => self.on_channel(channel, event, cx),
+            Input::Shutdown => self.relay.close(&mut self.legs, cx),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.timers.next()
     }
 }

@@ -66,6 +66,7 @@
 //! §5.2) and reactive streams.
 
 mod autotune;
+mod compat;
 mod condition;
 mod consumer;
 mod consumer_group;
@@ -101,7 +102,9 @@ use alloc::{
 
 use bytes::Bytes;
 
-pub use self::{Input as Event, Output as Action, StreamsCore as Streams};
+#[doc(hidden)]
+pub use self::compat::{Action, Event, Streams};
+pub(crate) use self::frames::to_producer as first_frame_limit;
 use self::{
     consumer::Consumer,
     context::{Cx, Direction, Route, Shared},
@@ -110,14 +113,14 @@ use self::{
 };
 pub use crate::authorization::Predicate;
 use crate::{
-    channels::{ChannelEvent, EVENTUAL_OPEN, Forwarded, Opened},
+    channels::Opened,
     core::{Core, Outbox},
     discovery::SignedPeerEntry,
-    functions::frames::CALLS,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
     paths::DownReason,
     refusals::By,
+    resources::Resources,
     rng::Rng,
     time::{Instant, earliest},
     wire::CloseCode,
@@ -171,10 +174,11 @@ impl StreamsCore {
         }
     }
 
-    /// Returns the next event of an incoming channel of functions or eventual collections, to
-    /// forward after each step.
-    pub(crate) fn call(&mut self) -> Option<Forwarded> {
-        self.shared.calls.pop_front()
+    /// Makes this core share the resources of its node.
+    #[must_use]
+    pub fn with_resources(mut self, resources: &Resources) -> Self {
+        self.shared.resources = resources.clone();
+        self
     }
 
     // --- producers -------------------------------------------------------------------------
@@ -326,10 +330,6 @@ impl StreamsCore {
         out: &mut Outbox<Output>,
     ) {
         match self.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
-            Some(Ok(opened)) if matches!(opened.frame.kind, CALLS | EVENTUAL_OPEN) => {
-                self.shared.channels.assign(channel, Route::Calls);
-                self.shared.call(Forwarded::Opened(opened));
-            }
             Some(Ok(opened)) => self.on_subscribe(env, opened, out),
             Some(Err(_)) => self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out),
             None => {}
@@ -344,10 +344,6 @@ impl StreamsCore {
                 Route::Consumer(id, peer) => {
                     let consumer = self.consumers.get_mut(&id);
                     (consumer.and_then(|c| c.reader(&peer)), frames::to_consumer)
-                }
-                Route::Calls => {
-                    let event = Forwarded::Channel(channel, ChannelEvent::Data(chunk));
-                    return self.shared.call(event);
                 }
             };
             let Some(reader) = reader else { return };
@@ -365,7 +361,6 @@ impl StreamsCore {
                 Route::Consumer(id, peer) => self.with_consumer(env, id, out, |consumer, cx| {
                     consumer.on_frame(&peer, frame.kind, frame.payload, cx);
                 }),
-                Route::Calls => {}
             }
         }
     }
@@ -381,7 +376,6 @@ impl StreamsCore {
             Route::Consumer(id, peer) => {
                 self.with_consumer(env, id, out, |consumer, cx| consumer.on_violation(&peer, cx));
             }
-            Route::Calls => {}
         }
     }
 
@@ -422,7 +416,10 @@ impl StreamsCore {
         let Some(code) = refused else {
             cx.shared.refusals.forget(&of);
             // The consumer may be the last one that a closing producer waited for.
-            return serving.into_iter().for_each(|id| self.with_producer(env, id, out, |_, _| ()));
+            if let Some(id) = serving {
+                self.with_producer(env, id, out, |_, _| ());
+            }
+            return;
         };
         cx.refused(of, By::Us, code);
         out.push(Output::Count(Counter::Rejected(stream, code)));
@@ -459,9 +456,6 @@ impl StreamsCore {
             Some(Route::Consumer(id, peer)) => {
                 self.with_consumer(env, id, out, |c, cx| c.on_drained(&peer, bytes, cx));
             }
-            Some(Route::Calls) => {
-                self.shared.call(Forwarded::Channel(channel, ChannelEvent::Drained(bytes)));
-            }
             None => {}
         }
     }
@@ -481,9 +475,6 @@ impl StreamsCore {
             }
             Some(Route::Consumer(id, peer)) => {
                 self.with_consumer(env, id, out, |c, cx| c.on_channel_down(&peer, reason, cx));
-            }
-            Some(Route::Calls) => {
-                self.shared.call(Forwarded::Channel(channel, ChannelEvent::Down(reason)));
             }
             None => {}
         }
@@ -510,6 +501,7 @@ impl Core for StreamsCore {
     type Action = Output;
 
     fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
+        let start = out.len();
         match event {
             Input::Timeout => self.on_timeout(env, out),
             // With a link there is a round-trip time, which predicates may ask for.
@@ -543,9 +535,14 @@ impl Core for StreamsCore {
                     c.on_consumed(subscription, Credit { items, bytes }, cx);
                 });
             }
+            Input::Request(request) => self.on_request(env, request, out),
+            Input::MemoryShort => self.watch_budget(env.now.mono),
             Input::Shutdown => self.on_shutdown(env, out),
         }
         self.deliver_loopback(env, out);
+        if !self.shared.reports.is_empty() {
+            self.shared.reports.flush(start, out);
+        }
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -7,8 +7,6 @@ use core::time::Duration;
 
 use super::{DiscoveryCore, PeerEntryVersion, Step, Timer, send_queue::Gossip};
 use crate::{
-    core::Outbox,
-    discovery::{Env, Output},
     ids::{LinkId, PeerId},
     limits,
     time::Instant,
@@ -72,19 +70,12 @@ impl Reports {
 
 impl DiscoveryCore {
     /// Handles the start or the end of a connection's silence, which the transport reports.
-    pub(crate) fn on_silence(
-        &mut self,
-        env: Env<'_>,
-        link: LinkId,
-        silent: bool,
-        out: &mut Outbox<Output>,
-    ) {
-        let Some(queue) = self.queues.get_mut(&link).filter(|_| !self.departing) else { return };
+    pub(super) fn on_silence(&mut self, link: LinkId, silent: bool, step: &mut Step<'_>) {
+        let Some(queue) = self.queues.get_mut(&link) else { return };
         queue.silent = silent;
-        let (peer, mut step) = (queue.peer, Step::new(env, out));
+        let peer = queue.peer;
         if silent && !self.is_small() {
-            self.report_silence(peer, &mut step);
-            self.flush(&mut step);
+            self.report_silence(peer, step);
         }
     }
 

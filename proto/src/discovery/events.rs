@@ -1,13 +1,16 @@
 //! The events and actions of the discovery core.
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 
 use bytes::Bytes;
 
-use super::{EndpointAddr, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry, Tombstone};
+use super::{
+    EndpointAddr, PeerEntry, PeerEntryVersion, Presence, Refused, SearchEvent, SearchStatus,
+    SignedPeerEntry, Tombstone,
+};
 use crate::{
     ids::{LinkId, PeerId, RequestId, Side},
-    paths::{DownReason, Paths},
+    paths::{DownReason, LinkRole, Paths},
     time::{Instant, Now},
     wire::CloseCode,
 };
@@ -23,6 +26,7 @@ pub struct Env<'a> {
 
 /// An input event for [`DiscoveryCore`](super::DiscoveryCore).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
@@ -86,6 +90,16 @@ pub enum Input {
     Cancel(RequestId),
     /// The node is shutting down, and sends this leave message to its peers.
     Depart(Tombstone),
+    /// A connection has not answered a ping in time (true), or has received a packet again (false).
+    Silent(LinkId, bool),
+    /// This node's network changed, so peers that were given up are dialled again (REACH-14).
+    Retry,
+    /// The zones that this node belongs to, replacing the previous list.
+    Zones(Vec<Presence>),
+    /// Progress of the search that precedes the bootstrap of a group.
+    Search(SearchEvent),
+    /// Asks for an [`Output::Search`], if the status of the search has changed.
+    ReviewSearch,
 }
 
 /// A command from the application to discovery.
@@ -124,6 +138,7 @@ pub enum CommandError {
 
 /// An action that [`DiscoveryCore`](super::DiscoveryCore) asks another core or the driver to perform.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Output {
     /// Asks the links core to keep a connection to this peer. Repeating it updates the addresses.
     Want {
@@ -174,6 +189,13 @@ pub enum Output {
     Departed,
     /// Asks the driver to update a metric.
     Count(Counter),
+    /// Tells the links core what a connection is needed for (DISC-43).
+    Role(LinkId, LinkRole),
+    /// Asks for an [`Input::ReviewSearch`] once all other outputs have been handled. The other cores
+    /// then know the peers that a search has found before they learn of its end.
+    SearchDue,
+    /// Tells the other cores what they have to wait for before they bootstrap.
+    Search(Box<SearchStatus>),
 }
 
 /// A metric update from discovery.

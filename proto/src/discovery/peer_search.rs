@@ -1,12 +1,12 @@
 //! The search that precedes the bootstrap of a group: has this node heard from every peer that
 //! might already have it? (DISC-55 to DISC-57)
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    DiscoveryCore, EndpointAddr, Env, Output, Step, Timer,
-    seeds::{Contact, NamedSeed, Seeds, Shortfall},
+    DiscoveryCore, EndpointAddr, Output, Step, Timer,
+    seeds::{Contact, MissingSeeds, NamedSeed, Seeds},
 };
 use crate::{core::Outbox, ids::PeerId, limits, time::Instant};
 
@@ -46,6 +46,8 @@ pub(super) struct Search {
     fixed_port: bool,
     /// True if `status` may be out of date.
     pub(super) stale: bool,
+    /// True from [`Output::SearchDue`] until the review.
+    review_requested: bool,
     status: SearchStatus,
 }
 
@@ -58,14 +60,18 @@ enum Sources {
 }
 
 /// What groups have to wait for before they bootstrap.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SearchStatus {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SearchStatus {
     /// Whether the search is still running, or `None` if the driver does not report on its address
     /// sources.
-    pub(crate) looking: Option<bool>,
-    pub(crate) seeds: Option<Shortfall>,
+    pub looking: Option<bool>,
+    /// The seeds that are missing, while the node has not reached enough of them.
+    pub seeds: Option<MissingSeeds>,
+    /// The ids of all known seeds, for as long as that lasts.
+    pub awaited: Option<BTreeSet<PeerId>>,
     /// While the record of any seed is missing: until when eventual collections wait for it.
-    pub(crate) seeds_until: Option<Instant>,
+    pub seeds_until: Option<Instant>,
 }
 
 impl Search {
@@ -80,7 +86,15 @@ impl Search {
             solo: false,
             fixed_port: false,
             stale: true,
+            review_requested: false,
             status: SearchStatus::default(),
+        }
+    }
+
+    /// Asks for a review, once, if the status may be out of date.
+    pub(super) fn request_review(&mut self, out: &mut Outbox<Output>) {
+        if self.stale && !core::mem::replace(&mut self.review_requested, true) {
+            out.push(Output::SearchDue);
         }
     }
 
@@ -103,14 +117,13 @@ impl Search {
 }
 
 impl DiscoveryCore {
-    pub(crate) fn on_search(&mut self, env: Env<'_>, event: SearchEvent, out: &mut Outbox<Output>) {
+    pub(super) fn on_search(&mut self, event: SearchEvent, step: &mut Step<'_>) {
         let search = &mut self.search;
         search.stale = true;
         match event {
-            SearchEvent::Start if self.departing => {}
-            SearchEvent::Start => self.seek(&mut Step::new(env, out)),
+            SearchEvent::Start => self.seek(step),
             SearchEvent::Reading(true) => search.sources = Sources::Reading,
-            SearchEvent::Reading(false) => search.sources = Sources::Read(env.now.mono),
+            SearchEvent::Reading(false) => search.sources = Sources::Read(step.now.mono),
             SearchEvent::Solo => search.solo = true,
             SearchEvent::FixedPort => search.fixed_port = true,
             SearchEvent::Seed(seed) => search.seeds.update(seed),
@@ -120,18 +133,13 @@ impl DiscoveryCore {
         }
     }
 
-    /// True if [`review_search`](Self::review_search) may report a change.
-    pub(crate) const fn is_search_stale(&self) -> bool {
-        self.search.stale && !self.departing
-    }
-
-    /// Returns a test for seeds, while the node has not reached enough of them.
-    pub(crate) fn awaited_seeds(&self) -> Option<impl Fn(&PeerId) -> bool> {
-        self.search.status.seeds.as_ref().map(|_| |peer: &PeerId| self.search.seeds.contains(peer))
-    }
-
-    /// Updates the status of the search. Returns the previous status and the new one.
-    pub(crate) fn review_search(&mut self, now: Instant) -> (SearchStatus, &SearchStatus) {
+    /// Updates the status of the search. Outputs it if it has changed.
+    pub(super) fn review_search(&mut self, step: &mut Step<'_>) {
+        self.search.review_requested = false;
+        if !core::mem::take(&mut self.search.stale) {
+            return;
+        }
+        let now = step.now.mono;
         let Self { search, catalog, liveness, .. } = self;
         let connected = search.synced.iter().any(|peer| !catalog.is_guest(peer));
         let contact = |peer: &PeerId| {
@@ -163,10 +171,12 @@ impl DiscoveryCore {
                 Some(until.is_some())
             }
         };
-        self.search.stale = false;
-        let status = SearchStatus { looking, seeds, seeds_until };
-        let before = core::mem::replace(&mut self.search.status, status);
-        (before, &self.search.status)
+        let awaited = seeds.as_ref().map(|_| self.search.seeds.ids().collect());
+        let status = SearchStatus { looking, seeds, awaited, seeds_until };
+        if self.search.status != status {
+            self.search.status.clone_from(&status);
+            step.out.push(Output::Search(Box::new(status)));
+        }
     }
 
     /// Records that the catalog of a connected peer has been merged into ours.

@@ -90,7 +90,7 @@ impl DiscoveryCore {
     }
 
     /// REACH-14: schedules early redials, because this node's network changed.
-    pub(crate) fn retry(&mut self, now: Instant) {
+    pub(super) fn retry(&mut self, now: Instant) {
         self.redials.spent = 0;
         self.redials.due.clear();
         for (peer, down) in self.redials.down.iter().filter(|(_, down)| !down.trying) {

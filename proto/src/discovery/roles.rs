@@ -8,11 +8,6 @@ use crate::{
 };
 
 impl DiscoveryCore {
-    /// Returns the next connection whose role has changed.
-    pub(crate) fn next_role(&mut self) -> Option<(LinkId, LinkRole)> {
-        self.roles.pop_first()
-    }
-
     /// Has the connection to a peer pinged until it has answered or timed out.
     pub(super) fn probe(&mut self, peer: &PeerId, step: &Step<'_>) {
         if let Some(link) = self.links.get(peer).copied().filter(|_| !self.is_small()) {

@@ -42,6 +42,10 @@ impl Seeds {
         self.known.contains_key(peer)
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = PeerId> {
+        self.known.keys().copied()
+    }
+
     pub(super) fn is_only(&self, peer: &PeerId) -> bool {
         self.contains(peer) && self.known.len() + self.unknown.len() == 1
     }
@@ -58,7 +62,7 @@ impl Seeds {
         me: PeerId,
         connected: bool,
         contact: impl Fn(&PeerId) -> Contact,
-    ) -> Option<Shortfall> {
+    ) -> Option<MissingSeeds> {
         let (mut reached, mut missing) = (0, Vec::from_iter(&self.unknown));
         let established = self.joined && connected;
         for (peer, text) in &self.known {
@@ -87,7 +91,7 @@ impl Seeds {
             1
         };
         self.joined |= total > 0 && reached >= needed;
-        (reached < needed).then(|| Shortfall {
+        (reached < needed).then(|| MissingSeeds {
             reached,
             needed,
             missing: missing.into_iter().cloned().collect(),
@@ -200,12 +204,15 @@ pub(super) enum Contact {
     None,
 }
 
-/// The seeds that groups wait for.
+/// The configured seeds that a node has not reached yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Shortfall {
-    pub(crate) reached: usize,
-    pub(crate) needed: usize,
-    pub(crate) missing: Vec<String>,
+pub struct MissingSeeds {
+    /// Seeds that have admitted this node, including the node itself if it is a seed.
+    pub reached: usize,
+    /// The number of seeds that the node has to reach.
+    pub needed: usize,
+    /// The seeds not reached yet, as they were configured.
+    pub missing: Vec<String>,
 }
 
 #[cfg(test)]

@@ -6,14 +6,13 @@ use alloc::{
 };
 
 use super::{
-    Abilities, DiscoveryCore, Env, Output, Step, Timer, connect_reasons::ConnectReason,
+    Abilities, DiscoveryCore, Output, Step, Timer, connect_reasons::ConnectReason,
     zone_only::Hidden,
 };
 use crate::{
-    core::Outbox,
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
     limits,
-    tickets::{TicketDeadlines, Zone},
+    tickets::Zone,
 };
 
 /// A zone that this node has joined, and what it advertises to the zone's members.
@@ -39,7 +38,6 @@ pub(super) struct Zones {
     knowing: BTreeSet<PeerId>,
     /// Zone members to stay connected to, because zone-only advertisements are never forwarded.
     members: BTreeSet<PeerId>,
-    ticket_deadlines: TicketDeadlines,
 }
 
 impl Zones {
@@ -50,27 +48,17 @@ impl Zones {
 }
 
 impl DiscoveryCore {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.zones.ticket_deadlines
-    }
-
     /// Replaces the set of zones that this node has joined.
-    pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Output>) {
-        let mut step = Step::new(env, out);
+    pub(super) fn enter_zones(&mut self, ours: Vec<Presence>, step: &mut Step<'_>) {
         let all = ours.iter().fold(Hidden::default(), join);
         self.zones.ours = ours;
-        if self.departing {
-            return;
-        }
         if self.catalog.hide_local(all) {
             step.out.push(Output::Changed(self.me));
         }
         let peers = self.catalog.signed_peers().map(|entry| entry.id());
         for peer in peers.collect::<Vec<_>>() {
-            self.check_zone_member(peer, &mut step);
+            self.check_zone_member(peer, step);
         }
-        self.flush(&mut step);
     }
 
     /// Checks a peer's tickets for this node's zones. A member gets a connection and the zone-only
@@ -84,8 +72,7 @@ impl DiscoveryCore {
         let (mut member, mut again) = (false, None);
         if let Some(entry) = self.catalog.signed(&peer) {
             for ours in &self.zones.ours {
-                match self.zones.ticket_deadlines.validate(ours.zone.validators(), entry, step.now)
-                {
+                match self.resources.validate(ours.zone.validators(), entry, step.now) {
                     Ok(_) => {
                         member = true;
                         hidden = join(hidden, ours);

@@ -11,19 +11,15 @@ use crate::{
     discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
+    resources::Resources,
     rng::Rng,
-    tickets::TicketDeadlines,
     time::Instant,
     wire::{CloseCode, Protocol},
 };
 
-/// The number of the first outgoing channel. Those of streams and functions are lower.
-const FIRST: u64 = 1 << 50;
-
-/// Returns true if this node opened the channel for an eventual collection.
-pub(crate) fn is_eventual_channel(channel: ChannelId) -> bool {
-    channel.0.is_multiple_of(2) && channel >= Protocol::Stream.channel(FIRST)
-}
+/// Where a core without shared resources starts to number its channels. Programs may run it beside
+/// a streams core, which starts at zero.
+const FIRST_UNSHARED: u64 = 1 << 50;
 
 /// The state that belongs to all replicas of a node together.
 #[derive(Debug)]
@@ -36,8 +32,7 @@ pub(super) struct Shared {
     /// The collections that need a connection to each peer.
     pub(super) wants: ByPeer<GroupId>,
     pub(super) search: Search,
-    tickets: TicketDeadlines,
-    opened: u64,
+    pub(super) resources: Resources,
 }
 
 /// The node's search for peers.
@@ -62,20 +57,12 @@ impl Shared {
         Self {
             me,
             rng,
-            channels: ChannelTable::new(Protocol::Stream, limits::EVENTUAL_HANDSHAKE),
+            channels: ChannelTable::new(limits::EVENTUAL_HANDSHAKE),
             links: BTreeMap::new(),
             wants: ByPeer::new(),
             search: Search { looking: false, seeds_until: None },
-            tickets: TicketDeadlines::new(),
-            opened: 0,
+            resources: Resources::unshared(FIRST_UNSHARED),
         }
-    }
-}
-
-impl super::Replicas {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.shared.tickets
     }
 }
 
@@ -114,8 +101,7 @@ impl Cx<'_> {
     }
 
     pub(super) fn open(&mut self, peer: PeerId, link: LinkId) -> ChannelId {
-        let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
-        self.shared.opened += 1;
+        let channel = self.shared.resources.next_channel(Protocol::Stream);
         self.shared.channels.assign(channel, (self.id, peer));
         self.out.push(Action::Open(link, channel));
         channel
@@ -137,7 +123,7 @@ impl Cx<'_> {
         let entry = catalog.get(peer).ok_or(CloseCode::UNKNOWN_PEER)?;
         let required = Requirements { predicate: &config.require, validators: &config.validators };
         let subject = Subject::new(entry, stage, paths);
-        let decision = required.check(subject, &mut self.shared.tickets, now);
+        let decision = required.check(subject, &mut self.shared.resources, now);
         // A refused member is checked again at the next attempt to connect.
         decision.for_peer(entry, CloseCode::GROUP_NOT_ALLOWED).map(|()| decision.recheck)
     }

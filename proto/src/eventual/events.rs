@@ -11,6 +11,7 @@ use super::{
     vector::Vector,
 };
 use crate::{
+    channels::ChannelEvent,
     discovery::Catalog,
     groups::{GroupKey, Schema},
     ids::{ChannelId, Digest, GroupId, LinkId, PeerId, UniqueId},
@@ -278,6 +279,18 @@ pub enum Event {
     },
     /// Closes all replicas. Ends with [`Action::Left`].
     Shutdown,
+}
+
+impl Event {
+    /// Converts a channel event into an event of this core.
+    pub(crate) fn of_channel(channel: ChannelId, event: ChannelEvent) -> Self {
+        match event {
+            ChannelEvent::Accepted(peer) => Self::Accepted(peer, channel),
+            ChannelEvent::Data(chunk) => Self::Data(channel, chunk),
+            ChannelEvent::Drained(bytes) => Self::Drained(channel, bytes),
+            ChannelEvent::Down(reason) => Self::ChannelDown(channel, reason),
+        }
+    }
 }
 
 /// An action of [`Replicas`](super::Replicas).

@@ -21,13 +21,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::vector::Dot;
-pub(super) use crate::channels::EVENTUAL_OPEN as OPEN;
 use crate::{
     groups::{GroupKey, Schema},
     ids::{GroupId, PeerId},
     limits,
 };
 
+pub(super) const OPEN: u8 = 48;
 pub(super) const HELLO: u8 = 49;
 pub(super) const HAVE: u8 = 50;
 pub(super) const PULL: u8 = 51;
@@ -40,7 +40,7 @@ pub(super) const SYNC: u8 = 57;
 pub(super) const SYNCED: u8 = 58;
 
 /// Returns the maximum payload size of a channel's first frame (WIRE-03).
-pub(super) const fn first_limit(kind: u8) -> Option<u32> {
+pub(crate) const fn first_limit(kind: u8) -> Option<u32> {
     if kind == OPEN { Some(64) } else { None }
 }
 

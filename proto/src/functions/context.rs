@@ -1,9 +1,6 @@
-//! The state that callers and handlers share within a step: RPC channels, timers and reports.
+//! The state that callers and handlers share within a step: RPC channels and timers.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +8,11 @@ use bytes::Bytes;
 use super::{Demands, Env, Output, Report, frames, rpc_channel::RpcChannel};
 use crate::{
     authorization::{Stage, Subject},
-    budget::Budget,
     core::Outbox,
     discovery::{Abilities, PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     refusals::{By, Refusals},
-    tickets::TicketDeadlines,
+    resources::Resources,
     time::{Instant, TimerQueue},
     wire::{CloseCode, FrameReader, Head, Protocol, header},
 };
@@ -55,19 +51,9 @@ pub(super) enum Direction {
     Served,
 }
 
-/// The first id of outgoing RPC channels, within the id range of the stream protocol.
-const FIRST: u64 = 1 << 40;
-
-/// Returns the caller's and the handler's end of the loopback channel for local calls. The
+/// The caller's and the handler's end of the loopback channel for local calls. The
 /// transport never sees these ids.
-pub(super) fn loopback() -> [ChannelId; 2] {
-    [FIRST - 2, FIRST - 1].map(|n| Protocol::Stream.channel(n))
-}
-
-/// Returns `true` if this is an RPC channel that this node opened.
-pub(crate) fn is_rpc_channel(channel: ChannelId) -> bool {
-    channel.0.is_multiple_of(2) && channel >= Protocol::Stream.channel(FIRST)
-}
+pub(super) const LOOPBACK: [ChannelId; 2] = [ChannelId(u64::MAX - 1), ChannelId(u64::MAX)];
 
 /// The RPC channels, timers and other state that callers and handlers share.
 #[derive(Debug)]
@@ -75,13 +61,10 @@ pub(super) struct Shared {
     pub(super) channels: BTreeMap<ChannelId, RpcChannel>,
     /// The outgoing RPC channel to each peer.
     pub(super) ours: BTreeMap<PeerId, ChannelId>,
-    opened: u64,
-    pub(super) budget: Budget,
-    pub(super) ticket_deadlines: TicketDeadlines,
+    pub(super) resources: Resources,
     /// The most recent refusal for each function and peer, in either direction.
     pub(super) refusals: Refusals<(Direction, FunctionId, PeerId)>,
     pub(super) timers: TimerQueue<Timer>,
-    pub(super) reports: VecDeque<Report>,
     /// True if the loopback channel may have frames to deliver.
     pub(super) loopback_ready: bool,
 }
@@ -91,21 +74,11 @@ impl Shared {
         Self {
             channels: BTreeMap::new(),
             ours: BTreeMap::new(),
-            opened: 0,
-            budget: Budget::NONE,
-            ticket_deadlines: TicketDeadlines::new(),
+            resources: Resources::unshared(0),
             refusals: Refusals::new(),
             timers: TimerQueue::new(),
-            reports: VecDeque::new(),
             loopback_ready: false,
         }
-    }
-}
-
-impl super::FunctionsCore {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.shared.ticket_deadlines
     }
 }
 
@@ -147,7 +120,7 @@ impl<'a> Cx<'a> {
     }
 
     pub(super) fn report(&mut self, report: Report) {
-        self.shared.reports.push_back(report);
+        self.out.push(Output::Report(report));
     }
 
     /// Records that this node or the peer refused a call, and logs it once.
@@ -165,7 +138,7 @@ impl<'a> Cx<'a> {
             return Some(*channel);
         }
         if self.is_me(&peer) {
-            let [client, server] = loopback();
+            let [client, server] = LOOPBACK;
             self.shared.ours.insert(peer, client);
             self.shared.channels.insert(client, RpcChannel::new(peer, true, FrameReader::new()));
             self.shared.channels.insert(server, RpcChannel::new(peer, false, FrameReader::new()));
@@ -179,23 +152,22 @@ impl<'a> Cx<'a> {
 
     /// Opens a channel for calls or probes.
     pub(super) fn open(&mut self, link: LinkId) -> ChannelId {
-        let channel = Protocol::Stream.channel(FIRST + self.shared.opened);
-        self.shared.opened += 1;
-        self.out.push(Output::Open { link, channel });
+        let channel = self.shared.resources.next_channel(Protocol::Stream);
+        self.out.push(Output::Open(link, channel));
         let head = Head::new().with(&header(frames::CALLS, 0));
-        self.out.push(Output::Write { channel, head, body: Bytes::new() });
+        self.out.push(Output::Write(channel, head, Bytes::new()));
         channel
     }
 
     /// Writes the queued frames of an RPC channel, as far as flow control allows.
     pub(super) fn flush(&mut self, channel: ChannelId) {
         let Some(rpc) = self.shared.channels.get_mut(&channel) else { return };
-        if loopback().contains(&channel) {
+        if LOOPBACK.contains(&channel) {
             self.shared.loopback_ready = true;
             return;
         }
         while let Some((head, body)) = rpc.next() {
-            self.out.push(Output::Write { channel, head, body });
+            self.out.push(Output::Write(channel, head, body));
         }
     }
 
@@ -217,7 +189,7 @@ impl<'a> Cx<'a> {
         let Some((channel, number)) = end else { return };
         if let Some(rpc) = self.shared.channels.get_mut(&channel) {
             let rtt = self.env.paths.long_rtt(&rpc.peer);
-            rpc.taken(number, bytes, (rtt, self.env.now.mono), &self.shared.budget);
+            rpc.taken(number, bytes, (rtt, self.env.now.mono), &self.shared.resources.budget);
         }
         self.flush(channel);
     }
@@ -225,7 +197,7 @@ impl<'a> Cx<'a> {
     /// Closes an RPC channel and removes its state.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) -> Option<RpcChannel> {
         let rpc = self.forget(channel)?;
-        self.out.push(Output::Close { channel, code });
+        self.out.push(Output::Close(channel, code));
         Some(rpc)
     }
 
@@ -265,8 +237,8 @@ impl<'a> Cx<'a> {
         let peer = entry.id();
         let mut subject = Subject::new(entry, stage, self.env.paths);
         subject.rtt = subject.rtt.or_else(|| self.rtt(&peer));
-        let deadlines = &mut self.shared.ticket_deadlines;
-        let decision = demands.requirements().check(subject, deadlines, self.env.now);
+        let decision =
+            demands.requirements().check(subject, &mut self.shared.resources, self.env.now);
         // All functions share one timer per peer.
         let timer = Timer::Recheck(peer);
         if let Some(at) = decision.recheck

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     authorization::{Predicate, Requirements},
-    channels::{ChannelEvent, Forwarded, Opened},
+    channels::ChannelEvent,
     discovery::{PeerEntry, PeerInfo},
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     paths::DownReason,
@@ -298,8 +298,9 @@ pub enum Failure {
 }
 
 /// An input event for the functions core.
-#[derive(Debug)]
-pub(crate) enum Input {
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A connection to a peer was established and admitted.
@@ -310,8 +311,6 @@ pub(crate) enum Input {
     Packet(LinkId),
     /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
-    /// A peer opened a channel for calls.
-    Opened(Opened),
     /// An event of an RPC channel.
     Channel(ChannelId, ChannelEvent),
     /// A request from the host (the driver) to this core.
@@ -320,26 +319,20 @@ pub(crate) enum Input {
     Shutdown,
 }
 
-impl From<Forwarded> for Input {
-    fn from(event: Forwarded) -> Self {
-        match event {
-            Forwarded::Opened(opened) => Self::Opened(opened),
-            Forwarded::Channel(channel, event) => Self::Channel(channel, event),
-        }
-    }
-}
-
-/// A request from the functions core to the connection layer.
+/// An output of the functions core, for the links core or the host.
 #[derive(Clone, Debug)]
-pub(crate) enum Output {
+#[non_exhaustive]
+pub enum Output {
     /// Keep a link to this peer.
     Want(PeerId),
     /// No link to this peer is needed any more.
     Unwant(PeerId),
-    /// Open a channel.
-    Open { link: LinkId, channel: ChannelId },
-    /// Append to a channel.
-    Write { channel: ChannelId, head: Head, body: Bytes },
-    /// End a channel.
-    Close { channel: ChannelId, code: CloseCode },
+    /// Open a channel on a connection.
+    Open(LinkId, ChannelId),
+    /// Append a header and a payload to a channel.
+    Write(ChannelId, Head, Bytes),
+    /// Close a channel.
+    Close(ChannelId, CloseCode),
+    /// A report for the host.
+    Report(Report),
 }

@@ -26,7 +26,7 @@ use crate::{
     wire::{self, CloseCode, DecodeError},
 };
 
-pub(crate) const CALLS: u8 = 32;
+pub(super) const CALLS: u8 = 32;
 pub(super) const CALL: u8 = 33;
 pub(super) const PART: u8 = 34;
 pub(super) const CANCEL: u8 = 35;
@@ -51,6 +51,11 @@ pub(super) const PROBE_FUNCTION: FunctionId =
 pub(super) const NUMBER_BYTES: usize = 8;
 /// The maximum size in bytes of a message header.
 const HEADER_MAX: usize = 80;
+
+/// Returns the maximum payload size of a channel's first frame (WIRE-03).
+pub(crate) const fn first_limit(kind: u8) -> Option<u32> {
+    if kind == CALLS { Some(0) } else { None }
+}
 
 /// Returns the maximum payload size for a frame kind (WIRE-03).
 pub(super) const fn limit(kind: u8) -> Option<u32> {

@@ -106,7 +106,7 @@ impl Probes {
         let needed = watch.pending > 0 || watch.unanswered > 0 || watch.silent;
         let Some(path) = path.filter(|_| needed) else {
             if let Some(channel) = self.forget_channel(&peer) {
-                cx.out.push(Output::Close { channel, code: CloseCode::SUCCESS });
+                cx.out.push(Output::Close(channel, CloseCode::SUCCESS));
             }
             self.watched.remove(&peer);
             return;
@@ -132,7 +132,7 @@ impl Probes {
             watch.written += 1;
             let body = probe();
             let head = Head::new().with(&header(frames::CALL, body.len() as u32));
-            cx.out.push(Output::Write { channel, head, body });
+            cx.out.push(Output::Write(channel, head, body));
         }
     }
 }

@@ -1,9 +1,6 @@
 //! The context that all groups of a node share within a step: connections, channels and timers.
 
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 use bytes::Bytes;
 
@@ -15,7 +12,6 @@ use super::{
 };
 use crate::{
     Short,
-    budget::Budget,
     by_peer::ByPeer,
     channels::ChannelTable,
     core::Outbox,
@@ -23,8 +19,8 @@ use crate::{
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     refusals::{By, Refusals},
+    resources::Resources,
     rng::Rng,
-    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
@@ -69,9 +65,8 @@ pub(super) struct Shared {
     /// uses it.
     pub(super) channels: ChannelTable<(GroupId, PeerId)>,
     pub(super) links: BTreeMap<PeerId, Link>,
-    pub(super) ticket_deadlines: TicketDeadlines,
     pub(super) rng: Rng,
-    pub(super) budget: Budget,
+    pub(super) resources: Resources,
     pub(super) search: Search,
     /// The seeds that the node has to reach before a group bootstraps.
     pub(super) seeds: Option<MissingSeeds>,
@@ -82,8 +77,8 @@ pub(super) struct Shared {
     pub(super) scratch: Vec<u8>,
     /// The groups that need a connection to each peer.
     pub(super) concerned: ByPeer<GroupId>,
-    /// Reports that the host has not taken yet.
-    pub(super) reports: VecDeque<Report>,
+    /// The reports of the current step, which are output at its end.
+    pub(super) reports: Vec<Report>,
     /// When a group first waited for a store that this peer does not name.
     unnamed_stores: BTreeMap<PeerId, Instant>,
     next_serial: u64,
@@ -93,11 +88,10 @@ impl Shared {
     pub(super) const fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
-            channels: ChannelTable::new(Protocol::Group, limits::BOND_TIMEOUT),
+            channels: ChannelTable::new(limits::BOND_TIMEOUT),
             links: BTreeMap::new(),
-            ticket_deadlines: TicketDeadlines::new(),
             rng,
-            budget: Budget::NONE,
+            resources: Resources::unshared(0),
             search: Search::Unknown,
             seeds: None,
             probes: Probes::new(),
@@ -105,7 +99,7 @@ impl Shared {
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),
-            reports: VecDeque::new(),
+            reports: Vec::new(),
             unnamed_stores: BTreeMap::new(),
             next_serial: 0,
         }
@@ -141,13 +135,6 @@ impl Shared {
                 tracing::info!(%peer, group = %Short(group), "cannot connect to this peer as a group member: {refusal}");
             }
         }
-    }
-}
-
-impl super::GroupsCore {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.shared.ticket_deadlines
     }
 }
 
@@ -208,7 +195,8 @@ impl Cx<'_> {
 
     /// Opens a channel for the bond with a peer in a group.
     pub(super) fn open(&mut self, link: LinkId, bond: (GroupId, PeerId)) -> ChannelId {
-        let channel = self.shared.channels.open(bond);
+        let channel = self.shared.resources.next_channel(Protocol::Group);
+        self.shared.channels.assign(channel, bond);
         self.out.push(CoreOutput::Open { link, channel });
         channel
     }

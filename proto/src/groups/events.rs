@@ -4,7 +4,9 @@ use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 
 use bytes::Bytes;
 
-use super::{Cursor, GroupConfig, Index, Loaded, Notice, Rejection, Status, StoreFault};
+use super::{
+    Cursor, Fact, GroupConfig, Index, Loaded, Notice, Rejection, Report, Status, StoreFault,
+};
 use crate::{
     Digest,
     channels::ChannelEvent,
@@ -29,6 +31,7 @@ pub struct Env<'a> {
 
 /// An input event for [`GroupsCore`](super::GroupsCore).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum CoreInput {
     /// A deadline may have passed.
     Timeout,
@@ -85,6 +88,8 @@ pub enum CoreInput {
     },
     /// The node is shutting down, and leaves all groups.
     Shutdown,
+    /// An optional input from the driver, for all groups or for one.
+    Fact(Fact),
 }
 
 impl CoreInput {
@@ -101,6 +106,7 @@ impl CoreInput {
 
 /// An action that [`GroupsCore`](super::GroupsCore) asks the links core, the driver or the node to perform.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum CoreOutput {
     /// Asks the links core to keep a connection to this peer.
     Want(PeerId),
@@ -140,6 +146,8 @@ pub enum CoreOutput {
     Count(Counter),
     /// Tells the node, after [`CoreInput::Shutdown`], that all groups have been left.
     Left,
+    /// An optional output for the driver. The reports of a step precede its other outputs.
+    Report(Report),
 }
 
 /// An input from the driver to one group.

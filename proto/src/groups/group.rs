@@ -334,18 +334,6 @@ impl Group {
     /// Passes an event to Raft and executes the resulting actions.
     fn raft(&mut self, event: raft::Input, cx: &mut Cx<'_>) -> Option<AppendResult> {
         self.cluster.replica_mut()?.handle(cx.now(), event, &mut self.actions);
-        self.execute_all(cx)
-    }
-
-    /// Passes an internal event to Raft and executes the resulting actions.
-    fn handle_internal(&mut self, event: raft::InternalEvent, cx: &mut Cx<'_>) {
-        if let Some(replica) = self.cluster.replica_mut() {
-            replica.handle_internal(cx.now(), event, &mut self.actions);
-            self.execute_all(cx);
-        }
-    }
-
-    fn execute_all(&mut self, cx: &mut Cx<'_>) -> Option<AppendResult> {
         let mut actions = core::mem::take(&mut self.actions);
         let mut taken = None;
         for action in actions.drain() {
@@ -392,6 +380,9 @@ impl Group {
             raft::Output::Fetch { from, base } => {
                 let (_, snapshots, mut step) = self.parts(cx);
                 snapshots.on_behind(from, base, &mut step);
+            }
+            raft::Output::Released(through) => {
+                self.log_on_disk.on_released(self.config.id, through, cx)
             }
             raft::Output::Accepted { .. } | raft::Output::Refused(_) => {}
         }

@@ -6,13 +6,14 @@ use alloc::{string::String, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use super::{DeletionClaim, Index, Schema, StoreFault, Tombstone};
+pub use crate::discovery::MissingSeeds;
 use crate::{
     ids::{GroupId, PeerId, RequestId},
     raft::{Lineage, LogIndex, Position, Run},
     trace::Spans,
 };
 
-/// An optional input from the driver, passed to [`GroupsCore::learn`](super::GroupsCore::learn).
+/// An optional input from the driver, passed as [`CoreInput::Fact`](super::CoreInput::Fact).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fact {
@@ -224,7 +225,7 @@ pub enum DeletionInput {
     Claim(PeerId, DeletionClaim),
 }
 
-/// An optional output for the driver, returned by [`GroupsCore::report`](super::GroupsCore::report).
+/// An optional output for the driver, emitted as [`CoreOutput::Report`](super::CoreOutput::Report).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Report {
@@ -351,17 +352,6 @@ pub struct MemberOptions {
     pub confirms_barriers: bool,
     /// The driver gets [`Report::Health`].
     pub reports_health: bool,
-}
-
-/// The configured seeds that a node has not reached yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MissingSeeds {
-    /// Seeds that have admitted this node, including the node itself if it is a seed.
-    pub reached: usize,
-    /// The number of seeds that the node has to reach.
-    pub needed: usize,
-    /// The seeds not reached yet, as they were configured.
-    pub missing: Vec<String>,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -109,7 +109,7 @@ impl Published {
         if view.reports_health && health != self.health {
             self.health = health;
             let (usable_voters, lag) = health;
-            cx.shared.reports.push_back(Report::Health { group, usable_voters, lag });
+            cx.shared.reports.push(Report::Health { group, usable_voters, lag });
         }
         let mut status = view.status(self.status.as_ref());
         status.blocked = status.blocked.map(|it| cause.of(it, cx));

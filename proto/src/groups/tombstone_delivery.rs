@@ -129,9 +129,8 @@ impl GroupsCore {
         };
         let known: BTreeSet<_> = self.shared.tombstones.claims().map(|claim| claim.token).collect();
         claims.retain(|claim| !known.contains(&claim.token));
-        // A driver does not have to drain reports, so the queue is bounded here.
-        if !claims.is_empty() && self.shared.reports.len() < limits::BONDS {
-            self.shared.reports.push_back(Report::DeletionClaims { peer, claims });
+        if !claims.is_empty() {
+            self.shared.reports.push(Report::DeletionClaims { peer, claims });
         }
         out.push(CoreOutput::Close { channel, code: CloseCode::GRACEFUL_SHUTDOWN });
     }

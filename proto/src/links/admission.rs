@@ -13,17 +13,11 @@ use crate::{
     core::Outbox,
     discovery::PeerEntry,
     ids::{ChannelId, LinkId, PeerId, Side},
-    limits,
-    tickets::{self, TicketDeadlines},
+    limits, tickets,
     wire::{CloseCode, Head, header},
 };
 
 impl LinksCore {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.ticket_deadlines
-    }
-
     pub(super) fn on_hello(
         &mut self,
         env: Env<'_>,
@@ -125,7 +119,7 @@ impl LinksCore {
             return Err(CloseCode::NOT_ADMITTED);
         }
         let (required, subject) = (self.policy.requirements(), Subject::of_record(entry));
-        let decision = required.check(subject, &mut self.ticket_deadlines, env.now);
+        let decision = required.check(subject, &mut self.resources, env.now);
         // A refused peer is checked again when it reconnects.
         decision.for_peer(entry, CloseCode::NOT_ADMITTED)?;
         self.timers.set(Timer::Recheck(entry.id()), decision.recheck);
@@ -148,7 +142,7 @@ impl LinksCore {
             // second case is the connection dead.
             if self.links[&chosen].order.0 > order.0 {
                 self.timers.set(Timer::Challenge(chosen), Some(env.now.mono + limits::CHALLENGE));
-                self.review_keep_alive(chosen);
+                self.review_keep_alive(chosen, out);
             }
             return Err(CloseCode::DUPLICATE);
         }

@@ -3,8 +3,9 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::cmp::Reverse;
 
-use super::{DialError, DownReason, LinksCore};
+use super::{DialError, DownReason, LinksCore, Output};
 use crate::{
+    core::Outbox,
     ids::PeerId,
     inspect::Obstacle,
     limits,
@@ -69,17 +70,22 @@ impl LinksCore {
         self.paths.refused.remove(peer);
     }
 
-    /// LINK-27: decides whether a refusal keeps this node out of its network. `is_seed` is given
-    /// while the node has not reached its seeds. Returns true if the refusals have changed.
-    pub(crate) fn review_refusals(&mut self, is_seed: Option<impl Fn(&PeerId) -> bool>) -> bool {
-        let (alone, refused) = (self.paths.is_empty(), &mut self.paths.refused);
-        let mut peers = refused.by_peer.keys().copied();
-        let lockout = match is_seed {
-            Some(is_seed) => peers.find(is_seed),
-            None => peers.next().filter(|_| alone),
+    /// LINK-27: decides whether a refusal keeps this node out of its network, and reports changes.
+    #[inline]
+    pub(super) fn review_refusals(&mut self, out: &mut Outbox<Output>) {
+        if self.paths.refused.by_peer.is_empty() && !self.paths.refused.changed {
+            return;
+        }
+        let mut peers = self.paths.refused.by_peer.keys().copied();
+        let lockout = match &self.awaited_seeds {
+            Some(seeds) => peers.find(|peer| seeds.contains(peer)),
+            None => peers.next().filter(|_| self.paths.is_empty()),
         };
-        (core::mem::replace(&mut refused.lockout, lockout) != lockout)
-            | core::mem::take(&mut refused.changed)
+        let refused = &mut self.paths.refused;
+        let moved = core::mem::replace(&mut refused.lockout, lockout) != lockout;
+        if core::mem::take(&mut refused.changed) || moved {
+            out.push(Output::RefusalsChanged);
+        }
     }
 
     /// Returns why a peer is not connected, or `Connecting` if no failure is known.

@@ -1,15 +1,16 @@
 //! The events and actions of the links core, which manages peer connections.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 
-use super::{LinkLimits, Policy};
+use super::{KeepAlive, LinkLimits, Policy, Steer};
 use crate::{
+    core::CoreId,
     discovery::{Catalog, SignedPeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
-    paths::{DialError, DownReason},
+    paths::{DialError, DownReason, LinkRole},
     time::Now,
     wire::{CloseCode, Head, Protocol},
 };
@@ -23,20 +24,9 @@ pub struct Env<'a> {
     pub catalog: &'a Catalog,
 }
 
-/// Identifies the core that needs a connection. Each value is one bit of a mask.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Interest {
-    /// Discovery needs the connection for gossip, bootstrap or a sync.
-    Discovery = 1,
-    /// A local consumer subscribes to the peer's stream.
-    Streams = 2,
-    /// The peer is, or may be, a member of one of this node's groups.
-    Groups = 4,
-}
-
 /// An input event for [`LinksCore`](super::LinksCore).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
@@ -113,7 +103,7 @@ pub enum Input {
     /// Another core needs a connection to this peer.
     Want {
         /// The core that needs the connection.
-        interest: Interest,
+        interest: CoreId,
         /// The peer to connect to.
         peer: PeerId,
         /// Addresses to try in addition to those in the peer's record.
@@ -122,7 +112,7 @@ pub enum Input {
     /// Another core no longer needs a connection to this peer.
     Unwant {
         /// The core that needed the connection.
-        interest: Interest,
+        interest: CoreId,
         /// The remote peer.
         peer: PeerId,
     },
@@ -135,7 +125,7 @@ pub enum Input {
         /// The frame's payload.
         payload: Bytes,
     },
-    /// Another core opens a channel, with an id from its own range of [`ChannelId::core`].
+    /// Another core opens a channel, with an id that no other channel has had.
     Open {
         /// The connection to open the channel on.
         link: LinkId,
@@ -174,11 +164,18 @@ pub enum Input {
     },
     /// The node is shutting down. All connections close, and new ones are refused.
     Shutdown,
+    /// NAT traversal steers a connection.
+    Steer(Steer),
+    /// Discovery says what it needs a connection for.
+    Role(LinkId, LinkRole),
+    /// The node's seeds while it has not reached enough of them, and `None` afterwards (LINK-27).
+    AwaitedSeeds(Option<BTreeSet<PeerId>>),
 }
 
 /// An action that [`LinksCore`](super::LinksCore) asks the transport, another core or the driver to
 /// perform.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Output {
     /// Asks the transport to connect to a peer, and to report `LinkUp` or `DialFailed`.
     Dial {
@@ -313,6 +310,10 @@ pub enum Output {
     },
     /// Asks the driver to update a metric.
     Count(Counter),
+    /// Asks the transport to change how it monitors a connection.
+    KeepAlive(LinkId, KeepAlive),
+    /// Tells groups that a needed peer has begun or ceased to refuse this node.
+    RefusalsChanged,
 }
 
 /// A metric update from the links core.

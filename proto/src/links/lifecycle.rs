@@ -1,8 +1,8 @@
 //! Dialling the peers that other cores need, and closing idle connections.
 
-use super::{Env, Interest, Link, LinksCore, Output, Phase, Timer};
+use super::{Env, Link, LinksCore, Output, Phase, Timer};
 use crate::{
-    core::Outbox,
+    core::{CoreId, Outbox},
     ids::{LinkId, PeerId},
     limits,
     paths::LinkRole,
@@ -15,39 +15,19 @@ const IDLE_GRACE: core::time::Duration = core::time::Duration::from_secs(10);
 /// connection slots of a seed that thousands of nodes join through.
 const QUIET_IDLE_GRACE: core::time::Duration = core::time::Duration::from_millis(500);
 
-/// The interest bit of functions, beside those of [`Interest`] and that of NAT traversal.
-const FUNCTIONS: u8 = 16;
-/// The interest bit of eventual collections.
-const EVENTUAL: u8 = 32;
 /// The interests whose peers are members (LINK-19).
-const MEMBERS: u8 = Interest::Groups as u8 | EVENTUAL;
+const MEMBERS: u8 = CoreId::Groups as u8 | CoreId::Eventual as u8;
 
 impl LinksCore {
-    /// Sets whether a local caller needs a connection to the peer.
-    pub(crate) fn want_for_functions(&mut self, env: Env<'_>, peer: PeerId, wanted: bool) {
-        if wanted {
-            self.on_want(env, FUNCTIONS, peer, &[]);
-        } else {
-            self.on_unwant(env, FUNCTIONS, peer);
-        }
-    }
-
-    /// Sets whether an eventual collection needs a connection to the peer.
-    pub(crate) fn want_for_eventual(&mut self, env: Env<'_>, peer: PeerId, wanted: bool) {
-        if wanted {
-            self.on_want(env, EVENTUAL, peer, &[]);
-        } else {
-            self.on_unwant(env, EVENTUAL, peer);
-        }
-    }
-
     pub(super) fn on_want(
         &mut self,
         env: Env<'_>,
-        interest: u8,
+        interest: CoreId,
         peer: PeerId,
         addrs: &[core::net::SocketAddr],
+        out: &mut Outbox<Output>,
     ) {
+        let interest = interest as u8;
         if peer == self.me || self.closed {
             return;
         }
@@ -61,10 +41,17 @@ impl LinksCore {
             Some(link) => self.timers.cancel(&Timer::Idle(*link)),
             None => self.arm_dial(peer),
         }
-        self.review_keep_alive_of(&peer);
+        self.review_keep_alive_of(&peer, out);
     }
 
-    pub(super) fn on_unwant(&mut self, env: Env<'_>, interest: u8, peer: PeerId) {
+    pub(super) fn on_unwant(
+        &mut self,
+        env: Env<'_>,
+        interest: CoreId,
+        peer: PeerId,
+        out: &mut Outbox<Output>,
+    ) {
+        let interest = interest as u8;
         if self.dialing.interests(&peer) & !interest & MEMBERS == 0 {
             self.urgent.members.remove(&peer);
         }
@@ -74,7 +61,7 @@ impl LinksCore {
                 self.consider_idle(env, link);
             }
         }
-        self.review_keep_alive_of(&peer);
+        self.review_keep_alive_of(&peer, out);
     }
 
     /// LINK-08: closes the connection to a leaving peer after its data in flight has arrived.
@@ -89,7 +76,7 @@ impl LinksCore {
     pub(super) fn channel_ended(&mut self, env: Env<'_>, link: LinkId, out: &mut Outbox<Output>) {
         let retiring = self.links.get(&link).is_some_and(|state| state.retiring);
         if !retiring {
-            self.review_keep_alive(link);
+            self.review_keep_alive(link, out);
             self.consider_idle(env, link);
         } else if self.channels.only_control(link) {
             self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out);
@@ -124,7 +111,7 @@ impl LinksCore {
                 Timer::Handshake(link) => self.refuse(env, link, CloseCode::TIMEOUT, out),
                 Timer::Retire(link) => self.close(env, link, CloseCode::GRACEFUL_SHUTDOWN, out),
                 Timer::Secret(link) => self.refuse(env, link, CloseCode::SECRET_MISMATCH, out),
-                Timer::Challenge(link) => self.review_keep_alive(link),
+                Timer::Challenge(link) => self.review_keep_alive(link, out),
                 Timer::Recheck(peer) => self.recheck(env, &peer, out),
                 Timer::Idle(link) => {
                     if self.links.get(&link).is_some_and(|state| self.is_idle(link, state)) {

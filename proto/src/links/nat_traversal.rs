@@ -4,35 +4,41 @@ use alloc::collections::BTreeMap;
 
 use super::{DownReason, Env, LinksCore, Output, Policy};
 use crate::{
-    core::Outbox,
+    core::{CoreId, Outbox},
     discovery::{Abilities, PeerEntry},
     ids::{LinkId, PeerId},
     wire::CloseCode,
 };
 
-/// The interest bit of NAT traversal, in addition to those of [`Interest`](super::Interest).
-const INTEREST: u8 = 8;
-
 /// A request from the NAT traversal core to the links core.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Steer {
+#[non_exhaustive]
+pub enum Steer {
+    /// Keep a connection to this peer.
     Want(PeerId),
+    /// The connection to this peer is no longer needed.
     Unwant(PeerId),
     /// Accept the next connection although it was not dialled here, and let it replace `replaces`.
     Invite {
+        /// The new connection.
         link: LinkId,
+        /// The connection to the same peer that it may replace.
         replaces: Option<LinkId>,
     },
     /// Close the next connection that is reported.
     Refuse(LinkId),
     /// Sets whether this side closes the connection when it is idle.
     Own {
+        /// The connection.
         link: LinkId,
+        /// True if this side closes it.
         ours: bool,
     },
     /// The relay tunnel that carries this connection has closed.
     Lose {
+        /// The connection.
         link: LinkId,
+        /// The code with which the tunnel closed.
         code: CloseCode,
     },
     /// Reset all dial backoffs.
@@ -60,18 +66,21 @@ impl Steering {
 
 impl LinksCore {
     /// Returns true if dials and connection events pass through the NAT traversal core.
-    pub(crate) const fn is_steered(&self) -> bool {
+    #[must_use]
+    pub const fn is_steered(&self) -> bool {
         self.steering.on
     }
 
-    pub(crate) const fn policy(&self) -> &Policy {
+    /// Returns the admission policy.
+    #[must_use]
+    pub const fn policy(&self) -> &Policy {
         &self.policy
     }
 
-    pub(crate) fn steer(&mut self, env: Env<'_>, steer: Steer, out: &mut Outbox<Output>) {
+    pub(super) fn on_steer(&mut self, env: Env<'_>, steer: Steer, out: &mut Outbox<Output>) {
         match steer {
-            Steer::Want(peer) => self.on_want(env, INTEREST, peer, &[]),
-            Steer::Unwant(peer) => self.on_unwant(env, INTEREST, peer),
+            Steer::Want(peer) => self.on_want(env, CoreId::Reach, peer, &[], out),
+            Steer::Unwant(peer) => self.on_unwant(env, CoreId::Reach, peer, out),
             Steer::Invite { .. } | Steer::Refuse(_) => self.steering.next = Some(steer),
             Steer::Own { link, ours } => {
                 self.links.entry(link).and_modify(|state| state.ours = ours);

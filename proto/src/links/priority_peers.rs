@@ -23,7 +23,9 @@ impl Urgent {
 }
 
 impl LinksCore {
-    pub(crate) fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
+    /// Sets the seeds, which are dialled without backoff while they are wanted.
+    #[must_use]
+    pub fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
         self.urgent.seeds = seeds.take(limits::SEED_DIALS).collect();
         self
     }

@@ -1,38 +1,40 @@
 //! Chooses each connection's keep-alive mode from its role in discovery and its use (LINK-25).
 
-use super::{Env, Interest, KeepAlive, LinksCore, Timer};
+use super::{Env, KeepAlive, LinksCore, Output, Timer};
 use crate::{
+    core::{CoreId, Outbox},
     ids::{LinkId, PeerId},
     paths::LinkRole,
 };
 
 impl LinksCore {
     /// Sets the role that discovery gives to a connection.
-    pub(crate) fn set_role(&mut self, env: Env<'_>, link: LinkId, role: LinkRole) {
+    pub(super) fn on_role(
+        &mut self,
+        env: Env<'_>,
+        link: LinkId,
+        role: LinkRole,
+        out: &mut Outbox<Output>,
+    ) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.role = role;
         self.paths.set_redirected(state.peer, role == LinkRole::Redirected);
-        self.review_keep_alive(link);
+        self.review_keep_alive(link, out);
         self.consider_idle(env, link);
     }
 
-    /// Returns the next connection whose keep-alive mode has changed.
-    pub(crate) fn next_keep_alive(&mut self) -> Option<(LinkId, KeepAlive)> {
-        self.keep_alive_changes.pop_first()
-    }
-
-    pub(super) fn review_keep_alive_of(&mut self, peer: &PeerId) {
+    pub(super) fn review_keep_alive_of(&mut self, peer: &PeerId, out: &mut Outbox<Output>) {
         if let Some(link) = self.chosen.get(peer).copied() {
-            self.review_keep_alive(link);
+            self.review_keep_alive(link, out);
         }
     }
 
-    pub(super) fn review_keep_alive(&mut self, link: LinkId) {
+    pub(super) fn review_keep_alive(&mut self, link: LinkId, out: &mut Outbox<Output>) {
         let Some(state) = self.links.get_mut(&link) else { return };
         state.used |= !self.channels.only_control(link);
         let in_use = || {
             !self.channels.only_control(link)
-                || self.dialing.interests(&state.peer) & !(Interest::Discovery as u8) != 0
+                || self.dialing.interests(&state.peer) & !(CoreId::Discovery as u8) != 0
         };
         let mode = match state.role {
             _ if self.timers.at(&Timer::Challenge(link)).is_some() => KeepAlive::Challenged,
@@ -42,7 +44,7 @@ impl LinksCore {
             LinkRole::Quiet | LinkRole::Redirected => KeepAlive::Quiet,
         };
         if core::mem::replace(&mut state.keep_alive, mode) != mode {
-            self.keep_alive_changes.insert(link, mode);
+            out.push(Output::KeepAlive(link, mode));
         }
     }
 }

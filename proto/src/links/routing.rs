@@ -36,7 +36,7 @@ impl LinksCore {
             }
             Phase::Admitted(_) => self.channels.accept(link, channel, &self.limits, out),
         }
-        self.review_keep_alive(link);
+        self.review_keep_alive(link, out);
     }
 
     pub(super) fn on_data(
@@ -117,7 +117,7 @@ impl LinksCore {
             let head = Head::new().with(&[first_byte(protocol)]);
             out.push(Output::Write { channel, head, body: Bytes::new() });
             self.timers.cancel(&Timer::Idle(link));
-            self.review_keep_alive(link);
+            self.review_keep_alive(link, out);
         } else {
             // The connection closed during this step.
             out.push(Output::ChannelDown { channel, protocol, reason: DownReason::Lost });

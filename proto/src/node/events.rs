@@ -6,6 +6,7 @@ use core::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 
 use crate::{
+    core::Outbox,
     discovery::{self, EndpointAddr, PeerEntryVersion, SignedPeerEntry, Tombstone},
     eventual, functions, groups,
     ids::{
@@ -356,68 +357,16 @@ impl From<Action> for Output {
 
 /// The two types that the output of a step can have: [`Action`] and [`Output`].
 pub(super) trait StepOutput: From<Action> {
-    /// Converts a report of the streams core; `None` if this type cannot represent it.
-    fn report(report: streams::Report) -> Option<Self>;
-    /// Converts a report of the groups core; `None` if this type cannot represent it.
-    fn group(report: groups::Report) -> Option<Self>;
-    /// Converts a report of the functions core; `None` if this type cannot represent it.
-    fn call(report: functions::Report) -> Option<Self>;
-    /// Converts a report of the NAT traversal core; `None` if this type cannot represent it.
-    fn reach(report: reach::Report) -> Option<Self>;
-    /// Converts a report of an eventual collection; `None` if this type cannot represent it.
-    fn eventual(collection: GroupId, report: eventual::Report) -> Option<Self>;
-    /// Converts a link's new keep-alive mode; `None` if this type cannot represent it.
-    fn keep_alive(link: LinkId, mode: links::KeepAlive) -> Option<Self>;
+    /// Emits an output that is not an [`Action`], if this type can represent it.
+    fn report(output: Output, out: &mut Outbox<Self>);
 }
 
 impl StepOutput for Output {
-    fn keep_alive(link: LinkId, mode: links::KeepAlive) -> Option<Self> {
-        Some(Self::KeepAlive { link, mode })
-    }
-
-    fn group(report: groups::Report) -> Option<Self> {
-        Some(Self::Groups(report))
-    }
-
-    fn report(report: streams::Report) -> Option<Self> {
-        Some(Self::Streams(report))
-    }
-
-    fn call(report: functions::Report) -> Option<Self> {
-        Some(Self::Functions(report))
-    }
-
-    fn reach(report: reach::Report) -> Option<Self> {
-        Some(Self::Reach(report))
-    }
-
-    fn eventual(collection: GroupId, report: eventual::Report) -> Option<Self> {
-        Some(Self::Eventual { collection, report })
+    fn report(output: Output, out: &mut Outbox<Self>) {
+        out.push(output);
     }
 }
 
 impl StepOutput for Action {
-    fn keep_alive(_: LinkId, _: links::KeepAlive) -> Option<Self> {
-        None
-    }
-
-    fn eventual(_: GroupId, _: eventual::Report) -> Option<Self> {
-        None
-    }
-
-    fn reach(_: reach::Report) -> Option<Self> {
-        None
-    }
-
-    fn group(_: groups::Report) -> Option<Self> {
-        None
-    }
-
-    fn report(_: streams::Report) -> Option<Self> {
-        None
-    }
-
-    fn call(_: functions::Report) -> Option<Self> {
-        None
-    }
+    fn report(_: Output, _: &mut Outbox<Self>) {}
 }

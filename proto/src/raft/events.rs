@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Lineage, Membership, Seat, Voters};
-use crate::limits;
+use crate::{ids::PeerId, limits};
 
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -364,18 +364,19 @@ pub enum Founders {
     /// At least this many voters must be present, including the first.
     Count(usize),
     /// All of these peers must be present.
-    Named(alloc::collections::BTreeSet<crate::ids::PeerId>),
+    Named(alloc::collections::BTreeSet<PeerId>),
 }
 
 impl Founders {
     /// Returns `true` if the peer is one of the named initial members.
-    pub(super) fn names(&self, peer: &crate::ids::PeerId) -> bool {
+    pub(super) fn names(&self, peer: &PeerId) -> bool {
         matches!(self, Self::Named(named) if named.contains(peer))
     }
 }
 
 /// An event for a Raft member.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
@@ -437,10 +438,53 @@ pub enum Input {
     CanVote(bool),
     /// Transfer leadership to this member, or else to the one with the most up-to-date log.
     Transfer(Option<Seat>),
+    /// The leader stopped responding: forget it, so that this member may vote for another (GRP-61).
+    SuspectLeader,
+    /// A quorum has no leader: start a pre-vote without waiting for the election timeout (GRP-61).
+    Campaign,
+    /// Whether to keep this member, the only voter of a log without commands, from leading (GRP-57).
+    BlockLeadership(bool),
+    /// Remove this voter if it is unreachable (GRP-63).
+    Evict(PeerId),
+    /// This entry was committed before the restart (GRP-64).
+    Committed(Position),
+    /// Write the term and vote again, to test the storage (GRP-73).
+    RewriteState,
+    /// Vote only for a log that reaches this position, be it this member's own (GRP-93).
+    VoteFloor(Position),
+    /// The heartbeat interval that a connected member uses when it leads (RAFT-21).
+    Heartbeat(Seat, Duration),
+    /// The log size in bytes at which a leader refuses proposals (GRP-40).
+    LogLimit(u64),
+    /// The channel to a peer has drained (WIN-11, WIN-12).
+    Channel {
+        /// The peer at the other end.
+        peer: PeerId,
+        /// The bytes that the channel has room for.
+        room: usize,
+        /// The minimum round-trip time, on a high-latency path.
+        rtt: Option<Duration>,
+    },
+    /// Whether to keep the leader's window closed, because the disk has no room for entries (GRP-111).
+    Throttle(bool),
+    /// Drop the payloads of old, durable commands from memory (RAFT-32).
+    Unload {
+        /// The bytes of entries to keep.
+        tail: u64,
+        /// The last entry that the host has applied.
+        applied: LogIndex,
+    },
+    /// The [weights](super::Log::unloaded_weights) of the stored runs that were unloaded.
+    UnloadedWeights(Vec<u64>),
+    /// These unloaded entries were read from disk (RAFT-33). Ignored unless they match the log.
+    Page(Vec<Run>),
+    /// The host has a snapshot up to this entry, and wants an [`Output::Released`].
+    Release(LogIndex),
 }
 
 /// An action that a Raft member asks its host to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Output {
     /// Send a message to a connected member.
     Send {
@@ -499,6 +543,8 @@ pub enum Output {
         /// The kind of fault.
         fault: Fault,
     },
+    /// The entries up to this index will not be read from disk again.
+    Released(LogIndex),
 }
 
 /// Why a proposal or read was refused. Nothing changed.

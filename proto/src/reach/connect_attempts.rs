@@ -82,7 +82,7 @@ impl ReachCore {
         let addrs = addrs.filter(|_| !conceal);
         let failure = addrs.is_none().then_some(DialError::NoAddress);
         self.attempts.insert(peer, Attempt { awaited, failure, called: Vec::new(), began: cx.now });
-        cx.out.extend(addrs.map(|addrs| Output::Dial { peer, addrs }));
+        cx.out.extend(addrs.map(|addrs| Output::Dial(peer, addrs)));
         if failure.is_some() || access.is_some_and(|access| access.closed) {
             self.advance_attempt(peer, cx);
         } else {
@@ -158,7 +158,7 @@ impl ReachCore {
     pub(super) fn end_attempt(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.timers.cancel(&Timer::Attempt(peer));
         if let Some(Attempt { awaited: true, failure, .. }) = self.attempts.remove(&peer) {
-            cx.out.push(Output::DialFailed { peer, reason: failure.unwrap_or(DialError::Timeout) });
+            cx.out.push(Output::DialFailed(peer, failure.unwrap_or(DialError::Timeout)));
         }
         if let Some(channel) = self.calls.pending(peer) {
             self.close_introduction(channel, CloseCode::CANCELLED, cx);

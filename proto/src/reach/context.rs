@@ -42,6 +42,6 @@ impl Cx<'_> {
 
     /// Sends a frame on the control channel of a link.
     pub(super) fn send(&mut self, link: LinkId, kind: u8, message: &impl Serialize) {
-        self.out.push(Output::Send { link, kind, payload: wire::encode(message) });
+        self.out.push(Output::Send(link, wire::Frame { kind, payload: wire::encode(message) }));
     }
 }

@@ -173,90 +173,74 @@ pub enum Counter {
     Dropped,
 }
 
-/// The node state that the NAT traversal core reads while it handles an event.
+/// The read-only environment of one step of [`ReachCore`](super::ReachCore).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Env<'a> {
-    pub(crate) now: Now,
-    pub(crate) catalog: &'a Catalog,
-    pub(crate) paths: &'a Paths,
-    pub(crate) policy: &'a Policy,
+#[non_exhaustive]
+pub struct Env<'a> {
+    pub(super) now: Now,
+    pub(super) catalog: &'a Catalog,
+    pub(super) paths: &'a Paths,
+    pub(super) policy: &'a Policy,
+}
+
+impl<'a> Env<'a> {
+    /// Combines the clocks, the known peers, the connections and the admission policy.
+    #[must_use]
+    pub const fn new(now: Now, catalog: &'a Catalog, paths: &'a Paths, policy: &'a Policy) -> Self {
+        Self { now, catalog, paths, policy }
+    }
 }
 
 /// An input to the NAT traversal core.
-#[derive(Debug)]
-pub(crate) enum Input {
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// A deadline may have passed.
     Timeout,
+    /// A request from the host.
     Request(Request),
     /// The links core wants a connection, and expects one `LinkUp` or one [`Output::DialFailed`].
-    Dial {
-        peer: PeerId,
-        addrs: Vec<SocketAddr>,
-    },
+    Dial(PeerId, Vec<SocketAddr>),
     /// The transport reports that an [`Output::Dial`] failed.
-    DialFailed {
-        peer: PeerId,
-        reason: DialError,
-    },
-    /// A connection to a peer was established and admitted.
-    Connected {
-        link: LinkId,
-        entry: PeerEntry,
-    },
-    /// An admitted link has closed.
-    Disconnected {
-        peer: PeerId,
-        link: LinkId,
-        reason: DownReason,
-    },
+    DialFailed(PeerId, DialError),
+    /// A connection to the peer with this record was established and admitted.
+    Connected(LinkId, PeerEntry),
+    /// An admitted connection has closed.
+    Disconnected(PeerId, LinkId, DownReason),
     /// A connection has closed, whether or not it was admitted.
     Closed(LinkId),
+    /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
-    Control {
-        peer: PeerId,
-        link: LinkId,
-        frame: Frame,
-    },
+    /// A frame of NAT traversal arrived on a control channel.
+    Control(PeerId, LinkId, Frame),
+    /// An event of a signalling channel.
     Channel(ChannelId, ChannelEvent),
+    /// The node is shutting down.
     Shutdown,
 }
 
 /// An output of the NAT traversal core, for the driver or for another core.
-#[derive(Debug)]
-pub(crate) enum Output {
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// A report for the host.
     Report(Report),
     /// Asks the transport for a direct dial.
-    Dial {
-        peer: PeerId,
-        addrs: Vec<SocketAddr>,
-    },
+    Dial(PeerId, Vec<SocketAddr>),
     /// Tells the links core that no path to the peer worked.
-    DialFailed {
-        peer: PeerId,
-        reason: DialError,
-    },
+    DialFailed(PeerId, DialError),
+    /// A request to the links core.
     Steer(Steer),
     /// Tells the links and discovery cores to retry their pending dials now.
     Retry,
-    Send {
-        link: LinkId,
-        kind: u8,
-        payload: Bytes,
-    },
-    Open {
-        link: LinkId,
-        channel: ChannelId,
-    },
-    Write {
-        channel: ChannelId,
-        head: Head,
-        body: Bytes,
-    },
-    Close {
-        channel: ChannelId,
-        code: CloseCode,
-    },
-    CloseLink {
-        link: LinkId,
-        code: CloseCode,
-    },
+    /// Send a frame on a connection's control channel.
+    Send(LinkId, Frame),
+    /// Open a signalling channel on a connection.
+    Open(LinkId, ChannelId),
+    /// Append a header and a payload to a channel.
+    Write(ChannelId, Head, Bytes),
+    /// Close a channel.
+    Close(ChannelId, CloseCode),
+    /// Close a connection.
+    CloseLink(LinkId, CloseCode),
 }

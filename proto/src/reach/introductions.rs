@@ -98,7 +98,7 @@ impl ReachCore {
         if allowed && self.legs.add(channel, peer) {
             self.timers.set(Timer::Call(channel), Some(cx.now + 2 * limits::TUNNEL_DIAL));
         } else {
-            cx.out.push(Output::Close { channel, code: CloseCode::BUSY });
+            cx.out.push(Output::Close(channel, CloseCode::BUSY));
         }
     }
 

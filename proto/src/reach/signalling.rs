@@ -10,12 +10,9 @@ use super::{context::Cx, events::Output, frames};
 use crate::{
     ids::{ChannelId, LinkId, PeerId},
     limits,
+    resources::Resources,
     wire::{self, CloseCode, Frame, FrameReader, Head, Protocol, header},
 };
-
-/// The number of the first signalling channel. The links core numbers its control channels from
-/// zero.
-const FIRST: u64 = 1 << 48;
 
 #[derive(Debug)]
 struct Leg {
@@ -30,7 +27,7 @@ struct Leg {
 pub(super) struct Legs {
     all: BTreeMap<ChannelId, Leg>,
     per_peer: BTreeMap<PeerId, usize>,
-    opened: u64,
+    pub(super) resources: Resources,
 }
 
 impl Legs {
@@ -41,10 +38,9 @@ impl Legs {
         link: LinkId,
         cx: &mut Cx<'_>,
     ) -> Option<ChannelId> {
-        let channel = Protocol::Control.channel(FIRST + self.opened);
-        self.opened += 1;
+        let channel = self.resources.next_channel(Protocol::Control);
         self.add(channel, peer).then(|| {
-            cx.out.push(Output::Open { link, channel });
+            cx.out.push(Output::Open(link, channel));
             channel
         })
     }
@@ -109,13 +105,13 @@ impl Legs {
         if let Some(count) = self.per_peer.remove(&leg.peer).filter(|count| *count > 1) {
             self.per_peer.insert(leg.peer, count - 1);
         }
-        cx.out.push(Output::Close { channel, code });
+        cx.out.push(Output::Close(channel, code));
     }
 
     fn write(&mut self, channel: ChannelId, kind: u8, body: Bytes, cx: &mut Cx<'_>) {
         let Some(leg) = self.all.get_mut(&channel) else { return };
         let head = Head::new().with(&header(kind, body.len() as u32));
         leg.unsent += (head.len() + body.len()) as u64;
-        cx.out.push(Output::Write { channel, head, body });
+        cx.out.push(Output::Write(channel, head, body));
     }
 }

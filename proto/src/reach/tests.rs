@@ -53,13 +53,13 @@ fn party(n: u8) -> Bytes {
 
 fn closed(actions: &[Output]) -> Vec<CloseCode> {
     let code =
-        |action: &Output| if let Output::Close { code, .. } = action { Some(*code) } else { None };
+        |action: &Output| if let Output::Close(_, code) = action { Some(*code) } else { None };
     actions.iter().filter_map(code).collect()
 }
 
 fn written(actions: Vec<Output>) -> Option<(ChannelId, Bytes)> {
     actions.into_iter().find_map(|action| match action {
-        Output::Write { channel, body, .. } => Some((channel, body)),
+        Output::Write(channel, _, body) => Some((channel, body)),
         _ => None,
     })
 }
@@ -78,7 +78,7 @@ impl Harness {
             let (link, side) = (LinkId(n.into()), Side::Listener);
             harness.arrive(n, side, Route::Direct { remote: addr(n), local: None });
             harness.paths.set(peer(n), Some(Path { link, rtt: Duration::ZERO, side }));
-            harness.step(Input::Connected { link, entry: entry(n).signed().entry().clone() });
+            harness.step(Input::Connected(link, entry(n).signed().entry().clone()));
         }
         harness
     }
@@ -116,11 +116,7 @@ impl Harness {
     }
 
     fn control(&mut self, n: u8, kind: u8, payload: Bytes) -> Vec<Output> {
-        self.step(Input::Control {
-            peer: peer(n),
-            link: LinkId(n.into()),
-            frame: Frame { kind, payload },
-        })
+        self.step(Input::Control(peer(n), LinkId(n.into()), Frame { kind, payload }))
     }
 
     /// Makes peer 1 request an introduction to peer 2. Returns both channels and the RING payload
@@ -209,9 +205,9 @@ fn reach_05_reach_10_a_silent_address_is_skipped_once() {
     harness.wait(Duration::from_secs(5));
     harness.step(Input::Closed(LinkId(5)));
     for expected in [vec![addr(6)], vec![addr(5), addr(6)]] {
-        let actions = harness.step(Input::Dial { peer: peer(5), addrs: vec![addr(5), addr(6)] });
+        let actions = harness.step(Input::Dial(peer(5), vec![addr(5), addr(6)]));
         assert!(
-            matches!(&actions[..], [Output::Dial { addrs, .. }] if *addrs == expected),
+            matches!(&actions[..], [Output::Dial(_, addrs)] if *addrs == expected),
             "{actions:?}"
         );
     }
@@ -277,19 +273,16 @@ fn random_frames_leak_no_state() {
                     continue;
                 }
                 2 if !core::mem::replace(&mut awaited, true) => {
-                    harness.step(Input::Dial { peer: peer(5), addrs: Vec::new() });
-                    harness.step(Input::DialFailed {
-                        peer: peer(5),
-                        reason: crate::links::DialError::NoAddress,
-                    })
+                    harness.step(Input::Dial(peer(5), Vec::new()));
+                    harness.step(Input::DialFailed(peer(5), crate::links::DialError::NoAddress))
                 }
                 3 => harness.control(1, frames::SEEN + rng.below(3) as u8, payload),
                 _ => harness.frame(channel, frames::CALL + rng.below(6) as u8, &payload),
             };
             for action in actions {
                 match action {
-                    Output::Open { channel, .. } => channels.push(channel),
-                    Output::DialFailed { .. } => {
+                    Output::Open(_, channel) => channels.push(channel),
+                    Output::DialFailed(..) => {
                         assert!(core::mem::take(&mut awaited), "seed {seed}")
                     }
                     _ => {}

@@ -483,7 +483,7 @@ impl Consumer {
         if let Some(incoming) = self.producers.remove(peer) {
             let (consumer, subscription) = (self.id, incoming.subscription);
             self.subscriptions.remove(&subscription);
-            cx.shared.jobs.push_back(Report::Unsubscribed { consumer, subscription });
+            cx.shared.reports.jobs.push(Report::Unsubscribed { consumer, subscription });
             // STR-12: keep the position even for a producer that no longer qualifies. If it
             // qualifies again it must not send duplicates, whatever the replay setting.
             if let Some(position) = incoming.position() {

@@ -2,30 +2,26 @@
 //! requests.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     string::String,
 };
 
 use bytes::Bytes;
 
 use super::{
-    Change, DeadJob, Env, Output, Report,
-    loopback::{LoopbackChannels, is_loopback},
-    reports::Reports,
-    type_matching::Types,
+    Change, Env, Output, loopback::LoopbackChannels, reports::Reports, type_matching::Types,
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
-    budget::Budget,
     by_peer::ByPeer,
-    channels::{ChannelTable, Forwarded},
+    channels::ChannelTable,
     core::Outbox,
     discovery::PeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
     refusals::{By, Refusals},
+    resources::Resources,
     rng::Rng,
-    tickets::TicketDeadlines,
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
 };
@@ -77,8 +73,6 @@ pub(super) enum Route {
     Producer(ProducerId, SubscriptionId),
     /// The channel connects a local consumer to a producer.
     Consumer(ConsumerId, PeerId),
-    /// The channel carries a peer's function calls, or belongs to an eventual collection.
-    Calls,
 }
 
 /// State that belongs to all producers and consumers of a node together.
@@ -87,7 +81,7 @@ pub(super) struct Shared {
     pub(super) timers: TimerQueue<Timer>,
     pub(super) channels: ChannelTable<Route>,
     pub(super) rng: Rng,
-    pub(super) budget: Budget,
+    pub(super) resources: Resources,
     pub(super) types: Types,
     pub(super) refusals: Refusals<(Direction, StreamId, PeerId)>,
     pub(super) loopback: LoopbackChannels,
@@ -102,25 +96,16 @@ pub(super) struct Shared {
     pub(super) tracked: BTreeSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
     pub(super) fixed_windows: BTreeSet<ConsumerId>,
-    /// Pending reports to the host about jobs, gaps and window sizes, in order. The workers' windows and
-    /// the number of subscriptions bound how many one step adds.
-    pub(super) jobs: VecDeque<Report>,
-    /// Dead letters that have not been reported to the host yet. One step adds at most
-    /// [`limits::JOBS`].
-    pub(super) dead: VecDeque<DeadJob>,
-    ticket_deadlines: TicketDeadlines,
     next_subscription: u64,
-    /// Events of incoming RPC channels, to forward to the functions core.
-    pub(super) calls: VecDeque<Forwarded>,
 }
 
 impl Shared {
     pub(super) const fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
-            channels: ChannelTable::new(Protocol::Stream, limits::SUBSCRIBE_TIMEOUT),
+            channels: ChannelTable::new(limits::SUBSCRIBE_TIMEOUT),
             rng,
-            budget: Budget::NONE,
+            resources: Resources::unshared(0),
             types: Types::new(),
             refusals: Refusals::new(),
             loopback: LoopbackChannels::new(),
@@ -130,19 +115,8 @@ impl Shared {
             groups: BTreeMap::new(),
             tracked: BTreeSet::new(),
             fixed_windows: BTreeSet::new(),
-            jobs: VecDeque::new(),
-            dead: VecDeque::new(),
-            ticket_deadlines: TicketDeadlines::new(),
             next_subscription: 0,
-            calls: VecDeque::new(),
         }
-    }
-}
-
-impl super::StreamsCore {
-    /// Returns the slot for the node's ticket deadlines.
-    pub(crate) const fn ticket_deadlines(&mut self) -> &mut TicketDeadlines {
-        &mut self.shared.ticket_deadlines
     }
 }
 
@@ -152,16 +126,6 @@ pub(super) struct Cx<'a> {
     pub(super) env: Env<'a>,
     pub(super) shared: &'a mut Shared,
     pub(super) out: &'a mut Outbox<Output>,
-}
-
-impl Shared {
-    /// Queues an event of an incoming RPC channel for the functions core. It is dropped if the host
-    /// never drains the queue.
-    pub(super) fn call(&mut self, event: Forwarded) {
-        if self.calls.len() < limits::STREAM_REPORTS {
-            self.calls.push_back(event);
-        }
-    }
 }
 
 impl<'a> Cx<'a> {
@@ -218,16 +182,16 @@ impl<'a> Cx<'a> {
             self.shared.loopback.open()
         } else {
             let link = self.env.paths.get(peer)?.link;
-            let channel = self.shared.channels.open(route);
+            let channel = self.shared.resources.next_channel(Protocol::Stream);
             self.out.push(Output::Open { link, channel });
-            return Some(channel);
+            channel
         };
         self.shared.channels.assign(channel, route);
         Some(channel)
     }
 
     pub(super) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
-        if is_loopback(channel) {
+        if self.shared.loopback.contains(channel) {
             self.shared.loopback.write(channel, head, body);
         } else {
             self.out.push(Output::Write { channel, head, body });
@@ -237,7 +201,7 @@ impl<'a> Cx<'a> {
     /// Closes a channel and removes it from the channel table.
     pub(super) fn close(&mut self, channel: ChannelId, code: CloseCode) {
         self.shared.channels.end(channel);
-        if is_loopback(channel) {
+        if self.shared.loopback.contains(channel) {
             self.shared.loopback.close(channel, code);
         } else {
             self.out.push(Output::Close { channel, code });
@@ -267,6 +231,6 @@ impl<'a> Cx<'a> {
         stage: Stage,
     ) -> Decision {
         let subject = Subject::new(entry, stage, self.env.paths);
-        required.check(subject, &mut self.shared.ticket_deadlines, self.env.now)
+        required.check(subject, &mut self.shared.resources, self.env.now)
     }
 }

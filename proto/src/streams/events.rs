@@ -6,7 +6,7 @@ use core::{fmt, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, EndReason, Replay, StreamKind, Terms};
+use super::{Condition, EndReason, Replay, Report, Request, StreamKind, Terms};
 use crate::{
     authorization::Predicate,
     channels::ChannelEvent,
@@ -172,6 +172,7 @@ impl fmt::Debug for ConsumerConfig {
 
 /// An input event for the streams core.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
@@ -261,6 +262,11 @@ pub enum Input {
     },
     /// The node is shutting down, so close every channel gracefully.
     Shutdown,
+    /// A request from the host, such as a flush or a job acknowledgement.
+    Request(Request),
+    /// [`Resources::is_memory_short`](crate::Resources::is_memory_short) holds, so windows and replay
+    /// buffers should shrink (WIN-05).
+    MemoryShort,
 }
 
 impl Input {
@@ -277,6 +283,7 @@ impl Input {
 
 /// An action that the streams core asks the links core or the host to perform.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Output {
     /// To links: a link to this peer is needed.
     Want(PeerId),
@@ -332,6 +339,9 @@ pub enum Output {
     Publish(Change),
     /// To the host: increment a metric.
     Count(Counter),
+    /// To the host: news about jobs, gaps, flushes or windows. The reports of a step precede its
+    /// deliveries and its [`Finished`](Self::Finished).
+    Report(Report),
 }
 
 /// Items for a consumer's application.

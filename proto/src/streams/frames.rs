@@ -30,9 +30,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Criteria, StreamKind, item};
 use crate::{
-    channels::EVENTUAL_OPEN,
     discovery::{Abilities, PeerEntry},
-    functions::frames::CALLS,
     ids::StreamId,
     limits, trace,
     wire::{self, DecodeError, Head, header},
@@ -63,15 +61,14 @@ const PREFIX: usize = 12;
 const JOBS_PREFIX: usize = PREFIX + 4;
 
 /// Returns the maximum payload size for a frame kind that a producer receives (WIRE-03).
-pub(super) const fn to_producer(kind: u8) -> Option<u32> {
+pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | SHARE | SHARE_TRACKED => Some(128),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
         CREDIT | UNDECODABLE => Some(20),
-        HAVE | CALLS => Some(0),
-        EVENTUAL_OPEN => Some(64),
+        HAVE => Some(0),
         _ => None,
     }
 }

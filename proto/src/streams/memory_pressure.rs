@@ -3,17 +3,14 @@
 use alloc::vec::Vec;
 
 use super::{Env, Output, StreamsCore, consumer::Consumer, context::Timer, producer::Producer};
-use crate::{budget::Budget, core::Outbox, limits, time::Instant};
+use crate::{core::Outbox, limits, time::Instant};
 
 impl StreamsCore {
-    /// Sets the budget for producers and subscriptions that are opened from now on.
-    pub(crate) fn set_budget(&mut self, budget: Budget) {
-        self.shared.budget = budget;
-    }
-
     /// Schedules [`reclaim`](Self::reclaim) if any buffer of the node got less memory than it wanted.
-    pub(crate) fn watch_budget(&mut self, now: Instant) {
-        if self.shared.budget.take_shortage() && self.shared.timers.at(&Timer::Reclaim).is_none() {
+    pub(super) fn watch_budget(&mut self, now: Instant) {
+        if self.shared.resources.budget.take_shortage()
+            && self.shared.timers.at(&Timer::Reclaim).is_none()
+        {
             self.shared.timers.set(Timer::Reclaim, Some(now + limits::RECLAIM_INTERVAL));
         }
     }
@@ -27,6 +24,6 @@ impl StreamsCore {
             self.with_producer(env, id, out, Producer::open_window);
         }
         // Only new demand schedules another pass, so an idle node stays idle.
-        self.shared.budget.take_shortage();
+        self.shared.resources.budget.take_shortage();
     }
 }

@@ -192,7 +192,7 @@ impl Producer {
             consumer.resumes_at(at.next);
             let items = self.reported_gaps.resume(&peer, at.next);
             let repeated = (items > 0).then_some(Report::GapRepeated { producer: self.id, items });
-            cx.shared.jobs.extend(repeated);
+            cx.shared.reports.jobs.extend(repeated);
         }
         consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
         let subscription = self.register(migrated, consumer, cursor.seq, cx);

@@ -1,12 +1,12 @@
-//! Reports from the streams core to its host. They supplement [`Output`](super::Output), which
-//! cannot gain variants.
+//! Reports from the streams core to its host.
 
-use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Claim, DeadJob, JobStatus, StreamsCore};
+use super::{Claim, DeadJob, JobStatus, Output};
 use crate::{
+    core::Outbox,
     ids::{ConsumerId, PeerId, ProducerId, SubscriptionId},
     limits,
     trace::Spans,
@@ -180,51 +180,45 @@ pub struct Jobs {
     pub data: Bytes,
 }
 
-impl StreamsCore {
-    /// Returns the next report for the host. Call it after each step until it returns `None`.
-    #[inline]
-    pub fn report(&mut self) -> Option<Report> {
-        let shared = &mut self.shared;
-        // Most steps have none.
-        if shared.reports.is_empty() && shared.jobs.is_empty() && shared.dead.is_empty() {
-            return None;
-        }
-        // A dead letter reaches its sink before the `flush` that waited for it returns.
-        let dead = shared.dead.pop_front().map(Report::DeadLetter);
-        dead.or_else(|| shared.reports.pop()).or_else(|| shared.jobs.pop_front())
-    }
+/// The reports of the current step. They are output together at its end, in the order of the fields.
+#[derive(Debug)]
+pub(super) struct Reports {
+    /// A dead letter reaches its sink before the `flush` that waited for it returns.
+    pub(super) dead: Vec<DeadJob>,
+    general: Vec<Report>,
+    /// Reports about jobs, gaps and window sizes.
+    pub(super) jobs: Vec<Report>,
 }
-
-/// Reports that the host has not taken yet.
-#[derive(Debug, Default)]
-pub(super) struct Reports(VecDeque<Report>);
 
 impl Reports {
     pub(super) const fn new() -> Self {
-        Self(VecDeque::new())
+        Self { dead: Vec::new(), general: Vec::new(), jobs: Vec::new() }
     }
 
-    /// Queues a report, dropping the oldest if the host never drains the queue.
     pub(super) fn push(&mut self, mut report: Report) {
-        // Spans that arrive together make one report, so that they displace no other.
+        // Spans that arrive together make one report.
         if let Report::Spans { subscription, spans, .. } = &mut report
-            && let Some(Report::Spans { subscription: last, spans: before, .. }) = self.0.back_mut()
+            && let Some(Report::Spans { subscription: last, spans: before, .. }) =
+                self.general.last_mut()
             && subscription == last
             && before.len() < limits::SPANS_KEPT
         {
             return before.append(spans);
         }
-        if self.0.len() >= limits::STREAM_REPORTS {
-            self.0.pop_front();
-        }
-        self.0.push_back(report);
+        self.general.push(report);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(super) const fn is_empty(&self) -> bool {
+        self.dead.is_empty() && self.general.is_empty() && self.jobs.is_empty()
     }
 
-    pub(super) fn pop(&mut self) -> Option<Report> {
-        self.0.pop_front()
+    /// Moves the reports to `out`, in which the outputs of this step begin at `start`.
+    pub(super) fn flush(&mut self, start: usize, out: &mut Outbox<Output>) {
+        // Spans precede their items, and reports about a producer precede its end.
+        let follows = |output: &Output| matches!(output, Output::Deliver(_) | Output::Finished(_));
+        let at = out.iter().skip(start).position(follows).map_or(out.len(), |at| start + at);
+        let dead = self.dead.drain(..).map(Report::DeadLetter);
+        let all = dead.chain(self.general.drain(..)).chain(self.jobs.drain(..));
+        out.insert(at, all.map(Output::Report));
     }
 }

@@ -1,5 +1,4 @@
-//! Optional requests from a host to the streams core. They supplement [`Input`](super::Input) and
-//! [`Output`], which cannot gain variants.
+//! Requests from a host about flushes, jobs, types and windows.
 
 use alloc::string::String;
 
@@ -126,8 +125,7 @@ pub enum Request {
 }
 
 impl StreamsCore {
-    /// Handles a request from the host, as one step like [`handle`](crate::Core::handle).
-    pub fn request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
+    pub(super) fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
         match request {
             Request::Await { producer, upto } => {
                 self.with_producer(env, producer, out, |producer, _| producer.wait_for(upto));
@@ -178,6 +176,5 @@ impl StreamsCore {
             }
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
         }
-        self.deliver_loopback(env, out);
     }
 }

@@ -4,7 +4,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-use core::{mem, time::Duration};
+use core::time::Duration;
 
 use super::{Refusal, TicketValidator, Verdict, validator::judge_with};
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 
 /// Fixes each ticket's expiry on the monotonic clock when it is first validated, so that setting
 /// the wall clock back does not extend it (TKT-02).
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TicketDeadlines {
     /// The monotonic deadlines, keyed by ticket owner and wall-clock expiration. A deadline never
     /// changes, because a later reading of the wall clock may be the wrong one.
@@ -29,19 +29,6 @@ impl TicketDeadlines {
     /// Creates an empty table.
     pub(crate) const fn new() -> Self {
         Self { ends: BTreeMap::new(), by_end: BTreeSet::new() }
-    }
-
-    /// Runs `step` on a core with this table in place of the core's own, which `slot` selects.
-    /// A ticket thus has one deadline on a node, whichever core validates it first.
-    pub(crate) fn lend<C>(
-        &mut self,
-        core: &mut C,
-        slot: impl Fn(&mut C) -> &mut Self,
-        step: impl FnOnce(&mut C),
-    ) {
-        mem::swap(self, slot(core));
-        step(core);
-        mem::swap(self, slot(core));
     }
 
     /// Validates a peer's tickets against both clocks, and returns their expiration.

@@ -45,7 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// All dependencies of proto: every one works without an operating system.
-const PROTO_USES: [&str; 11] = [
+const PROTO_USES: [&str; 12] = [
     "blake3",
     "bytes",
     "chrono",
@@ -55,6 +55,7 @@ const PROTO_USES: [&str; 11] = [
     "rand_chacha",
     "rustix",
     "serde",
+    "spin",
     "thiserror",
     "tracing",
 ];

@@ -11,7 +11,7 @@ use crate::{
     discovery::PeerEntry,
     functions::{
         Env,
-        context::{Cx, Direction, loopback},
+        context::{Cx, Direction, LOOPBACK},
     },
     ids::{ChannelId, FunctionId, PeerId},
     refusals::By,
@@ -42,7 +42,7 @@ impl Callers {
     fn update(&mut self, peer: &PeerId, cx: &Cx<'_>) -> Option<(PeerEntry, Vec<ChannelId>)> {
         let current = cx.entry(peer);
         if cx.is_me(peer) {
-            return Some((current?.clone(), alloc::vec![loopback()[1]]));
+            return Some((current?.clone(), alloc::vec![LOOPBACK[1]]));
         }
         let caller = self.0.get_mut(peer)?;
         if current.is_some() {

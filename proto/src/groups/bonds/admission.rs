@@ -41,7 +41,7 @@ impl Admission {
     ) -> Decision {
         let required = Requirements { predicate: &self.require, validators: &self.validators };
         let subject = Subject::new(entry, stage, cx.env.paths);
-        let decision = required.check(subject, &mut cx.shared.ticket_deadlines, cx.env.now);
+        let decision = required.check(subject, &mut cx.shared.resources, cx.env.now);
         cx.set_timer(Timer::Recheck(self.group, entry.id()), decision.recheck);
         decision
     }

@@ -8,8 +8,8 @@ use crate::{
     groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
     ids::PeerId,
     raft::{
-        Input, InternalEvent, Lineage, Log, LogIndex, Membership, Message, Output, Position,
-        RaftCore, Role, Run, Seat, Snapshot,
+        Input, Lineage, LogIndex, Membership, Message, Output, Position, RaftCore, Role, Run, Seat,
+        Snapshot,
     },
     time::Instant,
     wire,
@@ -198,26 +198,6 @@ impl Replica {
         self.raft.handle(now, event, out);
     }
 
-    /// Passes an internal event to Raft.
-    pub(in crate::groups) fn handle_internal(
-        &mut self,
-        now: Instant,
-        event: InternalEvent,
-        out: &mut Outbox<Output>,
-    ) {
-        self.raft.handle_internal(now, event, out);
-    }
-
-    /// Returns the log for unloading entries.
-    pub(in crate::groups) const fn log_mut(&mut self) -> &mut Log {
-        self.raft.log_mut()
-    }
-
-    /// Sets the log size at which proposals are refused.
-    pub(in crate::groups) const fn limit_log(&mut self, bytes: u64) {
-        self.raft.limit_log(bytes);
-    }
-
     /// Adds the commands in `run` to the committed count.
     pub(in crate::groups) fn commit(&mut self, run: &Run) {
         self.committed += run.commands();
@@ -274,15 +254,6 @@ impl Replica {
         tell
     }
 
-    /// GRP-57: forbids or allows this member to lead. Returns true if the setting changed.
-    pub(in crate::groups) fn block_leadership(&mut self, back: bool, now: Instant) -> bool {
-        let changes = back != self.raft.leadership_blocked();
-        if changes {
-            self.raft.block_leadership(back, now);
-        }
-        changes
-    }
-
     // --- members ---------------------------------------------------------------------------
 
     /// GRP-21: returns an event with the replica ids of all connected members, in any lineage, if
@@ -298,7 +269,8 @@ impl Replica {
         })
     }
 
-    /// Returns the events that tell Raft which members of its lineage connected or disconnected.
+    /// Returns the events that tell Raft which members of its lineage connected or disconnected, and
+    /// their heartbeat intervals.
     /// `admits` selects the members to replicate to, and `reads` those eligible as voters.
     pub(in crate::groups) fn link(
         &mut self,
@@ -324,16 +296,9 @@ impl Replica {
         let mut events: Vec<Input> = gone.map(|(seat, _)| Input::Unlinked(*seat)).collect();
         let new = self.linked.iter().filter(|member| !known.contains(member));
         events.extend(new.map(|&(seat, can_vote)| Input::Linked { seat, can_vote }));
+        let heartbeat = |seat: Seat| Some(Input::Heartbeat(seat, bonds.heartbeat(&seat.peer)?));
+        events.extend(self.linked.iter().filter_map(|(seat, _)| heartbeat(*seat)));
         events
-    }
-
-    /// Tells Raft the heartbeat interval that each connected member uses as leader.
-    pub(in crate::groups) fn note_heartbeats(&mut self, bonds: &Bonds) {
-        for (seat, _) in &self.linked {
-            if let Some(heartbeat) = bonds.heartbeat(&seat.peer) {
-                self.raft.note_heartbeat(seat, heartbeat);
-            }
-        }
     }
 
     // --- the log ---------------------------------------------------------------------------

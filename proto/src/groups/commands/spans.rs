@@ -84,7 +84,7 @@ impl CommandSpans {
             self.by_session.range((run.origin.session, run.origin.number), run.count, first.0);
         let reports = &mut step.cx.shared.reports;
         if !spans.is_empty() && reports.len() < limits::SPANS_KEPT {
-            reports.push_back(Report::Spans { group: step.group, spans });
+            reports.push(Report::Spans { group: step.group, spans });
         }
     }
 }

@@ -132,7 +132,7 @@ impl Group {
             || !self.deletion.requests.is_empty()
             || !self.config.restartable
             || self.leaving.has_begun();
-        cx.shared.reports.push_back(Report::Deleted { group: self.config.id, tombstone, closes });
+        cx.shared.reports.push(Report::Deleted { group: self.config.id, tombstone, closes });
         cx.add_tombstones(&[tombstone]);
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             if cx.supports_deletion(&peer) {
@@ -204,11 +204,11 @@ impl Group {
             || self.cluster.delays_first_command(&self.bonds, cx);
         if self.deletion.appended != term && !waits {
             // A full log must not refuse the entry that frees it.
-            self.limit_log(u64::MAX);
+            self.limit_log(u64::MAX, cx);
             if self.append_control(&Control::Delete { at: cx.env.now.wall }, cx).is_some() {
                 self.deletion.appended = term;
             }
-            self.limit_log(self.snapshots.log_limit());
+            self.limit_log(self.snapshots.log_limit(), cx);
         }
         self.deletion.appended == term
     }

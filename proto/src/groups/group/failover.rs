@@ -7,7 +7,7 @@ use crate::{
     groups::context::{Cx, Timer},
     ids::PeerId,
     limits,
-    raft::{InternalEvent, RaftCore, Seat},
+    raft::{self, RaftCore, Seat},
 };
 
 impl Group {
@@ -27,7 +27,7 @@ impl Group {
             && voters.len() > 1
             && self.cluster.raft().is_some_and(|raft| self.is_best_candidate(raft))
         {
-            self.handle_internal(InternalEvent::Campaign, cx);
+            self.raft(raft::Input::Campaign, cx);
         }
     }
 
@@ -48,7 +48,7 @@ impl Group {
 
     /// Forgets a leader that does not respond to probes. Its next message makes it the leader again.
     pub(in crate::groups) fn suspect_leader(&mut self, cx: &mut Cx<'_>) {
-        self.handle_internal(InternalEvent::SuspectLeader, cx);
+        self.raft(raft::Input::SuspectLeader, cx);
     }
 
     /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.

@@ -7,9 +7,9 @@ use super::Group;
 use crate::{
     Short,
     groups::{OperatorError, Report, StoreFault, context::Cx},
-    ids::{PeerId, RequestId},
+    ids::{GroupId, PeerId, RequestId},
     limits,
-    raft::{InternalEvent, Log, LogIndex, Position, Run},
+    raft::{self, LogIndex, Position, Run},
     time::Instant,
 };
 
@@ -53,10 +53,18 @@ impl LogOnDisk {
         self.paused_until
     }
 
-    /// Starts on the log of a new replica.
-    pub(super) fn on_replica(&mut self, log: &mut Log) {
+    /// Starts on the log of a new replica. Returns the weights of its unloaded runs.
+    pub(super) fn on_replica(&mut self) -> Vec<u64> {
         (self.read, self.released, self.unreadable) = (None, LogIndex(0), LogIndex(0));
-        log.set_unloaded_weights(core::mem::take(&mut self.weights));
+        core::mem::take(&mut self.weights)
+    }
+
+    /// Tells the driver which entries it need not keep for reading.
+    pub(super) fn on_released(&mut self, group: GroupId, through: LogIndex, cx: &mut Cx<'_>) {
+        if through > self.released {
+            self.released = through;
+            cx.shared.reports.push(Report::LogReleased { group, through });
+        }
     }
 
     /// Ignores the read in progress, which may meet the entries that replace the truncated ones.
@@ -85,35 +93,19 @@ impl Group {
         self.resume_recovery(cx);
         self.release_log(cx);
         let forks = self.log_on_disk.recovery.is_some() || self.operator.is_recovering();
-        let applied = self.commands.dispatched();
-        let Some(replica) = self.cluster.replica_mut() else { return };
         if !forks {
-            let durable = replica.raft().durable();
-            replica.log_mut().unload(tail, durable, applied);
-            if replica.raft().log().has_pages() {
-                let members = replica.raft().next_entries().map(|(next, _)| next);
-                let next: Vec<_> = members.chain([applied.next()]).collect();
-                replica.log_mut().keep_pages(&next);
-            }
+            self.raft(raft::Input::Unload { tail, applied: self.commands.dispatched() }, cx);
         }
         if self.log_on_disk.read.is_none() && self.log_on_disk.paused_until.is_none() {
             self.request_page(tail, cx);
         }
     }
 
-    /// Tells the driver which entries it need not keep for reading.
     fn release_log(&mut self, cx: &mut Cx<'_>) {
-        let released = self.log_on_disk.released;
-        let Some(replica) = self.cluster.replica_mut() else { return };
-        let log = replica.log_mut();
-        let snapshot = self.snapshots.last().unwrap_or_default().max(log.base().index);
-        if snapshot <= released {
-            return;
-        }
-        let through = log.release(snapshot);
-        if through > released {
-            self.log_on_disk.released = through;
-            cx.shared.reports.push_back(Report::LogReleased { group: self.config.id, through });
+        let Some(raft) = self.cluster.raft() else { return };
+        let snapshot = self.snapshots.last().unwrap_or_default().max(raft.log().base().index);
+        if snapshot > self.log_on_disk.released {
+            self.raft(raft::Input::Release(snapshot), cx);
         }
     }
 
@@ -136,7 +128,7 @@ impl Group {
         self.log_on_disk.turn = self.log_on_disk.turn.wrapping_add(1);
         self.log_on_disk.read = Some(Read { id: read, from, to: Position { term, index: last } });
         let (group, bytes) = (self.config.id, limits::LOG_PAGE_BYTES.min(tail).max(1));
-        cx.shared.reports.push_back(Report::ReadLog { group, read, from, to: last, bytes });
+        cx.shared.reports.push(Report::ReadLog { group, read, from, to: last, bytes });
     }
 
     /// Handles the driver's response to a [`Report::ReadLog`].
@@ -154,7 +146,8 @@ impl Group {
         }
         let fault = match result {
             Ok(runs) if log.matches(read.from, &runs) => {
-                return self.handle_internal(InternalEvent::Page(runs), cx);
+                self.raft(raft::Input::Page(runs), cx);
+                return;
             }
             Ok(_) => StoreFault::Damaged("the stored entries differ from those written".into()),
             Err(fault) => fault,

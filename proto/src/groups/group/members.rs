@@ -12,7 +12,7 @@ use crate::{
         dirty_flags::Changes,
     },
     ids::{PeerId, RequestId},
-    raft::{self, InternalEvent, Seat},
+    raft::{self, Seat},
 };
 
 impl Group {
@@ -50,9 +50,6 @@ impl Group {
         for event in members.into_iter().flatten() {
             self.raft(event, cx);
         }
-        if let Some(replica) = self.cluster.replica_mut() {
-            replica.note_heartbeats(&self.bonds);
-        }
     }
 
     pub(super) fn on_can_vote(&mut self, can_vote: bool, cx: &mut Cx<'_>) {
@@ -85,7 +82,7 @@ impl Group {
                 self.bonds.signal(&peer, Signal::Pong, cx);
             }
             Signal::Writes => self.bonds.allow_writes(&peer),
-            Signal::Remove(voter) => self.handle_internal(InternalEvent::Evict(voter), cx),
+            Signal::Remove(voter) => drop(self.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {
                 let member = self.bonds.get(&peer).zip(self.cluster.raft());
                 if member.is_some_and(|(announced, raft)| {
@@ -121,7 +118,7 @@ impl Group {
     pub(in crate::groups) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let silence = self.cluster.raft().map(|raft| self.bonds.probe(peer, raft.membership(), cx));
         let (group, silence) = (self.config.id, silence.unwrap_or_default());
-        cx.shared.reports.push_back(Report::Silence { group, peer, silence });
+        cx.shared.reports.push(Report::Silence { group, peer, silence });
     }
 
     // --- removing --------------------------------------------------------------------------
@@ -146,7 +143,7 @@ impl Group {
     pub(super) fn request_removals(&mut self, cx: &mut Cx<'_>) {
         while let Some(voter) = self.removals.next_due(&self.config.timing, cx.now()) {
             if self.cluster.leads() {
-                self.handle_internal(InternalEvent::Evict(voter), cx);
+                self.raft(raft::Input::Evict(voter), cx);
             } else if let Some(leader) = self.cluster.leader() {
                 self.bonds.signal(&leader, Signal::Remove(voter), cx);
             }

@@ -4,7 +4,7 @@ use super::Group;
 use crate::{
     groups::context::Cx,
     ids::{ChannelId, PeerId},
-    raft::InternalEvent,
+    raft,
 };
 
 impl Group {
@@ -20,7 +20,7 @@ impl Group {
         let room = self.bonds.append_room(&peer, channel, bytes, cx.now());
         if let Some(room) = room.filter(|_| self.cluster.leads()) {
             let rtt = cx.env.paths.long_rtt(&peer);
-            self.handle_internal(InternalEvent::Channel { peer, room, rtt }, cx);
+            self.raft(raft::Input::Channel { peer, room, rtt }, cx);
         }
     }
 }

@@ -86,12 +86,12 @@ impl Group {
         let urgent = unreadable || self.cluster.gap_excludes_member;
         if reclaims || self.snapshots.wants_marker(raft, urgent) {
             // A full log must not refuse the entry that compacts it.
-            self.limit_log(u64::MAX);
+            self.limit_log(u64::MAX, cx);
             if let Some(at) = self.append_control(&Control::Mark, cx) {
                 self.snapshots.marked(at);
             }
         }
-        self.limit_log(self.snapshots.log_limit());
+        self.limit_log(self.snapshots.log_limit(), cx);
         let Some(raft) = self.cluster.raft() else { return };
         let commands = raft.log().commands();
         if self.snapshots.wants_comparison(commands)
@@ -101,9 +101,9 @@ impl Group {
         }
     }
 
-    pub(super) const fn limit_log(&mut self, bytes: u64) {
-        if let Some(replica) = self.cluster.replica_mut() {
-            replica.limit_log(bytes);
+    pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {
+        if self.cluster.raft().is_some_and(|raft| raft.log_limit() != bytes) {
+            self.raft(raft::Input::LogLimit(bytes), cx);
         }
     }
 

@@ -143,7 +143,7 @@ impl Group {
         if self.options.confirms_barriers && last != freshness.applied() {
             let barrier = cx.next_serial();
             freshness.advance(Stage::Barrier(barrier, last));
-            cx.shared.reports.push_back(Report::Barrier { group: self.config.id, barrier });
+            cx.shared.reports.push(Report::Barrier { group: self.config.id, barrier });
         } else {
             freshness.finish(last, &self.config.timing, cx.now());
         }

@@ -10,7 +10,7 @@ use crate::{
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx},
     ids::RequestId,
     limits,
-    raft::{InternalEvent, LogIndex, Run, Seat},
+    raft::{self, LogIndex, Run, Seat},
     time::{Instant, earliest},
 };
 
@@ -124,7 +124,7 @@ impl Group {
                 || self.faults.store().is_some()
                 || unwritten > limits::COMMANDS_BYTES);
         if raft.is_throttled() != throttle {
-            self.handle_internal(InternalEvent::Throttle(throttle), cx);
+            self.raft(raft::Input::Throttle(throttle), cx);
         }
     }
 
@@ -142,7 +142,7 @@ impl Group {
             self.cluster.raft().map(|raft| raft.membership()).filter(|it| !it.seats().is_empty());
         let bytes = voters.map(|it| it.agreed(room, |_| false)).filter(|it| *it != u64::MAX);
         if replace(&mut self.reclaim.quorum_room, bytes) != bytes {
-            cx.shared.reports.push_back(Report::QuorumRoom { group: self.config.id, bytes });
+            cx.shared.reports.push(Report::QuorumRoom { group: self.config.id, bytes });
         }
     }
 

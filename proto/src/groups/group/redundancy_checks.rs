@@ -13,7 +13,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, InternalEvent, LogIndex, RaftCore, Seat},
+    raft::{self, LogIndex, RaftCore, Seat},
 };
 
 impl Group {
@@ -147,7 +147,7 @@ impl Group {
                     self.raft(raft::Input::Read { id }, cx);
                 }
                 Some(Stage::Commit(index)) if replica.raft().commit() >= index => {
-                    self.handle_internal(InternalEvent::RewriteState, cx);
+                    self.raft(raft::Input::RewriteState, cx);
                     if let Some(replica) = self.cluster.replica_mut() {
                         replica.responses.advance(Stage::Write(replica.raft().last_write()));
                     }

@@ -10,7 +10,7 @@ use crate::{
         dirty_flags::Changes,
     },
     ids::PeerId,
-    raft::{Fault, InternalEvent, RaftCore},
+    raft::{self, Fault, RaftCore},
     wire::CloseCode,
 };
 
@@ -25,7 +25,7 @@ impl Group {
             self.store_copy_mark(cx);
             self.changes |= Changes::STATUS;
         }
-        self.handle_internal(InternalEvent::VoteFloor(self.cluster.vote_floor(&self.bonds)), cx);
+        self.raft(raft::Input::VoteFloor(self.cluster.vote_floor(&self.bonds)), cx);
     }
 
     /// Stores whether this member is a copy, because the driver detects that only once.

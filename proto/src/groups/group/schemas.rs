@@ -5,7 +5,6 @@ use alloc::{string::String, vec::Vec};
 use super::Group;
 use crate::{
     groups::{Rejection, Report, bonds::frames::Announcement, context::Cx},
-    limits,
     wire::CloseCode,
 };
 
@@ -49,9 +48,6 @@ impl Group {
     }
 
     fn report_mismatch(&self, why: String, withdrawn: bool, cx: &mut Cx<'_>) {
-        if cx.shared.reports.len() < limits::GROUPS {
-            let group = self.config.id;
-            cx.shared.reports.push_back(Report::SchemaMismatch { group, why, withdrawn });
-        }
+        cx.shared.reports.push(Report::SchemaMismatch { group: self.config.id, why, withdrawn });
     }
 }

@@ -63,13 +63,9 @@ impl Group {
     /// member must not lead.
     fn enforce_majority(&mut self, defers: bool, cx: &mut Cx<'_>) -> bool {
         let back = defers || self.cluster.must_not_lead(&self.bonds);
-        if self
-            .cluster
-            .replica_mut()
-            .is_some_and(|replica| replica.block_leadership(back, cx.now()))
-        {
+        if self.cluster.raft().is_some_and(|raft| raft.leadership_blocked() != back) {
             self.changes |= Changes::STATUS;
-            self.raft(raft::Input::Timeout, cx);
+            self.raft(raft::Input::BlockLeadership(back), cx);
         }
         back
     }
@@ -145,9 +141,10 @@ impl Group {
     }
 
     /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
-    fn enter(&mut self, mut replica: Replica, cx: &mut Cx<'_>) {
-        self.log_on_disk.on_replica(replica.log_mut());
+    fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
         self.cluster.enter(replica);
+        let weights = self.log_on_disk.on_replica();
+        self.raft(raft::Input::UnloadedWeights(weights), cx);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.reset(&mut step);
         self.moved(cx);
@@ -260,7 +257,7 @@ impl Group {
     /// GRP-64: applies the log up to the commit point that the driver stored.
     pub(in crate::groups) fn on_commit_point(&mut self, point: CommitPoint, cx: &mut Cx<'_>) {
         if self.cluster.replica().is_some_and(|replica| replica.lineage() == point.lineage) {
-            self.handle_internal(raft::InternalEvent::Committed(point.position), cx);
+            self.raft(raft::Input::Committed(point.position), cx);
             self.changes |= Changes::CLUSTER_AND_STATUS;
         }
     }
@@ -269,11 +266,8 @@ impl Group {
     pub(super) fn report_commit(&mut self, cx: &mut Cx<'_>) {
         let (replica, closed) =
             (self.cluster.replica().filter(|_| self.config.durable), self.is_closed());
-        // A driver does not have to drain reports, so the queue is bounded here.
-        if let Some(point) = self.commit_reports.poll(replica, closed, cx.now())
-            && cx.shared.reports.len() < limits::GROUPS
-        {
-            cx.shared.reports.push_back(Report::Committed { group: self.config.id, point });
+        if let Some(point) = self.commit_reports.poll(replica, closed, cx.now()) {
+            cx.shared.reports.push(Report::Committed { group: self.config.id, point });
         }
     }
 

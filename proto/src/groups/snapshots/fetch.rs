@@ -260,7 +260,7 @@ impl Fetch {
     pub(super) fn tune(&mut self, cx: &Cx<'_>) {
         let Some(target) = &mut self.target else { return };
         let rtt = self.sources.keys().filter_map(|peer| cx.env.paths.long_rtt(peer)).max();
-        let window = target.tune(rtt, &cx.shared.budget, cx.now());
+        let window = target.tune(rtt, &cx.shared.resources.budget, cx.now());
         for (peer, source) in &mut self.sources {
             let able = cx.has_ability(peer, Abilities::WINDOWS);
             source.max_pending = if able { window } else { limits::FETCH_ASKS };

@@ -142,9 +142,9 @@ impl Log {
         !runs.is_empty() && runs.iter().all(is_next)
     }
 
-    /// Adds entries that were read from disk, and that [match](Self::matches) this log.
+    /// Adds entries that were read from disk, if they [match](Self::matches) this log.
     pub(in crate::raft) fn add_page(&mut self, runs: Vec<Run>) {
-        let Some(first) = runs.first() else { return };
+        let Some(first) = runs.first().filter(|run| self.matches(run.first, &runs)) else { return };
         let mut page = Self::behind(Position { term: first.term, index: first.first.prev() }, 0);
         runs.into_iter().for_each(|run| page.append(run));
         self.pages.push_back(page);

@@ -44,7 +44,7 @@ impl Consumer {
         }
         if core::mem::replace(&mut incoming.remainder.skipped_to, last + 1) != last + 1 {
             let (consumer, subscription, peer) = (self.id, incoming.subscription, *peer);
-            cx.shared.jobs.push_back(Report::Gap { consumer, subscription, peer, first, last });
+            cx.shared.reports.jobs.push(Report::Gap { consumer, subscription, peer, first, last });
         }
         Ok(())
     }
@@ -132,21 +132,27 @@ impl Consumer {
             return self.report_unknown_gap(peer, cx);
         };
         let (consumer, subscription) = (self.id, incoming.subscription);
-        cx.shared.jobs.push_back(Report::Gap { consumer, subscription, peer: *peer, first, last });
+        cx.shared.reports.jobs.push(Report::Gap {
+            consumer,
+            subscription,
+            peer: *peer,
+            first,
+            last,
+        });
         self.resolve_unknown_gap(peer, cx);
     }
 
     fn report_unknown_gap(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if incoming.may_miss_items() && !core::mem::replace(&mut incoming.remainder.unknown, true) {
-            cx.shared.jobs.push_back(Report::UnknownGap { consumer: self.id, peer: *peer });
+            cx.shared.reports.jobs.push(Report::UnknownGap { consumer: self.id, peer: *peer });
         }
     }
 
     fn resolve_unknown_gap(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         if core::mem::take(&mut incoming.remainder.unknown) {
-            cx.shared.jobs.push_back(Report::GapResolved { consumer: self.id });
+            cx.shared.reports.jobs.push(Report::GapResolved { consumer: self.id });
         }
     }
 }

@@ -26,7 +26,7 @@ impl Consumer {
     pub(super) fn prepare_window(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let default = self.has_default_window();
         let Some(incoming) = self.producers.get_mut(peer) else { return };
-        let reservation = cx.shared.budget.reserve();
+        let reservation = cx.shared.resources.budget.reserve();
         let reservation =
             reservation.filter(|_| default && frames::supports_resize(&incoming.entry));
         if let Some(unacked) = &mut incoming.unacked {
@@ -112,7 +112,7 @@ impl Consumer {
         }
         if smallest != core::mem::replace(&mut self.smallest_window, smallest) {
             // This queue drops nothing: a host that missed the report would stall the stream.
-            cx.shared.jobs.push_back(Report::Window { consumer: self.id, bytes: smallest });
+            cx.shared.reports.jobs.push(Report::Window { consumer: self.id, bytes: smallest });
         }
     }
 }

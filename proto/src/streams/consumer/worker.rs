@@ -98,7 +98,7 @@ impl Consumer {
         let (owner, consumer) = (self.owner(), self.id);
         let jobs =
             Jobs { consumer, subscription, incarnation, first, items, deliveries, gated, data };
-        cx.shared.jobs.push_back(Report::Jobs(jobs));
+        cx.shared.reports.jobs.push(Report::Jobs(jobs));
         let next = first + u64::from(items);
         cx.publish(Change::Progress { owner, subscription, items: all, bytes, next, before: 0 });
         Ok(())
@@ -144,7 +144,7 @@ impl Consumer {
                 Report::Job { consumer, claim, status: JobStatus::Granted }
             }),
         };
-        cx.shared.jobs.extend(report);
+        cx.shared.reports.jobs.extend(report);
         Ok(())
     }
 
@@ -166,7 +166,7 @@ impl Consumer {
             (JobUpdate::Start, unacked) => {
                 if !unacked.is_some_and(|(unacked, _)| unacked.start(number)) {
                     let status = JobStatus::Revoked;
-                    cx.shared.jobs.push_back(Report::Job { consumer, claim, status });
+                    cx.shared.reports.jobs.push(Report::Job { consumer, claim, status });
                 }
             }
             (JobUpdate::Release, Some((unacked, _))) => unacked.release(number),
@@ -200,7 +200,11 @@ impl Consumer {
         let (consumer, subscription) = (self.id, incoming.subscription);
         while let Some((number, deliveries)) = unacked.expire(cx.now()) {
             let claim = Claim { subscription, incarnation: at.incarnation, number, deliveries };
-            cx.shared.jobs.push_back(Report::Job { consumer, claim, status: JobStatus::TimedOut });
+            cx.shared.reports.jobs.push(Report::Job {
+                consumer,
+                claim,
+                status: JobStatus::TimedOut,
+            });
         }
         cx.set_timer(Timer::Ack(consumer, *peer), unacked.deadline());
         self.send_control(peer, cx);

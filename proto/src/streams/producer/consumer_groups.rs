@@ -95,7 +95,7 @@ impl Producer {
             for DeadLetter { number, deliveries, reason, item: data } in group.dead.drain(..) {
                 let (producer, workers) = (self.id, Arc::clone(name));
                 let job = DeadJob { producer, workers, number, deliveries, reason, data };
-                cx.shared.dead.push_back(job);
+                cx.shared.reports.dead.push(job);
             }
             self.assign(group, cx);
         }

@@ -37,7 +37,7 @@ impl ReplayBuffer {
     pub(super) fn new(config: &ProducerConfig, cx: &Cx<'_>) -> Self {
         let limit = Credit { items: config.tail_items, bytes: config.tail_bytes };
         let default = limit == Credit { items: limits::TAIL_ITEMS, bytes: limits::TAIL_BYTES };
-        let reservation = cx.shared.budget.reserve().filter(|_| default);
+        let reservation = cx.shared.resources.budget.reserve().filter(|_| default);
         Self {
             limit,
             reservation,

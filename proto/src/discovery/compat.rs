@@ -1,0 +1,93 @@
+//! The released interface of the discovery core.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{
+    Catalog, Change, Command, CommandError, Config, Counter, DiscoveryCore, EndpointAddr, Env,
+    Input, Output, PeerEntryVersion, Presence, SignedPeerEntry, Tombstone,
+};
+use crate::{
+    compat::{Adapter, forward_views, frozen_enum},
+    core::{Core, Outbox},
+    ids::{LinkId, NetworkId, PeerId, RequestId, Side},
+    paths::DownReason,
+    rng::Rng,
+    time::{Instant, Now},
+    wire::CloseCode,
+};
+
+/// A [`DiscoveryCore`] without connection roles and the search for peers.
+#[derive(Debug)]
+pub struct Discovery {
+    adapter: Adapter<DiscoveryCore>,
+}
+
+impl Discovery {
+    /// See [`DiscoveryCore::new`].
+    #[must_use]
+    pub fn new(config: Config, network: NetworkId, me: PeerId, rng: Rng, now: Now) -> Self {
+        Self { adapter: Adapter::new(DiscoveryCore::new(config, network, me, rng, now)) }
+    }
+
+    /// Handles an [`Input::Zones`].
+    pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Action>) {
+        self.adapter.handle(env, Input::Zones(ours), out, drop);
+    }
+
+    forward_views! { DiscoveryCore:
+        [const] catalog() -> &Catalog;
+        [const] clashes() -> u64;
+        [const] date_correction() -> i64;
+        [] clock_ahead() -> i64;
+    }
+}
+
+impl Core for Discovery {
+    type Env<'a> = Env<'a>;
+    type Event = Event;
+    type Action = Action;
+
+    #[inline]
+    fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
+        self.adapter.handle(env, event.into(), out, drop);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.adapter.core.deadline()
+    }
+}
+
+frozen_enum! {
+    Event into Input {
+        Timeout,
+        Local(it: SignedPeerEntry),
+        Connected { peer: PeerId, link: LinkId, side: Side, entry: SignedPeerEntry },
+        Disconnected { peer: PeerId, link: LinkId, reason: DownReason },
+        Unreachable { peer: PeerId, foreign: bool },
+        Frame { peer: PeerId, link: LinkId, kind: u8, payload: Bytes },
+        Drained { link: LinkId, bytes: u32 },
+        Found(it: Vec<EndpointAddr>),
+        Command { request: RequestId, command: Command },
+        Cancel(it: RequestId),
+        Depart(it: Tombstone),
+    }
+}
+
+frozen_enum! {
+    Action from Output {
+        Want { peer: PeerId, addrs: Vec<core::net::SocketAddr> },
+        Unwant(it: PeerId),
+        Send { link: LinkId, kind: u8, payload: Bytes },
+        Close { link: LinkId, code: CloseCode },
+        Retire(it: LinkId),
+        Changed(it: PeerId),
+        Publish(it: Change),
+        Reply { request: RequestId, result: Result<(), CommandError> },
+        Raise { above: PeerEntryVersion },
+        Seek,
+        Departed,
+        Count(it: Counter),
+    }
+}
