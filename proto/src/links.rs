@@ -64,6 +64,7 @@
 mod admission;
 mod channels;
 mod compat;
+mod control;
 mod diagnostics;
 mod dialing;
 mod events;
@@ -83,8 +84,6 @@ use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
 };
-
-use bytes::Bytes;
 
 #[doc(hidden)]
 pub use self::compat::{Action, Event, Interest, Links};
@@ -111,7 +110,7 @@ use crate::{
     resources::Resources,
     rng::Rng,
     time::{Instant, TimerQueue},
-    wire::{CloseCode, Frame, FrameError, FrameReader, Head, Protocol, header},
+    wire::{CloseCode, FrameReader},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -325,19 +324,6 @@ impl LinksCore {
         self.links.insert(link, state);
     }
 
-    /// Opens the control channel of an outgoing connection, and sends its first frame.
-    fn open_control(&mut self, link: LinkId, state: &mut Link, out: &mut Outbox<Output>) {
-        let channel = self.resources.next_channel(Protocol::Control);
-        state.control = Some(channel);
-        self.channels.open(link, channel, Protocol::Control);
-        out.push(Output::OpenChannel { link, channel, protocol: Protocol::Control });
-        let head = Head::new().with(&[Protocol::Control as u8]);
-        match state.phase {
-            Phase::AwaitProof => self.send_proof(state, head, out),
-            _ => self.send_hello(channel, head, out),
-        }
-    }
-
     fn on_link_down(
         &mut self,
         env: Env<'_>,
@@ -455,67 +441,6 @@ impl LinksCore {
         self.start_waiting(env, out);
     }
 
-    // --- the control channel ---------------------------------------------------------------
-
-    fn on_control(
-        &mut self,
-        env: Env<'_>,
-        link: LinkId,
-        mut chunk: Bytes,
-        out: &mut Outbox<Output>,
-    ) {
-        let (ours, reach) = (self.limits.hello_bytes, self.steering.on);
-        let limit =
-            |kind| frame_limit(kind, reach).map(|limit| hello::local_limit(kind, limit, ours));
-        while let Some(state) = self.links.get_mut(&link) {
-            match state.reader.read(&mut chunk, limit) {
-                Ok(Some(frame)) => self.on_frame(env, link, frame, out),
-                Ok(None) => return,
-                // The hello is within the protocol's size limit but exceeds the configured one
-                // (LINK-15).
-                Err(FrameError::TooLong { kind: hello::HELLO, length, .. })
-                    if length <= limits::HELLO_BYTES && state.admitted_at.is_none() =>
-                {
-                    return self.refuse(env, link, CloseCode::NOT_ADMITTED, out);
-                }
-                Err(_) => return self.violation(env, link, out),
-            }
-        }
-    }
-
-    fn on_frame(&mut self, env: Env<'_>, link: LinkId, frame: Frame, out: &mut Outbox<Output>) {
-        let Some(state) = self.links.get(&link) else { return };
-        match (&state.phase, frame.kind) {
-            (_, hello::PROOF) => self.on_proof(env, link, &frame.payload, out),
-            (Phase::AwaitProof, hello::HELLO) => {
-                self.refuse(env, link, CloseCode::SECRET_REQUIRED, out);
-            }
-            (Phase::AwaitHello, hello::HELLO) => self.on_hello(env, link, &frame.payload, out),
-            (Phase::AwaitReady(_), hello::READY) if frame.payload.is_empty() => {
-                self.admit(env, link, out);
-            }
-            // A channel that overtook this frame has already completed the handshake.
-            (Phase::Admitted(_), hello::READY)
-                if frame.payload.is_empty() && state.side == Side::Listener => {}
-            (Phase::Admitted(_), kind) if kind != hello::HELLO && kind != hello::READY => {
-                let peer = state.peer;
-                out.push(Output::Control { peer, link, kind, payload: frame.payload });
-            }
-            _ => self.violation(env, link, out),
-        }
-    }
-
-    fn send_control(&self, link: LinkId, kind: u8, payload: Bytes, out: &mut Outbox<Output>) {
-        debug_assert!(
-            frame_limit(kind, self.steering.on)
-                .is_some_and(|limit| payload.len() <= limit as usize)
-        );
-        if let Some(channel) = self.links.get(&link).and_then(|state| state.control) {
-            let head = Head::new().with(&header(kind, payload.len() as u32));
-            out.push(Output::Write { channel, head, body: payload });
-        }
-    }
-
     fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
         self.closed = true;
         let links: alloc::vec::Vec<_> = self.links.keys().copied().collect();
@@ -525,12 +450,6 @@ impl LinksCore {
         self.dialing.clear();
         self.timers = TimerQueue::new();
     }
-}
-
-/// Returns the maximum payload length for a kind of control frame (WIRE-03).
-fn frame_limit(kind: u8, reach: bool) -> Option<u32> {
-    let of_reach = crate::reach::frames::control_limit(kind).filter(|_| reach);
-    hello::limit(kind).or_else(|| discovery::frames::limit(kind)).or(of_reach)
 }
 
 impl Core for LinksCore {
