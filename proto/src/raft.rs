@@ -51,6 +51,7 @@
 //! RAFT-nn in `docs/spec/raft.md`.
 
 mod compat;
+mod config;
 mod deferred_replication;
 mod election;
 mod events;
@@ -73,17 +74,18 @@ use core::time::Duration;
 
 #[doc(hidden)]
 pub use self::compat::{Action, Event, Raft};
-use self::{
-    election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
-    store::Store, voters::MembershipLog,
-};
 pub use self::{
+    config::{Config, Founders},
     events::{
-        Ack, Append, Config, Fault, Founders, HardState, Input, Kind, Lag, LogIndex, Message,
-        Origin, Outcome, Output, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
+        Ack, Append, Fault, HardState, Input, Kind, Lag, LogIndex, Message, Origin, Outcome,
+        Output, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
     },
     log::Log,
     voters::{Lineage, Membership, Seat, SeatId, Voters},
+};
+use self::{
+    election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
+    store::Store, voters::MembershipLog,
 };
 use crate::{
     core::{Core, Outbox},
