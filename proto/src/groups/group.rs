@@ -12,22 +12,26 @@
 //! Each part mutates only itself, reaches other members through [`Bonds`], and returns values. The
 //! [`Changes`] that it returns are processed at the end of the step ([`Group::settle`]).
 
-mod compaction;
 mod deletion;
+mod departure;
 mod failover;
 mod in_memory_writers;
+mod inbound;
 mod index_gaps;
+mod lineage;
 mod log_on_disk;
 mod members;
-mod pacing;
 mod proposals;
 mod readiness;
 mod reclaim;
+mod recovery;
 mod redundancy_checks;
 mod rollback;
 mod schemas;
+mod snapshots;
+mod split_brain;
+mod storage;
 mod storage_facts;
-mod transitions;
 mod version_check;
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
@@ -36,10 +40,10 @@ use self::log_on_disk::LogOnDisk;
 use super::{
     CoreOutput, Counter, GroupConfig, Input, MemberOptions, Notice, Output, Rejection,
     bonds::{
-        BondEvent, Bonds, FIRST_PROBE,
-        frames::{Class, Frame, Told},
+        Bonds,
+        frames::{Class, Frame},
     },
-    cluster::{BootCheck, ClusterState, Leaving, Operator, new_seat},
+    cluster::{ClusterState, Leaving, Operator, new_seat},
     commands::{Commands, control::Control},
     commit_point::CommitReports,
     context::Cx,
@@ -54,7 +58,7 @@ use super::{
 use crate::{
     core::{Core as _, Outbox},
     ids::{GroupId, PeerId},
-    raft::{self, Kind, Lineage, LogIndex, Message, Role, Run, Seat, Ticket},
+    raft::{self, Kind, LogIndex, Message, Role, Run, Seat, Ticket},
     rng::Rng,
     time::{Instant, earliest},
     trace::Spans,
@@ -157,7 +161,7 @@ impl Group {
 
     /// Returns the replica id of this member, once it is known.
     #[cfg(test)]
-    pub(super) const fn seat(&self) -> Option<Seat> {
+    const fn seat(&self) -> Option<Seat> {
         self.cluster.seat()
     }
 
@@ -228,92 +232,6 @@ impl Group {
     }
 
     // --- from members ----------------------------------------------------------------------
-
-    fn on_bond(&mut self, event: BondEvent, cx: &mut Cx<'_>) {
-        let (commands, snapshots, mut step) = self.parts(cx);
-        snapshots.on_bond(&event, &mut step);
-        commands.on_bond(&event, &step);
-        match event {
-            BondEvent::Up(peer) => {
-                self.bonds.on_usable(&peer, !cx.reports_health(&peer));
-                self.declare_writes(&peer, cx);
-                self.ping_in_memory_writers(peer, cx);
-                self.warn_if_outdated(&peer, cx);
-                self.on_announcement(peer, cx);
-            }
-            BondEvent::Changed(peer) => self.on_announcement(peer, cx),
-            BondEvent::Down(peer) => {
-                self.on_bond_down(&peer, cx.now());
-                self.cluster.forget(&peer);
-                self.changes |= Changes::BONDS;
-            }
-            BondEvent::Frame { peer, frame } => self.on_frame(peer, frame, cx),
-            BondEvent::Progress { peer, class: Class::Bond } => self.on_receiving(peer, cx),
-            BondEvent::Progress { .. } | BondEvent::Drained { .. } | BondEvent::Closed { .. } => {}
-        }
-    }
-
-    /// Handles a new announcement from a member.
-    fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        self.changes |= Changes::BONDS;
-        self.cluster.forget(&peer);
-        let Some(announced) = self.bonds.get(&peer) else { return };
-        let (seat, boot) = (Seat { peer, id: announced.seat }, announced.life.boot);
-        match self.cluster.on_announcement(peer, announced) {
-            BootCheck::Later if self.config.durable && boot > 0 => {
-                self.output(Output::RememberBoot { seat, boot }, cx);
-            }
-            BootCheck::Known | BootCheck::Later => {}
-            BootCheck::RolledBack => self.on_older_boot(peer, cx),
-        }
-    }
-
-    fn on_frame(&mut self, peer: PeerId, frame: Frame, cx: &mut Cx<'_>) {
-        match frame {
-            Frame::Raft { lineage, seat, message } => {
-                self.on_message(Seat { peer, id: seat }, lineage, message, cx);
-            }
-            Frame::Told(Told::RolledBack) => self.on_rollback_warning(peer, cx),
-            Frame::Signal(signal) => self.on_signal(peer, signal, cx),
-            Frame::NoChunk { chunk } if chunk >= FIRST_PROBE => {
-                self.on_probe_response(peer, chunk - FIRST_PROBE);
-            }
-            Frame::Spans { lineage, session, spans, .. } => {
-                let writes = self.bonds.may_write(&peer);
-                let (commands, _, step) = self.parts(cx);
-                if writes && step.lineage() == Some(lineage) {
-                    commands.spans.on_sent(session, spans);
-                }
-            }
-            Frame::Negotiation(word) => {
-                self.cluster.on_negotiation(peer, word);
-                self.changes |= Changes::CLUSTER;
-            }
-            frame if frame.class() == Class::Commands => {
-                let (commands, _, mut step) = self.parts(cx);
-                if let Some(proposal) = commands.on_frame(peer, frame, &mut step) {
-                    self.on_proposal(proposal, cx);
-                }
-            }
-            frame => {
-                let (_, snapshots, mut step) = self.parts(cx);
-                let diverged = snapshots.on_frame(peer, frame, &mut step);
-                self.on_diverged(diverged, cx);
-            }
-        }
-    }
-
-    fn on_message(&mut self, from: Seat, lineage: Lineage, message: Message, cx: &mut Cx<'_>) {
-        // Process pending announcements first, because the previous frame may have changed the
-        // sender's.
-        self.sync_members(cx);
-        if let Some(replica) =
-            self.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
-        {
-            replica.hear(from, &message, cx.now());
-            self.raft(raft::Input::Message { from, message }, cx);
-        }
-    }
 
     /// GRP-08: periodically tells Raft that a large entry is still arriving.
     fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
@@ -561,7 +479,7 @@ impl Group {
             && self.config.timing.check().is_ok()
     }
 
-    fn output(&self, output: Output, cx: &mut Cx<'_>) {
+    pub(super) fn output(&self, output: Output, cx: &mut Cx<'_>) {
         cx.output(self.config.id, output);
     }
 

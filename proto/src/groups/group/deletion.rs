@@ -40,12 +40,12 @@ pub(super) struct Deletion {
 }
 
 impl Deletion {
-    pub(super) const fn deadline(&self) -> Option<Instant> {
+    pub(in crate::groups) const fn deadline(&self) -> Option<Instant> {
         self.retry
     }
 
     /// Removes and returns all requests.
-    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         (self.retry, self.asked) = (None, false);
         core::mem::take(&mut self.requests).into_iter().map(|(request, _)| request)
     }
@@ -152,7 +152,7 @@ impl Group {
         self.cluster.forget_history();
     }
 
-    fn lineage(&self) -> Option<Lineage> {
+    pub(super) fn lineage(&self) -> Option<Lineage> {
         self.cluster.replica().map(Replica::lineage)
     }
 

@@ -30,7 +30,7 @@ pub(super) struct LogOnDisk {
     released: LogIndex,
     /// An applied entry that could not be read, and that a snapshot has to replace.
     unreadable: LogIndex,
-    recovery: Option<Recovery>,
+    pub(super) recovery: Option<Recovery>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,14 +42,14 @@ struct Read {
 
 /// A forced recovery, which waits for the entries that it copies to the new lineage.
 #[derive(Debug)]
-struct Recovery {
-    request: RequestId,
-    gone: BTreeSet<PeerId>,
-    tenure: u64,
+pub(super) struct Recovery {
+    pub(super) request: RequestId,
+    pub(super) gone: BTreeSet<PeerId>,
+    pub(super) tenure: u64,
 }
 
 impl LogOnDisk {
-    pub(super) const fn deadline(&self) -> Option<Instant> {
+    pub(in crate::groups) const fn deadline(&self) -> Option<Instant> {
         self.paused_until
     }
 
@@ -176,40 +176,5 @@ impl Group {
     pub(super) fn unreadable_entry(&self) -> Option<LogIndex> {
         let base = self.cluster.raft()?.log().base().index;
         Some(self.log_on_disk.unreadable).filter(|index| *index > base)
-    }
-
-    // --- forced recovery -------------------------------------------------------------------
-
-    /// Returns the first entry that a recovery would copy and that is not in memory.
-    pub(super) fn missing_for_fork(&self) -> Option<LogIndex> {
-        let after = if self.config.snapshots { self.commands.dispatched() } else { LogIndex(0) };
-        self.cluster.raft()?.log().first_missing(after)
-    }
-
-    /// Delays a recovery until the entries that it copies are in memory.
-    pub(super) fn load_for_recovery(
-        &mut self,
-        request: RequestId,
-        gone: &BTreeSet<PeerId>,
-        cx: &mut Cx<'_>,
-    ) {
-        let recovery = Recovery { request, gone: gone.clone(), tenure: self.cluster.tenure() };
-        if let Some(earlier) = self.log_on_disk.recovery.replace(recovery) {
-            self.reply(earlier.request, Err(OperatorError::TimedOut), cx);
-        }
-    }
-
-    fn resume_recovery(&mut self, cx: &mut Cx<'_>) {
-        if self.log_on_disk.recovery.is_none() || self.missing_for_fork().is_some() {
-            return;
-        }
-        let Some(Recovery { request, gone, tenure }) = self.log_on_disk.recovery.take() else {
-            return;
-        };
-        if tenure == self.cluster.tenure() {
-            self.recover(request, &gone, cx);
-        } else {
-            self.reply(request, Err(OperatorError::NothingToRecover), cx);
-        }
     }
 }

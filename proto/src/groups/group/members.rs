@@ -1,18 +1,15 @@
-//! Membership: which members vote and write, removing a voter, and leaving the group.
+//! Membership: which members vote and write, and removing a voter.
 
 use alloc::vec::Vec;
 
 use super::Group;
 use crate::{
     groups::{
-        MemberOptions, OperatorError, Output, Rejection, Report,
-        bonds::frames::Signal,
-        cluster::{Departure, Leaving, Vote},
-        context::Cx,
+        MemberOptions, OperatorError, Report, bonds::frames::Signal, context::Cx,
         dirty_flags::Changes,
     },
     ids::{PeerId, RequestId},
-    raft::{self, Seat},
+    raft,
 };
 
 impl Group {
@@ -76,44 +73,6 @@ impl Group {
         }
     }
 
-    pub(super) fn on_signal(&mut self, peer: PeerId, signal: Signal, cx: &mut Cx<'_>) {
-        match signal {
-            Signal::Ping => {
-                self.bonds.signal(&peer, Signal::Pong, cx);
-            }
-            Signal::Writes => self.bonds.allow_writes(&peer),
-            Signal::Remove(voter) => drop(self.raft(raft::Input::Evict(voter), cx)),
-            Signal::Leaving => {
-                let member = self.bonds.get(&peer).zip(self.cluster.raft());
-                if member.is_some_and(|(announced, raft)| {
-                    !raft.is_voter(&Seat { peer, id: announced.seat })
-                }) {
-                    self.bonds.signal(&peer, Signal::Released, cx);
-                }
-            }
-            Signal::Released if self.cluster.leader() == Some(peer) => {
-                self.leaving.advance(Vote::Released)
-            }
-            Signal::Pong => {
-                self.bonds.on_pong(&peer);
-                self.changes |= Changes::BONDS.when(self.pinged.remove(&peer));
-            }
-            Signal::Usable(usable) => {
-                self.bonds.on_usable(&peer, usable);
-                self.changes |= Changes::STATUS;
-            }
-            Signal::Room(room) => {
-                self.bonds.on_room(&peer, room);
-                self.changes |= Changes::STATUS;
-            }
-            Signal::Check(id) => self.on_check(peer, id),
-            Signal::Checked(id) => self.on_checked(peer, id),
-            Signal::Delete(_) | Signal::Deleted(..) => self.on_deletion_signal(peer, signal, cx),
-            Signal::Compact(operator) => self.reclaim.on_asked(operator),
-            Signal::Released => {}
-        }
-    }
-
     /// COL-05: reports how long a writer has been unresponsive.
     pub(in crate::groups) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let silence = self.cluster.raft().map(|raft| self.bonds.probe(peer, raft.membership(), cx));
@@ -148,71 +107,5 @@ impl Group {
                 self.bonds.signal(&leader, Signal::Remove(voter), cx);
             }
         }
-    }
-
-    // --- leaving ---------------------------------------------------------------------------
-
-    /// GRP-24: starts a graceful leave. A durable voter normally stays listed and only transfers
-    /// leadership, so that a group whose members all stop can restart with any quorum.
-    pub(super) fn leave(&mut self, cx: &mut Cx<'_>) {
-        if self.leaving.has_begun() {
-            return;
-        }
-        let end = cx.now() + self.config.timing.leave_timeout;
-        let led = self.cluster.leads();
-        let resigns = !self.config.durable
-            || self.options.retires_on_leave
-            || self.cluster.should_resign(self.config.max_voters, &self.bonds);
-        let vote = if resigns { Vote::Resigning } else { Vote::Kept };
-        self.leaving = Leaving::Until { end, led, vote };
-        // Writes in flight stay valid after the vote is given up.
-        self.options.writes_without_vote |= resigns && self.config.can_vote;
-        self.on_options(self.options, cx);
-        self.changes |= Changes::BONDS | Changes::STATUS;
-        if resigns {
-            self.raft(raft::Input::CanVote(false), cx);
-        } else {
-            self.raft(raft::Input::Transfer(None), cx);
-        }
-    }
-
-    pub(super) fn leaving_timeout(&mut self, cx: &mut Cx<'_>) {
-        if self.leaving.deadline().is_some_and(|end| end <= cx.now()) {
-            self.close(cx);
-        }
-    }
-
-    /// Closes the group once no other member depends on this one.
-    pub(super) fn advance_leave(&mut self, cx: &mut Cx<'_>) {
-        if !self.leaving.has_begun() {
-            return;
-        }
-        match self.leaving.next_step(&self.cluster, self.commands.is_idle(), &self.bonds) {
-            Departure::Later => {}
-            Departure::HandOver => {
-                self.raft(raft::Input::Transfer(None), cx);
-            }
-            Departure::Confirm(leader, at) => {
-                let asked = self.bonds.signal(&leader.peer, Signal::Leaving, cx);
-                self.leaving.advance(if asked {
-                    Vote::Confirming(leader, at)
-                } else {
-                    Vote::Released
-                });
-                self.advance_leave(cx);
-            }
-            Departure::Now => self.close(cx),
-        }
-    }
-
-    fn close(&mut self, cx: &mut Cx<'_>) {
-        self.config.can_vote = self.votes();
-        self.leaving = Leaving::Over;
-        self.announce(cx);
-        self.probe(None, cx);
-        self.report_commit(cx);
-        self.end_requests(cx);
-        self.fail_pending(Rejection::Closed, cx);
-        self.output(Output::Closed, cx);
     }
 }

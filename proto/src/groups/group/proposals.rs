@@ -1,25 +1,17 @@
-//! Everything that appends to the log: local and forwarded commands, snapshot markers, operator
-//! requests and split-brain decisions.
-
-use alloc::{boxed::Box, collections::BTreeSet};
+//! Appending the commands of this member and of others to the log.
 
 use bytes::Bytes;
 
 use super::{AppendResult, Group};
 use crate::{
-    Digest,
     groups::{
-        Counter, FrozenHead, Notice, OperatorError, Output, Rejection,
+        OperatorError, Output, Rejection,
         bonds::frames::RefusalReason,
-        cluster::{SplitBrainStates, outdated_member},
         commands::{Admission, Proposal, ProposalHeader, Response, control::Control},
         context::Cx,
-        dirty_flags::Changes,
-        snapshots::header,
-        split_brain::Decision,
     },
     ids::{PeerId, RequestId},
-    raft::{self, Kind, Lineage, LogIndex, Origin, Seat, Snapshot},
+    raft::{self, Kind, LogIndex, Origin, Seat},
     time::Instant,
 };
 
@@ -52,7 +44,7 @@ impl Group {
 
     /// GRP-65: returns true while the first command has to wait. If initial members are configured,
     /// Raft's check for them comes first.
-    fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
+    pub(super) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
         self.cluster.delays_first_command(&self.bonds, cx)
             && self.cluster.raft().is_some_and(raft::RaftCore::founders_are_here)
     }
@@ -73,38 +65,6 @@ impl Group {
         let (kind, origin, data) = (Kind::Control, Origin::default(), control.encode());
         let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
         self.raft(event, cx).and_then(AppendResult::ok)
-    }
-
-    /// Appends the markers for snapshots and state comparisons that are due, if this member leads.
-    pub(super) fn append_markers(&mut self, cx: &mut Cx<'_>) {
-        let reclaims = self.reclaim_space(cx);
-        let Some(raft) = self.cluster.raft().filter(|_| self.cluster.leads()) else { return };
-        if self.faults.is_fenced() {
-            return;
-        }
-        let unreadable = self.unreadable_entry() > self.snapshots.last();
-        let urgent = unreadable || self.cluster.gap_excludes_member;
-        if reclaims || self.snapshots.wants_marker(raft, urgent) {
-            // A full log must not refuse the entry that compacts it.
-            self.limit_log(u64::MAX, cx);
-            if let Some(at) = self.append_control(&Control::Mark, cx) {
-                self.snapshots.marked(at);
-            }
-        }
-        self.limit_log(self.snapshots.log_limit(), cx);
-        let Some(raft) = self.cluster.raft() else { return };
-        let commands = raft.log().commands();
-        if self.snapshots.wants_comparison(commands)
-            && self.append_control(&Control::Compare, cx).is_some()
-        {
-            self.snapshots.compares_at(commands);
-        }
-    }
-
-    pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {
-        if self.cluster.raft().is_some_and(|raft| raft.log_limit() != bytes) {
-            self.raft(raft::Input::LogLimit(bytes), cx);
-        }
     }
 
     // --- commands --------------------------------------------------------------------------
@@ -211,57 +171,6 @@ impl Group {
         Ok(())
     }
 
-    // --- snapshots -------------------------------------------------------------------------
-
-    /// Handles a snapshot that the driver took, either for a recovery or at a snapshot marker.
-    pub(super) fn on_frozen(
-        &mut self,
-        snapshot: &Snapshot,
-        bytes: u64,
-        digest: Digest,
-        cx: &mut Cx<'_>,
-    ) {
-        if let Some(request) = self.operator.recovered(snapshot) {
-            let result = self.recover_after(snapshot, bytes, digest, cx);
-            return self.reply(request, result, cx);
-        }
-        let Some(raft) = self.cluster.raft() else { return };
-        self.snapshots.on_frozen(snapshot, bytes, digest, raft, cx.now());
-        self.compact_log(cx);
-        let (_, snapshots, mut step) = self.parts(cx);
-        snapshots.serve(&mut step);
-    }
-
-    /// Updates the Raft log, the voters and the sessions after the state machine was restored from
-    /// a fetched snapshot.
-    pub(super) fn on_installed(&mut self, last: LogIndex, cx: &mut Cx<'_>) {
-        let Some(fetched) = self.snapshots.on_installed(last) else { return };
-        let Some(replica) = self.cluster.replica_mut() else { return };
-        let (term, snapshot) = (fetched.manifest.term, fetched.manifest.snapshot);
-        let (last, base) = (snapshot.last, replica.raft().log().base());
-        replica.on_installed(&snapshot);
-        self.commands.start_after(&snapshot);
-        self.commands.restore_sessions(&fetched.sessions, last.index);
-        self.raft(raft::Input::Install { term, snapshot: snapshot.clone() }, cx);
-        let Some(replica) = self.cluster.replica_mut() else { return };
-        if replica.keeps_log(&snapshot, base) {
-            // The log after the snapshot is kept. Storage drops only the entries that it covers.
-            self.raft(raft::Input::Compact(last.index), cx);
-            self.output(Output::Compact(last), cx);
-        }
-        cx.count(Counter::SnapshotFetched(self.config.id));
-        self.changes |= Changes::CLUSTER_AND_STATUS;
-    }
-
-    /// GRP-48: fences this member if its state diverged from the other replicas at log index `at`.
-    pub(super) fn on_diverged(&mut self, at: Option<LogIndex>, cx: &mut Cx<'_>) {
-        if let Some(at) = at.filter(|_| !self.faults.is_fenced()) {
-            self.notice(Notice::Diverged { at }, cx);
-            self.snapshots.on_diverged();
-            self.fence("its state diverged from the other replicas", cx);
-        }
-    }
-
     // --- the operator ----------------------------------------------------------------------
 
     pub(super) fn reply(
@@ -273,23 +182,13 @@ impl Group {
         self.output(Output::Reply { request, result }, cx);
     }
 
-    fn until(&self, cx: &Cx<'_>) -> Instant {
+    pub(in crate::groups) fn until(&self, cx: &Cx<'_>) -> Instant {
         cx.now() + self.config.timing.election_timeout
     }
 
     pub(super) fn requests_timeout(&mut self, cx: &mut Cx<'_>) {
         for late in self.operator.on_timeout(cx.now()) {
             self.reply(late, Err(OperatorError::TimedOut), cx);
-        }
-    }
-
-    /// Fails all pending operator requests, because the group is closing.
-    pub(super) fn end_requests(&mut self, cx: &mut Cx<'_>) {
-        let checks = core::mem::take(&mut self.checks).into_iter().map(|check| check.request);
-        let checks = checks.chain(self.log_on_disk.end_recovery());
-        let changes = self.removals.end().chain(self.deletion.end()).chain(self.reclaim.end());
-        for request in self.operator.end().chain(changes).chain(checks) {
-            self.reply(request, Err(OperatorError::Closed), cx);
         }
     }
 
@@ -303,192 +202,6 @@ impl Group {
                 self.raft(raft::Input::Transfer(seat), cx);
             }
             Err(error) => self.reply(request, Err(error), cx),
-        }
-    }
-
-    /// GRP-17: forces a recovery without the voters that the operator declares permanently lost.
-    pub(super) fn recover(&mut self, request: RequestId, gone: &BTreeSet<PeerId>, cx: &mut Cx<'_>) {
-        if let Some(result) = self.cluster.release(&self.config, &self.bonds, cx) {
-            if result.is_ok() {
-                self.bonds.clear_awaited();
-                // An empty replica is discarded first, which is asynchronous for a durable member.
-                self.found(cx);
-            }
-            return self.reply(request, result, cx);
-        }
-        if self.commands.split_brain().is_stopped()
-            && let Some(leader) = self.cluster.leader()
-        {
-            return self.override_stop(request, leader, cx);
-        }
-        let result = self.cluster.check_recovery(gone, &self.bonds);
-        if result.is_ok() && self.missing_for_fork().is_some() {
-            return self.load_for_recovery(request, gone, cx);
-        }
-        // The stored snapshot belongs to the old lineage, so durable storage needs a new snapshot
-        // to start the new lineage from.
-        let stored = self.config.durable && self.config.snapshots;
-        if result.is_err() || !stored || self.commands.dispatched() == LogIndex(0) {
-            if result.is_ok() {
-                self.fork(true, cx);
-            }
-            return self.reply(request, result, cx);
-        }
-        match self.freeze_for_fork(cx) {
-            Some(snapshot) => self.operator.recover(request, snapshot),
-            None => self.reply(request, Err(OperatorError::TimedOut), cx),
-        }
-    }
-
-    fn freeze_for_fork(&mut self, cx: &mut Cx<'_>) -> Option<Snapshot> {
-        let (dispatched, commands) = (self.commands.dispatched(), self.commands.index());
-        let snapshot = self.cluster.frozen_base(dispatched, commands)?;
-        let head = header::encode(&snapshot, &self.commands.encoded_sessions(dispatched))?;
-        if self.snapshots.is_busy() || self.operator.is_recovering() {
-            return None;
-        }
-        self.output(Output::Freeze { snapshot: Box::new(snapshot.clone()), head }, cx);
-        Some(snapshot)
-    }
-
-    /// Completes a recovery once its snapshot is written. The new lineage starts after that
-    /// snapshot.
-    fn recover_after(
-        &mut self,
-        snapshot: &Snapshot,
-        bytes: u64,
-        digest: Digest,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), OperatorError> {
-        let at = snapshot.last.index;
-        let leaderless = self.cluster.raft().is_some_and(|raft| raft.leader().is_none());
-        let unchanged =
-            leaderless && self.commands.dispatched() == at && self.missing_for_fork().is_none();
-        let head = header::encode(snapshot, &self.commands.encoded_sessions(at));
-        let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
-        self.fork_after(snapshot.clone(), true, cx);
-        self.snapshots.begin_with(snapshot.clone(), &FrozenHead { head, bytes, digest });
-        Ok(())
-    }
-
-    // --- split brain -----------------------------------------------------------------------
-
-    /// Negotiates with the leaders of other established lineages which side of a split brain
-    /// continues.
-    pub(super) fn negotiate_conflicts(&mut self, cx: &mut Cx<'_>) {
-        self.skip_discarded(cx);
-        let (met, changes) = self.cluster.negotiate_conflicts(&self.bonds, cx);
-        self.changes |= changes;
-        for rival in met {
-            // The other leader ignores our message unless it knows that this member leads.
-            self.announce(cx);
-            let empty = self.cluster.yields_to_restore(&rival.0, &self.bonds);
-            let yields = empty || self.operator.yields_to(rival.1);
-            let states = SplitBrainStates {
-                applied: self.commands.split_brain(),
-                logged: self.commands.logged_split_brain(),
-                index: self.commands.index(),
-            };
-            match self.cluster.negotiate(rival, states, yields, &mut self.bonds, cx) {
-                Some(Control::Yield { to }) => self.log_yield(to, cx),
-                Some(Control::Decided(decision)) if !empty => {
-                    self.log_decision(decision, cx);
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Appends a split-brain decision as the leader. Returns false if Raft refuses it.
-    fn log_decision(&mut self, decision: Decision, cx: &mut Cx<'_>) -> bool {
-        let taken = self.append_control(&Control::Decided(decision), cx).is_some();
-        if taken {
-            self.commands.decided(decision);
-        } else {
-            self.cluster.decide_again();
-        }
-        taken
-    }
-
-    /// Handles a committed split-brain decision.
-    pub(super) fn on_decided(&mut self, decision: Decision, cx: &mut Cx<'_>) {
-        let stopped = self.commands.split_brain().stopped;
-        if let Decision::Stops(other) = decision
-            && stopped == Some(other)
-        {
-            self.notice(Notice::Stopped(other.lineage.0), cx);
-        }
-        if stopped.is_none()
-            && let Some(done) = self.operator.resumed()
-        {
-            self.reply(done, Ok(()), cx);
-        }
-        self.changes |= Changes::BONDS | Changes::STATUS;
-    }
-
-    /// GRP-14: makes this stopped lineage win the split brain, at an operator's request.
-    fn override_stop(&mut self, request: RequestId, leader: PeerId, cx: &mut Cx<'_>) {
-        if leader != cx.me {
-            return self.reply(request, Err(OperatorError::NotLeader), cx);
-        }
-        let weight = self.cluster.weight(self.commands.split_brain());
-        let decision = self.commands.logged_split_brain().override_stop(weight);
-        let winner = self.commands.split_brain().stopped.map(|winner| winner.lineage.0);
-        let last = winner.and_then(|it| self.bonds.leader_of(it)).map_or(0, |(_, it)| it.commands);
-        if !self.append_gap(last, cx) || !self.log_decision(decision, cx) {
-            return self.reply(request, Err(OperatorError::TimedOut), cx);
-        }
-        if let Some(earlier) = self.operator.resume(request, self.until(cx)) {
-            self.reply(earlier, Err(OperatorError::TimedOut), cx);
-        }
-    }
-
-    /// GRP-14: discards this lineage in favour of `to`, at an operator's request.
-    pub(super) fn yield_to(&mut self, request: RequestId, to: Lineage, cx: &mut Cx<'_>) {
-        // A lineage that is provisional or has stopped confirms nothing.
-        let confirms = self.bonds.leader_of(to).map(|(_, it)| it.established && it.commands > 0);
-        let Some(raft) =
-            self.cluster.raft().filter(|raft| confirms.is_some() && raft.lineage() != to)
-        else {
-            return self.reply(request, Err(OperatorError::NoConflict), cx);
-        };
-        match raft.leader() {
-            Some(leader) if leader.peer != cx.me => {
-                self.reply(request, Err(OperatorError::NotLeader), cx);
-            }
-            // Without a leader the decision cannot be logged, so only this member leaves.
-            None => {
-                self.report_lone_yield(to, cx);
-                self.give_up(cx);
-                self.reply(request, Ok(()), cx);
-            }
-            Some(_) => {
-                self.operator.give_up(request, self.until(cx), to);
-                let stopped = self.commands.split_brain().is_stopped();
-                if stopped && confirms == Some(false) || outdated_member(&self.bonds, cx).is_some()
-                {
-                    self.log_yield(to, cx);
-                }
-                // Otherwise wait until the other lineage confirms that it continues, so that one
-                // survives, and that it has skipped this one's indexes.
-                self.changes |= Changes::CLUSTER;
-            }
-        }
-    }
-
-    fn log_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
-        self.check_skipped(to, cx);
-        let taken = self.append_control(&Control::Yield { to }, cx).is_some();
-        self.operator.logged(taken);
-    }
-
-    /// Leaves this lineage after its `Yield` entry was committed. Every member that applies the
-    /// entry does so.
-    pub(super) fn on_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
-        let done = self.operator.yielded(to);
-        self.give_up(cx);
-        if let Some(done) = done {
-            self.reply(done, Ok(()), cx);
         }
     }
 }

@@ -62,7 +62,7 @@ impl Group {
     }
 
     /// GRP-72: true if this member would store and apply new entries.
-    fn is_usable(&self) -> bool {
+    pub(super) fn is_usable(&self) -> bool {
         self.freshness() == State::Fresh
             && !self.faults.should_not_lead()
             && !self.faults.is_store_stalled()

@@ -49,7 +49,7 @@ struct Request {
 }
 
 impl Reclaim {
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
         earliest([self.garbage.deadline(), (!self.requests.is_empty()).then_some(self.next_ask)])
     }
 
@@ -76,7 +76,7 @@ impl Reclaim {
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.requests).into_iter().map(|request| request.id)
     }
 

@@ -5,12 +5,12 @@ use crate::{
     groups::{
         Notice, Output,
         bonds::frames::{Frame, Told},
-        cluster::COPIED_STORE,
+        cluster::{BootCheck, COPIED_STORE},
         context::Cx,
         dirty_flags::Changes,
     },
     ids::PeerId,
-    raft::{self, Fault, RaftCore},
+    raft::{self, Fault, RaftCore, Seat},
     wire::CloseCode,
 };
 
@@ -38,7 +38,7 @@ impl Group {
 
     /// Handles a member whose boot number shows an older copy. Only a voter rejects it; any other member
     /// accepts a restored cluster, and drops its own replica.
-    pub(super) fn on_older_boot(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    fn on_older_boot(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         if self.cluster.holds() {
             return self.reject_copy(peer, cx);
         }
@@ -85,5 +85,20 @@ impl Group {
         self.bonds.send(&peer, &Frame::Told(Told::RolledBack), cx);
         // Close gracefully, so that the peer reads the frame first.
         self.bonds.refuse(&peer, CloseCode::GRACEFUL_SHUTDOWN, cx);
+    }
+
+    /// Handles a new announcement from a member.
+    pub(super) fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        self.changes |= Changes::BONDS;
+        self.cluster.forget(&peer);
+        let Some(announced) = self.bonds.get(&peer) else { return };
+        let (seat, boot) = (Seat { peer, id: announced.seat }, announced.life.boot);
+        match self.cluster.on_announcement(peer, announced) {
+            BootCheck::Later if self.config.durable && boot > 0 => {
+                self.output(Output::RememberBoot { seat, boot }, cx);
+            }
+            BootCheck::Known | BootCheck::Later => {}
+            BootCheck::RolledBack => self.on_older_boot(peer, cx),
+        }
     }
 }

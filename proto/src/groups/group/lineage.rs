@@ -1,17 +1,16 @@
-//! Entering and leaving lineages: bootstrap, join, fork, and loading or losing storage.
+//! Entering and leaving lineages: bootstrap, join and fork.
 
-use super::{Group, STORAGE_PROBE};
+use super::Group;
 use crate::{
     groups::{
-        CommitPoint, Index, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
-        cluster::{Deferral, LOST_STORE, Phase, Replica, Verdict},
+        Index, Notice, Output,
+        cluster::{Deferral, Replica, Verdict},
         commit_point::CommitReports,
         context::Cx,
         dirty_flags::Changes,
     },
-    ids::PeerId,
     limits,
-    raft::{self, Lineage, LogIndex, Snapshot, Stored, Write},
+    raft::{self, Lineage, Snapshot},
 };
 
 impl Group {
@@ -141,7 +140,7 @@ impl Group {
     }
 
     /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
-    fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
+    pub(super) fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
         self.cluster.enter(replica);
         let weights = self.log_on_disk.on_replica();
         self.raft(raft::Input::UnloadedWeights(weights), cx);
@@ -203,137 +202,5 @@ impl Group {
             self.output(Output::Wipe, cx);
         }
         self.moved(cx);
-    }
-
-    // --- storage ---------------------------------------------------------------------------
-
-    /// Records that the driver found quarantined storage files.
-    pub(in crate::groups) fn on_set_aside(&mut self, store: SetAside) {
-        self.cluster.on_set_aside(store);
-        self.changes |= Changes::CLUSTER_AND_STATUS;
-    }
-
-    pub(super) fn on_loaded(&mut self, loaded: Loaded, cx: &mut Cx<'_>) {
-        if !self.cluster.is_loading() {
-            return;
-        }
-        let foreign = |owner: &PeerId| *owner != cx.me;
-        if let Some(owner) = loaded.owner().filter(foreign) {
-            return self.on_foreign_store(owner, cx);
-        }
-        let Loaded { seat, boot, boots, stored, snapshot } = loaded;
-        self.cluster.open(seat, boot, boots);
-        let fault = self.faults.on_loaded();
-        self.update_rejection();
-        self.changes |= Changes::ALL;
-        if stored.base.lineage != Lineage::default() {
-            let base = stored.base.clone();
-            self.resume(stored, cx);
-            let whole = base.last.index == LogIndex(0) || {
-                let at = base.last.index;
-                let sessions = snapshot.and_then(|it| self.snapshots.restore(base, &it));
-                sessions.is_some_and(|sessions| self.commands.restore_sessions(&sessions, at))
-            };
-            if !whole {
-                let what = "the snapshot does not match the start of the log";
-                return self.on_store_failed(StoreFault::Damaged(what.into()), cx);
-            }
-        }
-        if self.cluster.is_copy() {
-            self.store_copy_mark(cx);
-        }
-        if self.cluster.is_refilling() {
-            // Write the marker again even if it exists, because storage evicts the least recently
-            // updated boot record first.
-            let boot = self.cluster.mark();
-            self.output(Output::RememberBoot { seat: LOST_STORE, boot }, cx);
-        }
-        if let Some(fault) = fault {
-            self.faults.on_store(fault);
-            self.await_store(cx);
-        }
-    }
-
-    /// GRP-64: applies the log up to the commit point that the driver stored.
-    pub(in crate::groups) fn on_commit_point(&mut self, point: CommitPoint, cx: &mut Cx<'_>) {
-        if self.cluster.replica().is_some_and(|replica| replica.lineage() == point.lineage) {
-            self.raft(raft::Input::Committed(point.position), cx);
-            self.changes |= Changes::CLUSTER_AND_STATUS;
-        }
-    }
-
-    /// GRP-64: gives the driver the commit point to store, when that is due.
-    pub(super) fn report_commit(&mut self, cx: &mut Cx<'_>) {
-        let (replica, closed) =
-            (self.cluster.replica().filter(|_| self.config.durable), self.is_closed());
-        if let Some(point) = self.commit_reports.poll(replica, closed, cx.now()) {
-            cx.shared.reports.push(Report::Committed { group: self.config.id, point });
-        }
-    }
-
-    /// Resumes the lineage found in storage.
-    fn resume(&mut self, stored: Stored, cx: &mut Cx<'_>) {
-        self.commands.start_after(&stored.base);
-        if let Some(replica) = self.cluster.resume(stored, &self.config, cx.now()) {
-            self.enter(replica, cx);
-        }
-    }
-
-    /// GRP-29: refuses storage that belongs to another peer, without using or wiping it.
-    fn on_foreign_store(&mut self, owner: PeerId, cx: &mut Cx<'_>) {
-        let fault = StoreFault::Foreign(owner);
-        self.notice(Notice::StoreLost(fault.clone()), cx);
-        self.faults.on_store(fault);
-        self.changes |= Changes::STATUS;
-        self.end_without_store(cx);
-    }
-
-    /// GRP-19: handles a storage fault. Only corrupt storage is replaced. Other faults are treated
-    /// as temporary: the data may be intact, and all members may fail at once.
-    pub(super) fn on_store_failed(&mut self, fault: StoreFault, cx: &mut Cx<'_>) {
-        if self.faults.store() != Some(&fault) {
-            self.notice(Notice::StoreLost(fault.clone()), cx);
-        }
-        let passes = matches!(fault, StoreFault::Failed(_));
-        match *self.cluster.phase() {
-            Phase::Loading { anew, .. } if anew || passes => self.end_without_store(cx),
-            _ if passes => self.await_store(cx),
-            _ => self.lose_store(cx),
-        }
-        self.faults.on_store(fault);
-        self.changes |= Changes::STATUS;
-    }
-
-    /// GRP-50: keeps running while storage is failing. Messages that need a durable write are
-    /// delayed, so leadership is transferred.
-    fn await_store(&mut self, cx: &mut Cx<'_>) {
-        self.raft(raft::Input::Transfer(None), cx);
-        self.faults.on_probe_issued();
-        self.output(Output::Persist { ticket: STORAGE_PROBE, write: Write::default().into() }, cx);
-    }
-
-    /// Records that a probe, and so every write before it, is durable.
-    pub(super) fn on_store_recovered(&mut self) {
-        if !self.cluster.is_loading() && self.faults.on_probe_written() {
-            self.changes |= Changes::STATUS;
-        }
-    }
-
-    /// Returns true if this member has storage that is not already being wiped.
-    pub(super) const fn has_store_to_lose(&self) -> bool {
-        self.config.durable && !matches!(self.cluster.phase(), Phase::Loading { anew: true, .. })
-    }
-
-    /// Restarts as an empty member because storage was corrupt or rolled back.
-    pub(super) fn lose_store(&mut self, cx: &mut Cx<'_>) {
-        let reached = self.cluster.last_stored_index();
-        self.reset_replica(cx);
-        self.cluster.lose(reached);
-    }
-
-    /// Fails all commands and reads, because storage cannot be opened.
-    fn end_without_store(&mut self, cx: &mut Cx<'_>) {
-        self.cluster.give_up_store();
-        self.fail_pending(Rejection::StoreFailed, cx);
     }
 }

@@ -1,0 +1,130 @@
+//! Snapshot markers, the driver's snapshot results, and compacting the log behind a snapshot.
+
+use super::Group;
+use crate::{
+    Digest,
+    groups::{
+        Counter, Input, Notice, OperatorError, Output, commands::control::Control, context::Cx,
+        dirty_flags::Changes,
+    },
+    raft::{self, LogIndex, Snapshot},
+};
+
+impl Group {
+    pub(super) fn on_snapshot_input(&mut self, input: Input, cx: &mut Cx<'_>) {
+        let tenure = self.cluster.tenure();
+        let (_, snapshots, mut step) = self.parts(cx);
+        match input {
+            Input::StateDigest { at, digest } => {
+                let diverged = snapshots.on_digest(at, digest, tenure, &mut step);
+                self.on_diverged(diverged, cx);
+            }
+            Input::Frozen { snapshot, bytes, digest } => {
+                self.on_frozen(&snapshot, bytes, digest, cx);
+            }
+            Input::FreezeFailed(at) => {
+                snapshots.on_freeze_failed(at);
+                if let Some(request) = self.operator.recovery_failed(at) {
+                    self.reply(request, Err(OperatorError::SnapshotFailed), cx);
+                }
+            }
+            Input::Chunk { read, data } => snapshots.on_read(read, data, &mut step),
+            Input::ChunkKept => snapshots.on_chunk_kept(&mut step),
+            Input::FetchFailed(what) => snapshots.on_fetch_failed(&what, &mut step),
+            Input::Installed(last) => self.on_installed(last, cx),
+            Input::InstallFailed { last, why } => {
+                snapshots.on_install_failed(last, &why, &mut step);
+            }
+            _ => {}
+        }
+    }
+
+    /// GRP-41, GRP-101: drops the entries that a snapshot covers and no member needs.
+    pub(super) fn compact_log(&mut self, cx: &mut Cx<'_>) {
+        let Some(raft) = self.cluster.raft() else { return };
+        let urgent = self.cluster.gap_excludes_member;
+        let due = self.snapshots.compaction(raft, urgent, cx.now());
+        // GRP-103: an entry that cannot be read is kept for nobody.
+        let replaced =
+            self.unreadable_entry().and_then(|at| self.snapshots.last().filter(|last| *last >= at));
+        if let Some(index) = replaced.or(due) {
+            self.changes |= Changes::BONDS.when(self.cluster.has_gap());
+            self.raft(raft::Input::Compact(index), cx);
+        }
+    }
+
+    /// Appends the markers for snapshots and state comparisons that are due, if this member leads.
+    pub(super) fn append_markers(&mut self, cx: &mut Cx<'_>) {
+        let reclaims = self.reclaim_space(cx);
+        let Some(raft) = self.cluster.raft().filter(|_| self.cluster.leads()) else { return };
+        if self.faults.is_fenced() {
+            return;
+        }
+        let unreadable = self.unreadable_entry() > self.snapshots.last();
+        let urgent = unreadable || self.cluster.gap_excludes_member;
+        if reclaims || self.snapshots.wants_marker(raft, urgent) {
+            // A full log must not refuse the entry that compacts it.
+            self.limit_log(u64::MAX, cx);
+            if let Some(at) = self.append_control(&Control::Mark, cx) {
+                self.snapshots.marked(at);
+            }
+        }
+        self.limit_log(self.snapshots.log_limit(), cx);
+        let Some(raft) = self.cluster.raft() else { return };
+        let commands = raft.log().commands();
+        if self.snapshots.wants_comparison(commands)
+            && self.append_control(&Control::Compare, cx).is_some()
+        {
+            self.snapshots.compares_at(commands);
+        }
+    }
+
+    pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {
+        if self.cluster.raft().is_some_and(|raft| raft.log_limit() != bytes) {
+            self.raft(raft::Input::LogLimit(bytes), cx);
+        }
+    }
+
+    /// Handles a snapshot that the driver took, either for a recovery or at a snapshot marker.
+    fn on_frozen(&mut self, snapshot: &Snapshot, bytes: u64, digest: Digest, cx: &mut Cx<'_>) {
+        if let Some(request) = self.operator.recovered(snapshot) {
+            let result = self.recover_after(snapshot, bytes, digest, cx);
+            return self.reply(request, result, cx);
+        }
+        let Some(raft) = self.cluster.raft() else { return };
+        self.snapshots.on_frozen(snapshot, bytes, digest, raft, cx.now());
+        self.compact_log(cx);
+        let (_, snapshots, mut step) = self.parts(cx);
+        snapshots.serve(&mut step);
+    }
+
+    /// Updates the Raft log, the voters and the sessions after the state machine was restored from
+    /// a fetched snapshot.
+    fn on_installed(&mut self, last: LogIndex, cx: &mut Cx<'_>) {
+        let Some(fetched) = self.snapshots.on_installed(last) else { return };
+        let Some(replica) = self.cluster.replica_mut() else { return };
+        let (term, snapshot) = (fetched.manifest.term, fetched.manifest.snapshot);
+        let (last, base) = (snapshot.last, replica.raft().log().base());
+        replica.on_installed(&snapshot);
+        self.commands.start_after(&snapshot);
+        self.commands.restore_sessions(&fetched.sessions, last.index);
+        self.raft(raft::Input::Install { term, snapshot: snapshot.clone() }, cx);
+        let Some(replica) = self.cluster.replica_mut() else { return };
+        if replica.keeps_log(&snapshot, base) {
+            // The log after the snapshot is kept. Storage drops only the entries that it covers.
+            self.raft(raft::Input::Compact(last.index), cx);
+            self.output(Output::Compact(last), cx);
+        }
+        cx.count(Counter::SnapshotFetched(self.config.id));
+        self.changes |= Changes::CLUSTER_AND_STATUS;
+    }
+
+    /// GRP-48: fences this member if its state diverged from the other replicas at log index `at`.
+    pub(super) fn on_diverged(&mut self, at: Option<LogIndex>, cx: &mut Cx<'_>) {
+        if let Some(at) = at.filter(|_| !self.faults.is_fenced()) {
+            self.notice(Notice::Diverged { at }, cx);
+            self.snapshots.on_diverged();
+            self.fence("its state diverged from the other replicas", cx);
+        }
+    }
+}
