@@ -3,18 +3,19 @@
 //! # Theory of operation
 //!
 //! A node can be a member of many groups. This core is their registry: it owns the connections,
-//! channels and timers, and routes each event to its group. A group has four parts:
+//! channels and timers, and routes each event to its group. A member has four parts:
 //!
 //! ```text
 //! node ── Groups: routes channels and timers to groups
-//!           └ Group
+//!           └ Group: operators' requests, status; the order of a step
+//!             └ LocalMember
 //!               ├ Bonds       member authentication, announcements, channels
 //!               ├ Cluster     bootstrap, joining, split brain; the Raft instance
 //!               ├ Commands    sessions, proposals, deduplication, linearizable reads
 //!               └ Snapshots   taking, serving and fetching snapshots; state checksums
 //! ```
 //!
-//! `group.rs` routes events between these parts. Three terms recur:
+//! `member.rs` steps these parts together, and `group.rs` lists what builds on them. Three terms recur:
 //!
 //! - A *bond* is an authenticated session between two members of a group.
 //! - A *lineage* is the id of one Raft cluster and its log. Members that bootstrap separately
@@ -56,6 +57,7 @@
 //!   each frame together with the announcement that was current when the frame was sent.
 //! - INV-GRP-3: no input from a peer reaches a group before the peer has passed the proof,
 //!   predicate and ticket checks.
+//! - INV-GRP-4: when a step ends, every change of members or roles has been acted on.
 //!
 //! References: `docs/spec/groups.md` (GRP rules); RFC 9266 (channel bindings).
 
@@ -75,12 +77,12 @@ mod group;
 mod health;
 mod index;
 mod leader_probes;
+mod member;
 mod operator_notices;
 mod optional_events;
 mod precedence;
 mod redundancy;
 mod rejection;
-mod removals;
 mod restore;
 mod root_cause;
 mod schema;
@@ -137,7 +139,7 @@ use crate::{
     channels::Opened,
     core::{Core, Outbox},
     ids::{ChannelId, GroupId, PeerId},
-    limits,
+    limits, raft,
     refusals::By,
     resources::Resources,
     rng::Rng,
@@ -206,10 +208,10 @@ impl GroupsCore {
         let mut cx = Cx { env, me: self.me, shared: &mut self.shared, out };
         let mut group = Group::join(*config, &mut cx);
         for (former, _) in self.former.iter().filter(|(_, group)| **group == id) {
-            group.also_known_as(*former);
+            group.member.bonds.also_known_as(*former, &group.member.config);
         }
         if let Some(versioned) = self.schemas.remove(&id) {
-            group.bonds.set_schema(versioned);
+            group.member.bonds.set_schema(versioned);
         }
         self.groups.insert(id, group);
         self.with_group(env, id, out, |_, _| {});
@@ -227,11 +229,11 @@ impl GroupsCore {
         let cx = &mut Cx { env, me: self.me, shared: &mut self.shared, out };
         let result = act(group, cx);
         group.settle(cx);
-        if !group.is_closed() {
+        if !group.member.is_closed() {
             cx.set_timer(Timer::Group(id), group.deadline());
             return Some(result);
         }
-        group.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
+        group.member.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
         cx.set_timer(Timer::Group(id), None);
         self.groups.remove(&id);
         if let Some(config) = self.rejoin.remove(&id) {
@@ -274,38 +276,18 @@ impl GroupsCore {
                 self.on_search(env, out);
             }
             Fact::Refusals => self.on_search(env, out),
-            Fact::Options { group, options } => {
-                self.with_group(env, group, out, |group, cx| group.on_options(options, cx));
-            }
-            Fact::Committed { group, point } => {
-                self.with_group(env, group, out, |group, cx| group.on_commit_point(point, cx));
-            }
-            Fact::RemoveVoter { group, request, peer } => {
-                self.with_group(env, group, out, |group, cx| group.remove_voter(request, peer, cx));
-            }
-            Fact::Probe { group, peer } => {
-                self.with_group(env, group, out, |group, cx| group.probe_writer(peer, cx));
-            }
-            Fact::SkipPast { group, request, index } => {
-                self.with_group(env, group, out, |group, cx| group.skip_past(request, index, cx));
-            }
-            Fact::CheckUpgraded { group, request } => {
-                self.with_group(env, group, out, |group, cx| group.check_upgraded(request, cx));
-            }
-            Fact::CheckRedundancy { group, request } => {
-                self.with_group(env, group, out, |group, cx| group.check_redundancy(request, cx));
-            }
-            Fact::BarrierReached { group, barrier } => {
-                self.with_group(env, group, out, |group, cx| group.on_barrier(barrier, cx));
-            }
-            Fact::RequireUpgraded { group, required } => {
-                self.with_group(env, group, out, |group, cx| group.require_upgraded(required, cx));
-            }
-            Fact::Deletion { group, input } => {
-                self.with_group(env, group, out, |group, cx| group.on_deletion_input(input, cx));
-            }
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
-            Fact::SetAside { group, .. }
+            Fact::Options { group, .. }
+            | Fact::Committed { group, .. }
+            | Fact::RemoveVoter { group, .. }
+            | Fact::Probe { group, .. }
+            | Fact::SkipPast { group, .. }
+            | Fact::CheckUpgraded { group, .. }
+            | Fact::CheckRedundancy { group, .. }
+            | Fact::BarrierReached { group, .. }
+            | Fact::RequireUpgraded { group, .. }
+            | Fact::Deletion { group, .. }
+            | Fact::SetAside { group, .. }
             | Fact::Copied { group }
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
@@ -313,7 +295,7 @@ impl GroupsCore {
             | Fact::Room { group, .. }
             | Fact::Compact { group, .. }
             | Fact::BootPending { group } => {
-                self.with_group(env, group, out, |group, cx| group.on_storage_fact(fact, cx));
+                self.with_group(env, group, out, |group, cx| group.on_fact(fact, cx));
             }
             Fact::FormerId { group, former } if group != former => {
                 self.former.insert(former, group);
@@ -325,7 +307,7 @@ impl GroupsCore {
             }
             Fact::Spans { group, spans } => {
                 if let Some(group) = self.groups.get_mut(&group) {
-                    group.trace(spans);
+                    group.member.commands.spans.on_own(spans);
                 }
             }
         }
@@ -387,12 +369,13 @@ impl GroupsCore {
             }
         }
         for id in concerned {
-            self.with_group(env, id, out, |group, cx| group.bonds.consider(&peer, cx));
+            self.with_group(env, id, out, |group, cx| group.member.bonds.consider(&peer, cx));
         }
         if let Some(entry) = env.catalog.get(&peer).filter(|entry| entry.has_stores()) {
             let own = env.catalog.local().map(|own| own.entry());
-            let waits =
-                |group: &Group| group.cluster.is_blank() && group.bonds.is_new_store(entry, own);
+            let waits = |group: &Group| {
+                group.member.cluster.is_blank() && group.member.bonds.is_new_store(entry, own)
+            };
             let blank = self.groups.iter().filter(|(_, group)| waits(group)).map(|(id, _)| *id);
             for id in blank.collect::<Vec<_>>() {
                 self.with_group(env, id, out, |group, _| group.on_search());
@@ -406,7 +389,9 @@ impl GroupsCore {
         self.shared.channels.on_disconnected(&peer);
         self.context(env, out).reset_tombstone_delivery(peer);
         for id in self.shared.concerned.of(&peer).collect::<Vec<_>>() {
-            self.with_group(env, id, out, |group, cx| group.bonds.on_disconnected(&peer, cx));
+            self.with_group(env, id, out, |group, cx| {
+                group.member.bonds.on_disconnected(&peer, cx)
+            });
         }
     }
 
@@ -438,7 +423,7 @@ impl GroupsCore {
         while let Some((id, peer)) = self.shared.channels.owner(channel) {
             self.shared.probes.on_data(&peer, env.now.mono);
             let more = self.with_group(env, id, out, |group, cx| {
-                group.bonds.on_data(&peer, channel, &mut chunk, cx)
+                group.member.bonds.on_data(&peer, channel, &mut chunk, cx)
             });
             if more != Some(true) || chunk.is_empty() {
                 return;
@@ -454,7 +439,7 @@ impl GroupsCore {
             return out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
         let kept = self.with_group(env, self.resolve_id(&open.group), out, |group, cx| {
-            let result = group.bonds.on_opened(peer, (channel, reader), &open, &sealed, cx);
+            let result = group.member.bonds.on_opened(peer, (channel, reader), &open, &sealed, cx);
             result.inspect_err(|code| cx.count(Counter::BondRefused(open.group, *code)))
         });
         if let Err(code) = kept.unwrap_or(Err(CloseCode::GROUP_NOT_FOUND)) {
@@ -482,7 +467,7 @@ impl GroupsCore {
     fn on_channel_down(&mut self, env: Env<'_>, channel: ChannelId, out: &mut Outbox<CoreOutput>) {
         if let Some((id, peer)) = self.shared.channels.end(channel) {
             self.with_group(env, id, out, |group, cx| {
-                group.bonds.on_channel_down(&peer, channel, cx);
+                group.member.bonds.on_channel_down(&peer, channel, cx);
             });
         }
     }
@@ -498,10 +483,14 @@ impl GroupsCore {
             let Some(timer) = self.shared.timers.pop_due(now) else { return };
             match timer {
                 Timer::Bond(id, peer) => {
-                    self.with_group(env, id, out, |group, cx| group.bonds.on_timer(&peer, cx));
+                    self.with_group(env, id, out, |group, cx| {
+                        group.member.bonds.on_timer(&peer, cx)
+                    });
                 }
                 Timer::Recheck(id, peer) => {
-                    self.with_group(env, id, out, |group, cx| group.bonds.recheck(&peer, cx));
+                    self.with_group(env, id, out, |group, cx| {
+                        group.member.bonds.recheck(&peer, cx)
+                    });
                 }
                 Timer::Group(id) => {
                     self.with_group(env, id, out, Group::on_timeout);
@@ -519,12 +508,15 @@ impl GroupsCore {
             Some(ProbeAction::Ping(id, next)) => {
                 self.shared.timers.set(Timer::Probe(peer), Some(next));
                 self.with_group(env, id, out, |group, cx| {
-                    group.bonds.signal(&peer, frames::Signal::Ping, cx)
+                    group.member.bonds.signal(&peer, frames::Signal::Ping, cx)
                 });
             }
             Some(ProbeAction::Suspect(groups)) => {
                 for id in groups {
-                    self.with_group(env, id, out, Group::suspect_leader);
+                    // Its next message makes it the leader again.
+                    self.with_group(env, id, out, |group, cx| {
+                        group.member.raft(raft::Input::SuspectLeader, cx)
+                    });
                 }
             }
             None => {}

@@ -33,7 +33,8 @@ impl GroupsCore {
 
     /// Fills in how many entries of the log each member lacks, if this node leads the group.
     pub(crate) fn inspect(&self, topic: &mut inspect::Topic) {
-        let Some(raft) = self.groups.get(&topic.id).and_then(|group| group.cluster.raft()) else {
+        let Some(raft) = self.groups.get(&topic.id).and_then(|group| group.member.cluster.raft())
+        else {
             return;
         };
         if let Some((member, group)) = topic.membership.as_mut().zip(self.groups.get(&topic.id)) {
@@ -55,7 +56,7 @@ impl GroupsCore {
         link: &dyn Fn(&PeerId) -> Reason,
     ) -> Topic {
         let mut findings = Findings::default();
-        let bonds = self.groups.get(id).map(|group| &group.bonds);
+        let bonds = self.groups.get(id).map(|group| &group.member.bonds);
         for entry in env.catalog.peers() {
             let peer = entry.id();
             let bonded = bonds.is_some_and(|bonds| bonds.get(&peer).is_some());

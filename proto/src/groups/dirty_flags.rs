@@ -18,6 +18,10 @@ impl Changes {
     pub(super) const STATUS: Self = Self(4);
     /// This member is the leader but should step down because of a fault.
     pub(super) const STEP_DOWN: Self = Self(8);
+    /// This member has entered a lineage, with a new log.
+    pub(super) const NEW_LOG: Self = Self(16);
+    /// Uncommitted entries were removed from the log.
+    pub(super) const TRUNCATED: Self = Self(32);
     /// [`CLUSTER`](Self::CLUSTER) and [`STATUS`](Self::STATUS) together.
     pub(super) const CLUSTER_AND_STATUS: Self = Self(2 | 4);
     /// [`BONDS`](Self::BONDS), [`CLUSTER`](Self::CLUSTER) and [`STATUS`](Self::STATUS) together.

@@ -11,7 +11,7 @@ use crate::{
         context::Cx,
     },
     ids::{PeerId, RequestId},
-    raft::{Lineage, LogIndex, Role, Seat, Snapshot},
+    raft::{Lineage, Role, Seat},
     time::Instant,
 };
 
@@ -39,8 +39,6 @@ pub(in crate::groups) struct Operator {
     yielding: Option<Yielding>,
     /// A request to make this stopped lineage accept writes again.
     resuming: Option<Waiting>,
-    /// A recovery that waits for this snapshot.
-    recovering: Option<(RequestId, Snapshot)>,
 }
 
 impl Operator {
@@ -51,8 +49,7 @@ impl Operator {
         others.chain(yielding).map(|waiting| waiting.until).min()
     }
 
-    /// Removes and returns the requests that timed out. A recovery has no timeout; it ends with its
-    /// snapshot.
+    /// Removes and returns the requests that timed out.
     pub(in crate::groups) fn on_timeout(
         &mut self,
         now: Instant,
@@ -66,11 +63,9 @@ impl Operator {
 
     /// Removes and returns all requests, because the group is closing.
     pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        let Self { transfer, yielding, resuming, recovering } = core::mem::take(self);
+        let Self { transfer, yielding, resuming } = core::mem::take(self);
         let yielding = yielding.map(|yielding| yielding.waiting);
-        let all =
-            [transfer, yielding, resuming].into_iter().flatten().map(|waiting| waiting.request);
-        all.chain(recovering.map(|(request, _)| request))
+        [transfer, yielding, resuming].into_iter().flatten().map(|waiting| waiting.request)
     }
 
     /// Records a leadership transfer request. Returns the request that it replaces.
@@ -99,29 +94,6 @@ impl Operator {
     /// Removes and returns the resume request, after the lineage has resumed.
     pub(in crate::groups) fn resumed(&mut self) -> Option<RequestId> {
         self.resuming.take().map(|done| done.request)
-    }
-
-    /// Records a recovery that waits for `snapshot` to be written.
-    pub(in crate::groups) fn recover(&mut self, request: RequestId, snapshot: Snapshot) {
-        self.recovering = Some((request, snapshot));
-    }
-
-    /// True while a recovery waits for its snapshot.
-    pub(in crate::groups) const fn is_recovering(&self) -> bool {
-        self.recovering.is_some()
-    }
-
-    /// Removes and returns the recovery whose snapshot at `at` could not be written.
-    pub(in crate::groups) fn recovery_failed(&mut self, at: LogIndex) -> Option<RequestId> {
-        self.recovering
-            .take_if(|(_, snapshot)| snapshot.last.index == at)
-            .map(|(request, _)| request)
-    }
-
-    /// Removes and returns the recovery that was waiting for the snapshot `frozen`.
-    pub(in crate::groups) fn recovered(&mut self, frozen: &Snapshot) -> Option<RequestId> {
-        let waits = self.recovering.take_if(|(_, snapshot)| snapshot == frozen);
-        waits.map(|(request, _)| request)
     }
 
     /// Records a request to discard this lineage in favour of `to`.

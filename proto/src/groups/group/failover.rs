@@ -2,38 +2,47 @@
 
 use core::cmp::Reverse;
 
-use super::Group;
 use crate::{
-    groups::context::{Cx, Timer},
+    groups::{
+        context::{Cx, Timer},
+        member::LocalMember,
+    },
     ids::PeerId,
     limits,
     raft::{self, RaftCore, Seat},
 };
 
-impl Group {
+/// The leader that is being probed for one group.
+#[derive(Debug, Default)]
+pub(super) struct Failover {
+    probed: Option<PeerId>,
+}
+
+impl Failover {
     /// Keeps dialling the current voters, and probes the leader or starts an election if there is
     /// none.
-    pub(super) fn watch_voters(&mut self, cx: &mut Cx<'_>) {
-        let voters = self.cluster.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+    pub(super) fn watch_voters(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let voters =
+            member.cluster.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         let others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect();
-        self.bonds.pin(others, cx);
-        let fast = self.config.timing.has_fast_failover() && self.cluster.holds();
+        member.bonds.pin(others, cx);
+        let fast = member.config.timing.has_fast_failover() && member.cluster.holds();
         // Fewer than three voters cannot replace their leader.
         let probes =
             |leader: &PeerId| fast && voters.len() > 2 && *leader != cx.me && !cx.is_legacy(leader);
-        let leader = self.cluster.leader().filter(probes);
-        self.probe(leader, cx);
+        let leader = member.cluster.leader().filter(probes);
+        self.probe(member, leader, cx);
         if fast
             && voters.len() > 1
-            && self.cluster.raft().is_some_and(|raft| self.is_best_candidate(raft))
+            && member.cluster.raft().is_some_and(|raft| Self::is_best_candidate(member, raft))
         {
-            self.raft(raft::Input::Campaign, cx);
+            member.raft(raft::Input::Campaign, cx);
         }
     }
 
     /// Sets the leader to probe.
-    pub(super) fn probe(&mut self, leader: Option<PeerId>, cx: &mut Cx<'_>) {
-        let (group, now) = (self.config.id, cx.now());
+    pub(super) fn probe(&mut self, member: &LocalMember, leader: Option<PeerId>, cx: &mut Cx<'_>) {
+        let (group, now) = (member.config.id, cx.now());
         if let Some(former) =
             core::mem::replace(&mut self.probed, leader).filter(|it| Some(*it) != leader)
         {
@@ -46,19 +55,14 @@ impl Group {
         }
     }
 
-    /// Forgets a leader that does not respond to probes. Its next message makes it the leader again.
-    pub(in crate::groups) fn suspect_leader(&mut self, cx: &mut Cx<'_>) {
-        self.raft(raft::Input::SuspectLeader, cx);
-    }
-
     /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.
     /// Having one candidate avoids a split vote.
-    fn is_best_candidate(&self, raft: &RaftCore) -> bool {
-        if raft.leader().is_some() || !self.votes() {
+    fn is_best_candidate(member: &LocalMember, raft: &RaftCore) -> bool {
+        if raft.leader().is_some() || !member.votes() {
             return false;
         }
         let leaderless = |seat: &Seat| {
-            let announced = self.bonds.get(&seat.peer)?;
+            let announced = member.bonds.get(&seat.peer)?;
             let ours = announced.seat == seat.id
                 && announced.lineage == Some(raft.lineage())
                 && !announced.left;

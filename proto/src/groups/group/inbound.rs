@@ -1,8 +1,9 @@
 //! Routes what arrives from other members to the part of the group that it concerns.
 
-use super::Group;
+use super::{Group, readiness::Readiness, redundancy_checks::RedundancyChecks};
 use crate::{
     groups::{
+        Report,
         bonds::{
             BondEvent, FIRST_PROBE,
             frames::{Class, Frame, Signal, Told},
@@ -17,25 +18,26 @@ use crate::{
 
 impl Group {
     pub(super) fn on_bond(&mut self, event: BondEvent, cx: &mut Cx<'_>) {
-        let (commands, snapshots, mut step) = self.parts(cx);
+        let (commands, snapshots, mut step) = self.member.parts(cx);
         snapshots.on_bond(&event, &mut step);
         commands.on_bond(&event, &step);
         match event {
             BondEvent::Up(peer) => {
-                self.bonds.on_usable(&peer, !cx.reports_health(&peer));
-                self.declare_writes(&peer, cx);
-                self.ping_in_memory_writers(peer, cx);
-                self.warn_if_outdated(&peer, cx);
-                self.on_announcement(peer, cx);
+                self.member.bonds.on_usable(&peer, !cx.reports_health(&peer));
+                self.member.declare_writes(&peer, cx);
+                self.eligibility.ping_in_memory_writers(&mut self.member, peer, cx);
+                self.eligibility.warn_if_outdated(&self.member, &peer, cx);
+                self.member.on_announcement(peer, cx);
             }
-            BondEvent::Changed(peer) => self.on_announcement(peer, cx),
+            BondEvent::Changed(peer) => self.member.on_announcement(peer, cx),
             BondEvent::Down(peer) => {
-                self.on_bond_down(&peer, cx.now());
-                self.cluster.forget(&peer);
-                self.changes |= Changes::BONDS;
+                self.checks.forget_evidence(&peer);
+                Readiness::on_bond_down(&mut self.member, &peer, cx.now());
+                self.member.cluster.forget(&peer);
+                self.member.changes |= Changes::BONDS;
             }
             BondEvent::Frame { peer, frame } => self.on_frame(peer, frame, cx),
-            BondEvent::Progress { peer, class: Class::Bond } => self.on_receiving(peer, cx),
+            BondEvent::Progress { peer, class: Class::Bond } => self.member.on_receiving(peer, cx),
             BondEvent::Progress { .. } | BondEvent::Drained { .. } | BondEvent::Closed { .. } => {}
         }
     }
@@ -45,32 +47,32 @@ impl Group {
             Frame::Raft { lineage, seat, message } => {
                 self.on_message(Seat { peer, id: seat }, lineage, message, cx);
             }
-            Frame::Told(Told::RolledBack) => self.on_rollback_warning(peer, cx),
+            Frame::Told(Told::RolledBack) => self.member.on_rollback_warning(peer, cx),
             Frame::Signal(signal) => self.on_signal(peer, signal, cx),
             Frame::NoChunk { chunk } if chunk >= FIRST_PROBE => {
-                self.on_probe_response(peer, chunk - FIRST_PROBE);
+                self.checks.on_probe_response(&mut self.member, peer, chunk - FIRST_PROBE);
             }
             Frame::Spans { lineage, session, spans, .. } => {
-                let writes = self.bonds.may_write(&peer);
-                let (commands, _, step) = self.parts(cx);
+                let writes = self.member.bonds.may_write(&peer);
+                let (commands, _, step) = self.member.parts(cx);
                 if writes && step.lineage() == Some(lineage) {
                     commands.spans.on_sent(session, spans);
                 }
             }
             Frame::Negotiation(word) => {
-                self.cluster.on_negotiation(peer, word);
-                self.changes |= Changes::CLUSTER;
+                self.member.cluster.on_negotiation(peer, word);
+                self.member.changes |= Changes::CLUSTER;
             }
             frame if frame.class() == Class::Commands => {
-                let (commands, _, mut step) = self.parts(cx);
+                let (commands, _, mut step) = self.member.parts(cx);
                 if let Some(proposal) = commands.on_frame(peer, frame, &mut step) {
                     self.on_proposal(proposal, cx);
                 }
             }
             frame => {
-                let (_, snapshots, mut step) = self.parts(cx);
+                let (_, snapshots, mut step) = self.member.parts(cx);
                 let diverged = snapshots.on_frame(peer, frame, &mut step);
-                self.on_diverged(diverged, cx);
+                self.member.on_diverged(diverged, cx);
             }
         }
     }
@@ -80,46 +82,48 @@ impl Group {
         // sender's.
         self.sync_members(cx);
         if let Some(replica) =
-            self.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
+            self.member.cluster.replica_mut().filter(|replica| replica.lineage() == lineage)
         {
             replica.hear(from, &message, cx.now());
-            self.raft(raft::Input::Message { from, message }, cx);
+            self.member.raft(raft::Input::Message { from, message }, cx);
         }
     }
 
     fn on_signal(&mut self, peer: PeerId, signal: Signal, cx: &mut Cx<'_>) {
         match signal {
             Signal::Ping => {
-                self.bonds.signal(&peer, Signal::Pong, cx);
+                self.member.bonds.signal(&peer, Signal::Pong, cx);
             }
-            Signal::Writes => self.bonds.allow_writes(&peer),
-            Signal::Remove(voter) => drop(self.raft(raft::Input::Evict(voter), cx)),
+            Signal::Writes => self.member.bonds.allow_writes(&peer),
+            Signal::Remove(voter) => drop(self.member.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {
-                let member = self.bonds.get(&peer).zip(self.cluster.raft());
+                let member = self.member.bonds.get(&peer).zip(self.member.cluster.raft());
                 if member.is_some_and(|(announced, raft)| {
                     !raft.is_voter(&Seat { peer, id: announced.seat })
                 }) {
-                    self.bonds.signal(&peer, Signal::Released, cx);
+                    self.member.bonds.signal(&peer, Signal::Released, cx);
                 }
             }
-            Signal::Released if self.cluster.leader() == Some(peer) => {
-                self.leaving.advance(Vote::Released)
+            Signal::Released if self.member.cluster.leader() == Some(peer) => {
+                self.member.leaving.advance(Vote::Released)
             }
             Signal::Pong => {
-                self.bonds.on_pong(&peer);
-                self.changes |= Changes::BONDS.when(self.pinged.remove(&peer));
+                self.member.bonds.on_pong(&peer);
+                self.eligibility.on_pong(&mut self.member, &peer);
             }
             Signal::Usable(usable) => {
-                self.bonds.on_usable(&peer, usable);
-                self.changes |= Changes::STATUS;
+                self.member.bonds.on_usable(&peer, usable);
+                self.member.changes |= Changes::STATUS;
             }
             Signal::Room(room) => {
-                self.bonds.on_room(&peer, room);
-                self.changes |= Changes::STATUS;
+                self.member.bonds.on_room(&peer, room);
+                self.member.changes |= Changes::STATUS;
             }
-            Signal::Check(id) => self.on_check(peer, id),
-            Signal::Checked(id) => self.on_checked(peer, id),
-            Signal::Delete(_) | Signal::Deleted(..) => self.on_deletion_signal(peer, signal, cx),
+            Signal::Check(id) => RedundancyChecks::on_check(&mut self.member, peer, id),
+            Signal::Checked(id) => self.checks.on_checked(peer, id),
+            Signal::Delete(_) | Signal::Deleted(..) => {
+                self.deletion.on_signal(&mut self.member, peer, signal, cx)
+            }
             Signal::Compact(operator) => self.reclaim.on_asked(operator),
             Signal::Released => {}
         }
@@ -133,11 +137,22 @@ impl Group {
         bytes: u32,
         cx: &mut Cx<'_>,
     ) {
-        self.bonds.on_drained(&peer, channel, bytes);
-        let room = self.bonds.append_room(&peer, channel, bytes, cx.now());
-        if let Some(room) = room.filter(|_| self.cluster.leads()) {
+        self.member.bonds.on_drained(&peer, channel, bytes);
+        let room = self.member.bonds.append_room(&peer, channel, bytes, cx.now());
+        if let Some(room) = room.filter(|_| self.member.cluster.leads()) {
             let rtt = cx.env.paths.long_rtt(&peer);
-            self.raft(raft::Input::Channel { peer, room, rtt }, cx);
+            self.member.raft(raft::Input::Channel { peer, room, rtt }, cx);
         }
+    }
+
+    /// COL-05: reports how long a writer has been unresponsive.
+    pub(super) fn probe_writer(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let silence = self
+            .member
+            .cluster
+            .raft()
+            .map(|raft| self.member.bonds.probe(peer, raft.membership(), cx));
+        let (group, silence) = (self.member.config.id, silence.unwrap_or_default());
+        cx.shared.reports.push(Report::Silence { group, peer, silence });
     }
 }

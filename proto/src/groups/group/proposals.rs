@@ -2,110 +2,78 @@
 
 use bytes::Bytes;
 
-use super::{AppendResult, Group};
+use super::Group;
 use crate::{
     groups::{
-        OperatorError, Output, Rejection,
         bonds::frames::RefusalReason,
-        commands::{Admission, Proposal, ProposalHeader, Response, control::Control},
+        commands::{Admission, Proposal, ProposalHeader, Response},
         context::Cx,
     },
-    ids::{PeerId, RequestId},
+    ids::PeerId,
     raft::{self, Kind, LogIndex, Origin, Seat},
-    time::Instant,
 };
 
 impl Group {
     // --- appending -------------------------------------------------------------------------
 
     /// Proposes entries to Raft on behalf of `peer`. Returns the log index of the first.
-    fn propose(
+    pub(in crate::groups) fn propose(
         &mut self,
         peer: PeerId,
-        (kind, count, origin): (Kind, u32, Origin),
+        kind: Kind,
+        count: u32,
+        origin: Origin,
         data: Bytes,
         cx: &mut Cx<'_>,
     ) -> Result<LogIndex, RefusalReason> {
-        let waits = || self.delays_first_command(cx) || self.awaits_room();
+        let waits = || self.delays_first_command(cx) || self.reclaim.awaits_room(&self.member);
         if self.is_stalled() || kind == Kind::Commands && waits() {
             return Err(RefusalReason::NotLeader);
         }
-        if let Some(last) = self.cluster.replaced_history().filter(|_| kind == Kind::Commands)
-            && !self.append_gap(last.0, cx)
+        if let Some(last) =
+            self.member.cluster.replaced_history().filter(|_| kind == Kind::Commands)
+            && !self.member.append_gap(last.0, cx)
         {
             return Err(RefusalReason::NotLeader);
         }
-        let asker = self.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
-        match self.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx) {
-            Some(taken) => taken.map_err(RefusalReason::from),
-            None => Err(RefusalReason::NotLeader),
-        }
+        let asker = self.member.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
+        Ok(self.member.propose(raft::Input::Propose { kind, count, origin, data, asker }, cx)?)
     }
 
     /// GRP-65: returns true while the first command has to wait. If initial members are configured,
     /// Raft's check for them comes first.
     pub(super) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
-        self.cluster.delays_first_command(&self.bonds, cx)
-            && self.cluster.raft().is_some_and(raft::RaftCore::founders_are_here)
+        self.member.cluster.delays_first_command(&self.member.bonds, cx)
+            && self.member.cluster.raft().is_some_and(raft::RaftCore::founders_are_here)
     }
 
     /// GRP-50: returns true if this member is the only voter and its storage is failing. Commands
     /// then stay out of the log, so their outcome is never in doubt.
     fn is_stalled(&self) -> bool {
         let alone = |raft: &raft::RaftCore| raft.membership().seats().len() == 1;
-        self.faults.store().is_some() && self.cluster.raft().is_some_and(alone)
-    }
-
-    /// Appends a control entry as the leader. Returns `None` if Raft refuses it.
-    pub(super) fn append_control(
-        &mut self,
-        control: &Control,
-        cx: &mut Cx<'_>,
-    ) -> Option<LogIndex> {
-        let (kind, origin, data) = (Kind::Control, Origin::default(), control.encode());
-        let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
-        self.raft(event, cx).and_then(AppendResult::ok)
+        self.member.faults.store().is_some() && self.member.cluster.raft().is_some_and(alone)
     }
 
     // --- commands --------------------------------------------------------------------------
 
-    /// Updates whether new commands are rejected, and with which reason.
-    pub(super) fn update_rejection(&mut self) {
-        let rejection = if self.leaving.has_begun() || self.withdrawn {
-            Some(Rejection::Closed)
-        } else if self.config.timing.check().is_err() {
-            Some(Rejection::Timing)
-        } else if self.cluster.is_storage_unusable() {
-            Some(Rejection::StoreFailed)
-        } else {
-            (!self.config.can_vote && !self.options.writes_without_vote)
-                .then_some(Rejection::ReadOnly)
-        };
-        self.commands.refuse(rejection);
-    }
-
-    /// Ends all pending commands and reads, because this member applies no more entries.
-    pub(super) fn fail_pending(&mut self, rejection: Rejection, cx: &mut Cx<'_>) {
-        let (commands, _, mut step) = self.parts(cx);
-        commands.end(rejection, &mut step);
-    }
-
     /// Submits the queued reads and commands. Returns true if Raft got local input, which may have
     /// committed entries.
     pub(super) fn submit(&mut self, cx: &mut Cx<'_>) -> bool {
-        let Some(lineage) = self.cluster.raft().map(raft::RaftCore::lineage) else { return false };
+        let Some(lineage) = self.member.cluster.raft().map(raft::RaftCore::lineage) else {
+            return false;
+        };
         let mut submitted = self.submit_reads(cx);
-        let Some(leader) = self.cluster.leader() else { return submitted };
+        let Some(leader) = self.member.cluster.leader() else { return submitted };
         if leader != cx.me {
-            let (commands, _, mut step) = self.parts(cx);
+            let (commands, _, mut step) = self.member.parts(cx);
             commands.forward(leader, lineage, &mut step);
             return false;
         }
         if self.delays_first_command(cx) {
-            self.bonds.expire_awaited(&self.config, cx);
+            self.member.bonds.expire_awaited(&self.member.config, cx);
             return submitted;
         }
-        while let Some(proposal) = self.commands.next_proposal(leader, cx.now()) {
+        while let Some(proposal) = self.member.commands.next_proposal(leader, cx.now()) {
             submitted = true;
             self.on_proposal(proposal, cx);
         }
@@ -113,9 +81,9 @@ impl Group {
     }
 
     fn submit_reads(&mut self, cx: &mut Cx<'_>) -> bool {
-        let Some(id) = self.commands.next_read() else { return false };
-        if let Some(Err(_)) = self.raft(raft::Input::Read { id }, cx) {
-            self.commands.on_read_refused();
+        let Some(id) = self.member.commands.next_read() else { return false };
+        if let Some(raft::Output::Refused(_)) = self.member.raft(raft::Input::Read { id }, cx) {
+            self.member.commands.on_read_refused();
         }
         true
     }
@@ -130,7 +98,7 @@ impl Group {
             },
             Proposal::Write(header, data) => (header, self.append_commands(&header, data, cx)),
         };
-        let (commands, _, mut step) = self.parts(cx);
+        let (commands, _, mut step) = self.member.parts(cx);
         commands.answer(&header, answer, &mut step);
     }
 
@@ -141,15 +109,16 @@ impl Group {
         data: Bytes,
         cx: &mut Cx<'_>,
     ) -> Response {
-        if !self.cluster.leads() {
+        if !self.member.cluster.leads() {
             return Err(RefusalReason::NotLeader);
         }
-        match self.commands.admit(header, data)? {
+        match self.member.commands.admit(header, data)? {
             Admission::Known(index) => Ok(index),
             Admission::Propose(append, data) => {
-                self.propose(header.peer, append.entries(), data, cx)?;
-                let raft = self.cluster.raft().ok_or(RefusalReason::NotLeader)?;
-                Ok(self.commands.appended(&append, raft.log().commands()))
+                let (kind, count, origin) = append.entries();
+                self.propose(header.peer, kind, count, origin, data, cx)?;
+                let raft = self.member.cluster.raft().ok_or(RefusalReason::NotLeader)?;
+                Ok(self.member.commands.appended(&append, raft.log().commands()))
             }
         }
     }
@@ -160,48 +129,14 @@ impl Group {
         nonce: u64,
         cx: &mut Cx<'_>,
     ) -> Result<(), RefusalReason> {
-        if !self.cluster.leads() {
+        if !self.member.cluster.leads() {
             return Err(RefusalReason::NotLeader);
         }
-        if let Some(opening) = self.commands.admit_opening(peer, nonce) {
-            let entry = (Kind::Control, 1, Origin::default());
-            let at = self.propose(peer, entry, opening.encode(), cx)?;
-            self.commands.opening(at, peer, nonce);
+        if let Some(opening) = self.member.commands.admit_opening(peer, nonce) {
+            let at =
+                self.propose(peer, Kind::Control, 1, Origin::default(), opening.encode(), cx)?;
+            self.member.commands.opening(at, peer, nonce);
         }
         Ok(())
-    }
-
-    // --- the operator ----------------------------------------------------------------------
-
-    pub(super) fn reply(
-        &self,
-        request: RequestId,
-        result: Result<(), OperatorError>,
-        cx: &mut Cx<'_>,
-    ) {
-        self.output(Output::Reply { request, result }, cx);
-    }
-
-    pub(in crate::groups) fn until(&self, cx: &Cx<'_>) -> Instant {
-        cx.now() + self.config.timing.election_timeout
-    }
-
-    pub(super) fn requests_timeout(&mut self, cx: &mut Cx<'_>) {
-        for late in self.operator.on_timeout(cx.now()) {
-            self.reply(late, Err(OperatorError::TimedOut), cx);
-        }
-    }
-
-    /// GRP-25: transfers leadership to another voter.
-    pub(super) fn transfer(&mut self, request: RequestId, to: Option<PeerId>, cx: &mut Cx<'_>) {
-        match self.cluster.successor(to, &self.bonds) {
-            Ok(seat) => {
-                if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
-                    self.reply(earlier, Err(OperatorError::TimedOut), cx);
-                }
-                self.raft(raft::Input::Transfer(seat), cx);
-            }
-            Err(error) => self.reply(request, Err(error), cx),
-        }
     }
 }

@@ -3,11 +3,10 @@
 use alloc::vec::Vec;
 use core::{mem::replace, time::Duration};
 
-use super::Group;
 use crate::{
     compaction::Garbage,
     discovery::Abilities,
-    groups::{OperatorError, Report, bonds::frames::Signal, context::Cx},
+    groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
     ids::RequestId,
     limits,
     raft::{self, LogIndex, Run, Seat},
@@ -22,7 +21,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The reasons that this member has for a snapshot, besides the length of its log.
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
-    pub(super) garbage: Garbage,
+    garbage: Garbage,
     /// The tenure and the snapshot that `garbage` refers to.
     tenure: u64,
     held: Option<LogIndex>,
@@ -71,6 +70,14 @@ impl Reclaim {
         }
     }
 
+    pub(super) fn on_room(&mut self, bytes: u64) {
+        self.garbage.set_room(bytes);
+    }
+
+    pub(super) fn is_short(&self) -> bool {
+        self.garbage.is_short()
+    }
+
     pub(super) fn on_asked(&mut self, operator: bool) {
         self.asked = self.asked.max(Some(operator));
     }
@@ -93,111 +100,109 @@ impl Reclaim {
         }
         self.taking.take_if(|_| !busy).map(|(at, _)| at)
     }
-}
 
-impl Group {
     /// GRP-110: starts an operator's request for a snapshot.
-    pub(super) fn compact(&mut self, id: RequestId, cx: &mut Cx<'_>) {
-        if !self.config.snapshots {
-            return self.reply(id, Err(OperatorError::NoSnapshots), cx);
+    pub(super) fn compact(&mut self, member: &LocalMember, id: RequestId, cx: &mut Cx<'_>) {
+        if !member.config.snapshots {
+            return member.reply(id, Err(OperatorError::NoSnapshots), cx);
         }
-        if !self.reclaim.garbage.fits() || self.faults.is_fenced() {
-            return self.reply(id, Err(OperatorError::CompactionFailed), cx);
+        if !self.garbage.fits() || member.faults.is_fenced() {
+            return member.reply(id, Err(OperatorError::CompactionFailed), cx);
         }
-        let (after, until) = (self.commands.dispatched(), self.request_deadline(cx));
-        self.reclaim.requests.push(Request { id, after, until });
-        self.reclaim.next_ask = cx.now();
+        let (after, until) = (member.commands.dispatched(), Self::request_deadline(member, cx));
+        self.requests.push(Request { id, after, until });
+        self.next_ask = cx.now();
     }
 
     /// GRP-111: returns true while new commands would take the room of a snapshot that is under way.
-    pub(super) fn awaits_room(&self) -> bool {
-        self.reclaim.garbage.is_contended(0) && self.snapshots.is_under_way()
+    pub(super) fn awaits_room(&self, member: &LocalMember) -> bool {
+        self.garbage.is_contended(0) && member.snapshots.is_under_way()
     }
 
     /// GRP-111: keeps a follower's log from taking the room of its snapshot. Entries that pile up behind
     /// a failed write would do so as soon as space is freed.
-    pub(super) fn throttle_entries(&mut self, cx: &mut Cx<'_>) {
-        let Some(raft) = self.cluster.raft() else { return };
+    pub(super) fn throttle_entries(&self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let Some(raft) = member.cluster.raft() else { return };
         let unwritten = raft.unwritten_bytes();
-        let throttle = self.reclaim.garbage.is_contended(unwritten)
-            && (self.snapshots.is_under_way()
-                || self.faults.store().is_some()
+        let throttle = self.garbage.is_contended(unwritten)
+            && (member.snapshots.is_under_way()
+                || member.faults.store().is_some()
                 || unwritten > limits::COMMANDS_BYTES);
         if raft.is_throttled() != throttle {
-            self.raft(raft::Input::Throttle(throttle), cx);
+            member.raft(raft::Input::Throttle(throttle), cx);
         }
     }
 
     /// GRP-113: announces this member's room, and reports that of the quorum. `changed` is true if
     /// the members, or what they have announced, may have changed.
-    pub(super) fn share_room(&mut self, changed: bool, cx: &mut Cx<'_>) {
-        let own = self.reclaim.garbage.scarce_room();
-        if replace(&mut self.reclaim.own_room, own) == own && !changed {
+    pub(super) fn share_room(&mut self, member: &mut LocalMember, changed: bool, cx: &mut Cx<'_>) {
+        let own = self.garbage.scarce_room();
+        if replace(&mut self.own_room, own) == own && !changed {
             return;
         }
-        self.bonds.announce_room(own, cx);
+        member.bonds.announce_room(own, cx);
         // This member's own disk is left to the driver, which measures it afresh.
-        let room = |seat: &Seat| self.bonds.room(&seat.peer).unwrap_or(u64::MAX);
+        let room = |seat: &Seat| member.bonds.room(&seat.peer).unwrap_or(u64::MAX);
         let voters =
-            self.cluster.raft().map(|raft| raft.membership()).filter(|it| !it.seats().is_empty());
+            member.cluster.raft().map(|raft| raft.membership()).filter(|it| !it.seats().is_empty());
         let bytes = voters.map(|it| it.agreed(room, |_| false)).filter(|it| *it != u64::MAX);
-        if replace(&mut self.reclaim.quorum_room, bytes) != bytes {
-            cx.shared.reports.push(Report::QuorumRoom { group: self.config.id, bytes });
+        if replace(&mut self.quorum_room, bytes) != bytes {
+            cx.shared.reports.push(Report::QuorumRoom { group: member.config.id, bytes });
         }
     }
 
     /// Ends requests, and asks the leader for the snapshots that are due. Returns true if this
     /// member is the leader, and should append a marker.
-    pub(super) fn reclaim_space(&mut self, cx: &mut Cx<'_>) -> bool {
-        let (held, busy) = (self.snapshots.last(), self.snapshots.is_busy());
-        let failed = self.reclaim.observe(self.cluster.tenure(), held, busy);
-        self.answer_requests(failed, cx);
-        let (now, leads) = (cx.now(), self.cluster.leads());
-        let may_ask = self.reclaim.next_ask <= now;
-        let requested = may_ask && !self.reclaim.requests.is_empty();
+    pub(super) fn reclaim_space(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) -> bool {
+        let (held, busy) = (member.snapshots.last(), member.snapshots.is_busy());
+        let failed = self.observe(member.cluster.tenure(), held, busy);
+        self.answer_requests(member, failed, cx);
+        let (now, leads) = (cx.now(), member.cluster.leads());
+        let may_ask = self.next_ask <= now;
+        let requested = may_ask && !self.requests.is_empty();
         if requested {
-            self.reclaim.next_ask = now + ASK_AGAIN;
+            self.next_ask = now + ASK_AGAIN;
         }
-        if !leads || self.snapshots.is_marked() {
-            self.reclaim.asked = None;
+        if !leads || member.snapshots.is_marked() {
+            self.asked = None;
         }
         // GRP-113: the log that a fetch holds has no markers, so the member needs room for all of it.
-        self.snapshots.keep_fetches(|peer| {
-            self.bonds.room(peer).is_none_or(|room| self.reclaim.garbage.can_follow(room))
+        member.snapshots.keep_fetches(|peer| {
+            member.bonds.room(peer).is_none_or(|room| self.garbage.can_follow(room))
         });
-        let current = self.cluster.replica().is_some_and(|it| leads || !it.is_catching_up());
-        let able = self.config.snapshots && current && !self.faults.is_fenced();
-        let garbage = &mut self.reclaim.garbage;
-        if !able || busy || self.snapshots.is_marked() {
+        let current = member.cluster.replica().is_some_and(|it| leads || !it.is_catching_up());
+        let able = member.config.snapshots && current && !member.faults.is_fenced();
+        let garbage = &mut self.garbage;
+        if !able || busy || member.snapshots.is_marked() {
             garbage.pause();
             return false;
         }
         if leads {
             let pressing = garbage.has_shrunk() || garbage.is_tight();
-            let (due, asked) = (garbage.poll(now, 1, true), self.reclaim.asked.take());
+            let (due, asked) = (garbage.poll(now, 1, true), self.asked.take());
             let wanted = due || asked.is_some();
             return requested
                 || asked == Some(true)
-                || wanted && (pressing || !self.snapshots.is_fetched());
+                || wanted && (pressing || !member.snapshots.is_fetched());
         }
         // The leader's own timer comes first, unless this member has skipped a marker.
         let due = garbage.poll(now, 2, may_ask && garbage.is_tight());
-        if let Some(leader) = self.cluster.leader().filter(|_| due || requested)
+        if let Some(leader) = member.cluster.leader().filter(|_| due || requested)
             && cx.has_ability(&leader, Abilities::COMPACTION)
         {
-            self.reclaim.next_ask = now + ASK_AGAIN;
-            self.bonds.signal(&leader, Signal::Compact(requested), cx);
+            self.next_ask = now + ASK_AGAIN;
+            member.bonds.signal(&leader, Signal::Compact(requested), cx);
         }
         false
     }
 
-    fn answer_requests(&mut self, failed: Option<LogIndex>, cx: &mut Cx<'_>) {
-        for mut request in core::mem::take(&mut self.reclaim.requests) {
-            if self.snapshots.is_busy() {
-                request.until = self.request_deadline(cx);
+    fn answer_requests(&mut self, member: &LocalMember, failed: Option<LogIndex>, cx: &mut Cx<'_>) {
+        for mut request in core::mem::take(&mut self.requests) {
+            if member.snapshots.is_busy() {
+                request.until = Self::request_deadline(member, cx);
             }
-            let result = match self.cluster.leader() {
-                _ if self.reclaim.held > Some(request.after) => Ok(()),
+            let result = match member.cluster.leader() {
+                _ if self.held > Some(request.after) => Ok(()),
                 _ if failed > Some(request.after) => Err(OperatorError::CompactionFailed),
                 Some(leader)
                     if leader != cx.me && !cx.has_ability(&leader, Abilities::COMPACTION) =>
@@ -205,17 +210,17 @@ impl Group {
                     Err(OperatorError::LeaderTooOld(leader))
                 }
                 _ if cx.now() < request.until => {
-                    self.reclaim.requests.push(request);
+                    self.requests.push(request);
                     continue;
                 }
                 Some(_) => Err(OperatorError::TimedOut),
                 None => Err(OperatorError::NoQuorum),
             };
-            self.reply(request.id, result, cx);
+            member.reply(request.id, result, cx);
         }
     }
 
-    fn request_deadline(&self, cx: &Cx<'_>) -> Instant {
-        cx.now() + self.config.timing.election_timeout.saturating_mul(ELECTIONS)
+    fn request_deadline(member: &LocalMember, cx: &Cx<'_>) -> Instant {
+        cx.now() + member.config.timing.election_timeout.saturating_mul(ELECTIONS)
     }
 }

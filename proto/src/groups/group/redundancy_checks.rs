@@ -2,68 +2,90 @@
 
 use alloc::vec::Vec;
 
-use super::{Group, readiness::read_id};
+use super::readiness::Readiness;
 use crate::{
     groups::{
         OperatorError,
         bonds::frames::Signal,
         context::Cx,
+        member::{LocalMember, read_id},
         redundancy::{Check, Evidence, Stage},
         status::spare,
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, LogIndex, RaftCore, Seat},
+    raft::{self, RaftCore, Seat},
+    time::Instant,
 };
 
-impl Group {
+/// The redundancy checks that this member runs, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct RedundancyChecks {
+    running: Vec<Check>,
+}
+
+impl RedundancyChecks {
+    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
+        self.running.first().map(|check| check.until)
+    }
+
+    /// Removes and returns all requests, because the group is closing.
+    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        core::mem::take(&mut self.running).into_iter().map(|check| check.request)
+    }
+
     // --- asking ----------------------------------------------------------------------------
 
     /// Asks every voter to show that it stores entries.
-    pub(in crate::groups) fn check_redundancy(&mut self, request: RequestId, cx: &mut Cx<'_>) {
+    pub(super) fn check_redundancy(
+        &mut self,
+        member: &mut LocalMember,
+        request: RequestId,
+        cx: &mut Cx<'_>,
+    ) {
         let id = cx.next_serial();
-        let commit = self.cluster.raft().map(RaftCore::commit).unwrap_or_default();
-        let mut ask = |this: &mut Self, peer: PeerId| {
+        let commit = member.cluster.raft().map(RaftCore::commit).unwrap_or_default();
+        let mut ask = |member: &mut LocalMember, peer: PeerId| {
             if peer == cx.me {
-                this.on_check(peer, id);
+                Self::on_check(member, peer, id);
             } else if cx.reports_health(&peer) {
-                this.bonds.signal(&peer, Signal::Check(id), cx);
-            } else if cx.env.catalog.get(&peer).is_some() && !this.snapshots.is_fetching() {
+                member.bonds.signal(&peer, Signal::Check(id), cx);
+            } else if cx.env.catalog.get(&peer).is_some() && !member.snapshots.is_fetching() {
                 // A fetch needs all the requests that the voter allows on that channel.
-                this.bonds.send_probe(&peer, id, cx);
+                member.bonds.send_probe(&peer, id, cx);
                 return Evidence::Probe(commit);
             }
             Evidence::Response
         };
-        let peers = self.candidates().into_iter().map(|seat| seat.peer);
-        let voters = peers.map(|peer| (peer, ask(self, peer))).collect();
-        let until = cx.now() + limits::REDUNDANCY_CHECK.max(self.config.timing.election_timeout);
-        self.checks.push(Check { request, id, until, voters });
+        let peers = Self::candidates(member).into_iter().map(|seat| seat.peer);
+        let voters = peers.map(|peer| (peer, ask(member, peer))).collect();
+        let until = cx.now() + limits::REDUNDANCY_CHECK.max(member.config.timing.election_timeout);
+        self.running.push(Check { request, id, until, voters });
     }
 
     /// Returns the voters or, before the first command, the members that it will make voters.
-    fn candidates(&self) -> Vec<Seat> {
-        let Some(raft) = self.cluster.raft() else { return Vec::new() };
+    fn candidates(member: &LocalMember) -> Vec<Seat> {
+        let Some(raft) = member.cluster.raft() else { return Vec::new() };
         if raft.log().commands() > 0 {
             return raft.membership().seats();
         }
-        let writers = self.bonds.peers().filter(|(_, announced)| {
+        let writers = member.bonds.peers().filter(|(_, announced)| {
             announced.can_vote && announced.lineage == Some(raft.lineage())
         });
         let others = writers.map(|(peer, announced)| Seat { peer, id: announced.seat });
-        others.chain(self.votes().then(|| raft.seat())).collect()
+        others.chain(member.votes().then(|| raft.seat())).collect()
     }
 
     pub(super) fn on_checked(&mut self, peer: PeerId, id: u64) {
-        for check in self.checks.iter_mut().filter(|check| check.id <= id) {
+        for check in self.running.iter_mut().filter(|check| check.id <= id) {
             check.voters.entry(peer).and_modify(|evidence| *evidence = Evidence::Complete);
         }
     }
 
     /// Handles an older version's response to the probe of the check `id`.
-    pub(super) fn on_probe_response(&mut self, peer: PeerId, id: u64) {
-        self.bonds.on_probe_response(&peer);
-        for check in self.checks.iter_mut().filter(|check| check.id <= id) {
+    pub(super) fn on_probe_response(&mut self, member: &mut LocalMember, peer: PeerId, id: u64) {
+        member.bonds.on_probe_response(&peer);
+        for check in self.running.iter_mut().filter(|check| check.id <= id) {
             if let Some(evidence) = check.voters.get_mut(&peer)
                 && let Evidence::Probe(commit) = *evidence
             {
@@ -74,30 +96,43 @@ impl Group {
 
     /// Discards what a member has shown. It may return with other storage or another version.
     pub(super) fn forget_evidence(&mut self, peer: &PeerId) {
-        for check in &mut self.checks {
+        for check in &mut self.running {
             check.voters.remove(peer);
         }
     }
 
     /// Advances the response to checks, and replies to the checks that have ended.
-    pub(super) fn advance_checks(&mut self, cx: &mut Cx<'_>) {
-        self.respond_to_checks(cx);
-        for check in core::mem::take(&mut self.checks) {
-            let result = self.verdict(&check, cx);
+    pub(super) fn advance_checks(
+        &mut self,
+        member: &mut LocalMember,
+        readiness: &Readiness,
+        cx: &mut Cx<'_>,
+    ) {
+        self.respond_to_checks(member, readiness, cx);
+        for check in core::mem::take(&mut self.running) {
+            let result = Self::verdict(member, readiness, &check, cx);
             if result.is_ok() || check.until <= cx.now() {
-                self.reply(check.request, result, cx);
+                member.reply(check.request, result, cx);
             } else {
-                self.checks.push(check);
+                self.running.push(check);
             }
         }
     }
 
-    fn verdict(&self, check: &Check, cx: &Cx<'_>) -> Result<(), OperatorError> {
-        let raft = self.cluster.raft().ok_or(OperatorError::NoQuorum)?;
-        let seats = self.cluster.seats(&self.bonds);
+    fn verdict(
+        member: &LocalMember,
+        readiness: &Readiness,
+        check: &Check,
+        cx: &Cx<'_>,
+    ) -> Result<(), OperatorError> {
+        let raft = member.cluster.raft().ok_or(OperatorError::NoQuorum)?;
+        let seats = member.cluster.seats(&member.bonds);
         let counts = |seat: &Seat| {
-            let usable =
-                if seat.peer == cx.me { self.usable } else { self.bonds.is_usable(&seat.peer) };
+            let usable = if seat.peer == cx.me {
+                readiness.was_usable()
+            } else {
+                member.bonds.is_usable(&seat.peer)
+            };
             let shown = check.voters.get(&seat.peer).is_some_and(|evidence| match *evidence {
                 Evidence::Response | Evidence::Probe(_) => false,
                 Evidence::Stored(commit) => {
@@ -107,14 +142,14 @@ impl Group {
             });
             seats.is_linked(seat) && usable && shown
         };
-        let candidates = self.candidates();
+        let candidates = Self::candidates(member);
         let redundant = match raft.log().commands() {
             0 => candidates.iter().filter(|seat| counts(seat)).count() >= 3,
             // The status lists the voters of both sets, and one of them is about to end.
             _ if raft.membership().is_joint() => false,
             _ => spare(raft.membership(), counts) > 0,
         };
-        if redundant && self.published.is_online() {
+        if redundant && readiness.is_online() {
             return Ok(());
         }
         let missing = candidates.iter().filter(|seat| !counts(seat)).map(|seat| seat.peer);
@@ -123,46 +158,43 @@ impl Group {
 
     // --- answering -------------------------------------------------------------------------
 
-    pub(super) fn on_check(&mut self, peer: PeerId, id: u64) {
-        if let Some(replica) = self.cluster.replica_mut() {
+    pub(super) fn on_check(member: &mut LocalMember, peer: PeerId, id: u64) {
+        if let Some(replica) = member.cluster.replica_mut() {
             replica.responses.push(peer, id);
         }
     }
 
-    pub(super) fn on_check_read_index(&mut self, id: u64, index: LogIndex) {
-        if let Some(replica) = self.cluster.replica_mut()
-            && replica.responses.stage() == Some(Stage::ReadIndex(id))
-        {
-            replica.responses.advance(Stage::Commit(index));
-        }
-    }
-
     /// Responds once a quorum has confirmed what is committed, and a write after that is durable.
-    fn respond_to_checks(&mut self, cx: &mut Cx<'_>) {
-        while let Some(replica) = self.cluster.replica_mut() {
+    fn respond_to_checks(
+        &mut self,
+        member: &mut LocalMember,
+        readiness: &Readiness,
+        cx: &mut Cx<'_>,
+    ) {
+        while let Some(replica) = member.cluster.replica_mut() {
             match replica.responses.stage() {
                 None if replica.responses.is_due() => {
                     let id = read_id(cx);
                     replica.responses.advance(Stage::ReadIndex(id));
-                    self.raft(raft::Input::Read { id }, cx);
+                    member.raft(raft::Input::Read { id }, cx);
                 }
                 Some(Stage::Commit(index)) if replica.raft().commit() >= index => {
-                    self.raft(raft::Input::RewriteState, cx);
-                    if let Some(replica) = self.cluster.replica_mut() {
+                    member.raft(raft::Input::RewriteState, cx);
+                    if let Some(replica) = member.cluster.replica_mut() {
                         replica.responses.advance(Stage::Write(replica.raft().last_write()));
                     }
                 }
                 // The response waits for these conditions, as the check does for the response.
                 Some(Stage::Write(ticket))
                     if replica.raft().has_written(ticket)
-                        && self.usable
-                        && self.published.is_online() =>
+                        && readiness.was_usable()
+                        && readiness.is_online() =>
                 {
                     for (peer, id) in replica.responses.finish() {
                         if peer == cx.me {
                             self.on_checked(peer, id);
                         } else {
-                            self.bonds.signal(&peer, Signal::Checked(id), cx);
+                            member.bonds.signal(&peer, Signal::Checked(id), cx);
                         }
                     }
                 }

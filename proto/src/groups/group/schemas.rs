@@ -12,14 +12,16 @@ impl Group {
     /// GRP-82: disconnects from members with an incompatible schema, or withdraws. Runs before any
     /// other decision, so that no command is exchanged with them.
     pub(super) fn check_schemas(&mut self, cx: &mut Cx<'_>) {
-        if self.bonds.mismatches().next().is_none() {
+        if self.member.bonds.mismatches().next().is_none() {
             return;
         }
         let has_data = |announced: &Announcement| announced.established || announced.commands > 0;
-        let logged = self.cluster.raft().is_some_and(|raft| raft.log().commands() > 0);
-        let (holds, leader) =
-            (logged || self.bonds.mine().is_some_and(has_data), self.cluster.leader());
-        let superior = self.bonds.mismatches().filter(|(peer, announced, _)| {
+        let logged = self.member.cluster.raft().is_some_and(|raft| raft.log().commands() > 0);
+        let (holds, leader) = (
+            logged || self.member.bonds.mine().is_some_and(has_data),
+            self.member.cluster.leader(),
+        );
+        let superior = self.member.bonds.mismatches().filter(|(peer, announced, _)| {
             has_data(announced)
                 || !holds && announced.leads && leader.is_none_or(|leader| leader == *peer)
         });
@@ -28,26 +30,30 @@ impl Group {
             if !holds {
                 return self.withdraw(why, cx);
             }
-            self.bonds.refuse(&peer, CloseCode::GROUP_NOT_ALLOWED, cx);
+            self.member.bonds.refuse(&peer, CloseCode::GROUP_NOT_ALLOWED, cx);
             self.report_mismatch(why, false, cx);
         }
     }
 
     /// Stops participating in the group because of a schema mismatch.
     fn withdraw(&mut self, why: String, cx: &mut Cx<'_>) {
-        self.withdrawn = true;
-        if let Some(mine) = self.bonds.mine().cloned() {
-            self.bonds.announce(Announcement { left: true, ..mine }, cx);
+        self.member.withdrawn = true;
+        if let Some(mine) = self.member.bonds.mine().cloned() {
+            self.member.bonds.announce(Announcement { left: true, ..mine }, cx);
         }
-        self.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
-        self.fence(why.clone(), cx);
+        self.member.bonds.close_all(CloseCode::GRACEFUL_SHUTDOWN, cx);
+        self.member.fence(why.clone(), cx);
         // The status goes first, because the errors of pending calls quote it.
         self.publish(cx);
-        self.fail_pending(Rejection::Closed, cx);
+        self.member.fail_pending(Rejection::Closed, cx);
         self.report_mismatch(why, true, cx);
     }
 
     fn report_mismatch(&self, why: String, withdrawn: bool, cx: &mut Cx<'_>) {
-        cx.shared.reports.push(Report::SchemaMismatch { group: self.config.id, why, withdrawn });
+        cx.shared.reports.push(Report::SchemaMismatch {
+            group: self.member.config.id,
+            why,
+            withdrawn,
+        });
     }
 }

@@ -2,11 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::{
-    ConsensusConfig, OperatorError, Output, bonds::Bonds, cluster::ClusterState, context::Cx,
-};
 use crate::{
-    ids::{GroupId, PeerId, RequestId},
+    groups::{
+        ConsensusConfig, OperatorError, bonds::frames::Signal, context::Cx, member::LocalMember,
+    },
+    ids::{PeerId, RequestId},
+    raft,
     time::Instant,
 };
 
@@ -27,23 +28,12 @@ struct Removal {
 }
 
 impl Removals {
-    pub(super) fn push(
-        &mut self,
-        request: RequestId,
-        peer: PeerId,
-        timing: &ConsensusConfig,
-        now: Instant,
-    ) {
-        let until = now + timing.election_timeout.saturating_mul(ELECTIONS);
-        self.0.push(Removal { request, peer, retry: now, until });
-    }
-
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
         self.0.iter().map(|removal| removal.retry).min()
     }
 
     /// The next voter whose removal is to be requested from the leader.
-    pub(super) fn next_due(&mut self, timing: &ConsensusConfig, now: Instant) -> Option<PeerId> {
+    fn next_due(&mut self, timing: &ConsensusConfig, now: Instant) -> Option<PeerId> {
         let due = self.0.iter_mut().find(|removal| removal.retry <= now && now < removal.until)?;
         // No request may still be in flight when the removal is reported as refused.
         let retry = now + timing.heartbeat_interval;
@@ -52,13 +42,8 @@ impl Removals {
     }
 
     /// Responds to the requests that have ended.
-    pub(super) fn settle(
-        &mut self,
-        group: GroupId,
-        cluster: &ClusterState,
-        bonds: &Bonds,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(in crate::groups) fn settle(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+        let LocalMember { cluster, bonds, .. } = member;
         self.0.retain(|&Removal { request, peer, until, .. }| {
             let resigned = peer == cx.me && !cluster.is_loading() && !cluster.holds();
             let removed = cluster
@@ -75,13 +60,42 @@ impl Removals {
                 }
                 Some(_) => Err(OperatorError::TimedOut),
             };
-            cx.output(group, Output::Reply { request, result });
+            member.reply(request, result, cx);
             false
         });
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.0).into_iter().map(|removal| removal.request)
+    }
+
+    /// GRP-63: removes an unreachable voter without waiting for a replacement. A member that has given up its
+    /// vote may name itself, to learn when that is committed.
+    pub(super) fn remove_voter(
+        &mut self,
+        member: &LocalMember,
+        request: RequestId,
+        peer: PeerId,
+        cx: &mut Cx<'_>,
+    ) {
+        if peer == cx.me && member.config.can_vote {
+            member.reply(request, Err(OperatorError::NotGone(peer)), cx);
+        } else if member.config.timing.check().is_err() {
+            member.reply(request, Err(OperatorError::NoQuorum), cx);
+        } else {
+            let until = cx.now() + member.config.timing.election_timeout.saturating_mul(ELECTIONS);
+            self.0.push(Removal { request, peer, retry: cx.now(), until });
+        }
+    }
+
+    pub(super) fn request_removals(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        while let Some(voter) = self.next_due(&member.config.timing, cx.now()) {
+            if member.cluster.leads() {
+                member.raft(raft::Input::Evict(voter), cx);
+            } else if let Some(leader) = member.cluster.leader() {
+                member.bonds.signal(&leader, Signal::Remove(voter), cx);
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::Group;
+use super::LocalMember;
 use crate::{
     groups::{
         Index, Notice, OperatorError, bonds::frames::Frame, context::Cx, restore::next_index,
@@ -14,7 +14,7 @@ use crate::{
     raft::{self, Kind, Lineage, Origin},
 };
 
-impl Group {
+impl LocalMember {
     /// Returns how many indexes to skip to pass both this log and `other`, the last known index of
     /// the discarded history. Returns zero, and warns, if a member could not follow the gap.
     pub(super) fn gap_after(&self, other: u64, cx: &mut Cx<'_>) -> u64 {
@@ -30,11 +30,11 @@ impl Group {
 
     /// Appends a gap as the leader; see [`gap_after`](Self::gap_after). Returns false if Raft
     /// refuses it.
-    pub(super) fn append_gap(&mut self, other: u64, cx: &mut Cx<'_>) -> bool {
+    pub(in crate::groups) fn append_gap(&mut self, other: u64, cx: &mut Cx<'_>) -> bool {
         let gap = self.gap_after(other, cx);
         let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
         let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
-        gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
+        gap == 0 || self.propose(event, cx).is_ok()
     }
 
     /// STORE-36: appends a gap on request, after which commands have higher indexes than `index`.

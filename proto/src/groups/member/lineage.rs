@@ -1,6 +1,6 @@
 //! Entering and leaving lineages: bootstrap, join and fork.
 
-use super::Group;
+use super::LocalMember;
 use crate::{
     groups::{
         Index, Notice, Output,
@@ -13,11 +13,11 @@ use crate::{
     raft::{self, Lineage, Snapshot},
 };
 
-impl Group {
+impl LocalMember {
     // --- deciding --------------------------------------------------------------------------
 
     /// Decides from all announcements whether to bootstrap, fork, join or stay, and acts on that.
-    pub(super) fn decide(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) {
         self.cluster.look(&self.config, &self.bonds);
         if self.cluster.is_blank() {
             self.bonds.note_stores(cx);
@@ -69,13 +69,8 @@ impl Group {
         back
     }
 
-    /// Returns true if this member is configured to vote and is not giving up its vote.
-    pub(super) fn votes(&self) -> bool {
-        self.config.can_vote && !self.leaving.resigns()
-    }
-
     /// Announces this member's state to the others if it changed.
-    pub(super) fn announce(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn announce(&mut self, cx: &mut Cx<'_>) {
         let says = (self.votes(), self.is_closed(), self.commands.split_brain().is_stopped());
         let announced = self.cluster.announcement(
             says,
@@ -93,7 +88,7 @@ impl Group {
     // --- entering --------------------------------------------------------------------------
 
     /// GRP-10: bootstraps a new lineage with this member as its only voter.
-    pub(super) fn found(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn found(&mut self, cx: &mut Cx<'_>) {
         self.leave_lineage(0, cx);
         if self.bonds.last_deletion(cx).is_some() {
             self.cluster.skip_deleted_indexes();
@@ -123,14 +118,14 @@ impl Group {
 
     /// GRP-16, GRP-17: starts a new lineage from this member's log. `forced` is true for an operator's
     /// recovery.
-    pub(super) fn fork(&mut self, forced: bool, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn fork(&mut self, forced: bool, cx: &mut Cx<'_>) {
         if let Some(base) = self.cluster.fork_base(forced) {
             self.fork_after(base, forced, cx);
         }
     }
 
     /// Starts a new lineage from the snapshot `base` and the log entries after it.
-    pub(super) fn fork_after(&mut self, base: Snapshot, forced: bool, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn fork_after(&mut self, base: Snapshot, forced: bool, cx: &mut Cx<'_>) {
         let gap = if forced { self.gap_after(0, cx) } else { 0 };
         if let Some(replica) = self.cluster.fork(base, gap, &self.config, cx.now()) {
             self.commands.on_fork();
@@ -142,8 +137,7 @@ impl Group {
     /// Enters a lineage and announces it, which must precede any Raft message in that lineage.
     pub(super) fn enter(&mut self, replica: Replica, cx: &mut Cx<'_>) {
         self.cluster.enter(replica);
-        let weights = self.log_on_disk.on_replica();
-        self.raft(raft::Input::UnloadedWeights(weights), cx);
+        self.changes |= Changes::NEW_LOG;
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.reset(&mut step);
         self.moved(cx);
@@ -181,10 +175,10 @@ impl Group {
 
     /// GRP-19: restarts as an empty member with a new replica id. A durable member waits for its
     /// storage to be wiped.
-    pub(super) fn reset_replica(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn reset_replica(&mut self, cx: &mut Cx<'_>) {
         self.cluster.keep_loss();
         self.commit_reports = CommitReports::default();
-        self.deletion.required = false;
+        self.needs_deletion = false;
         if !self.commands.index().is_zero() {
             self.output(Output::Reset, cx);
             if !self.config.restartable {

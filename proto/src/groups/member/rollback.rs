@@ -1,6 +1,6 @@
 //! Members that restart from an older copy of their storage (GRP-18, GRP-93).
 
-use super::Group;
+use super::LocalMember;
 use crate::{
     groups::{
         Notice, Output,
@@ -14,10 +14,10 @@ use crate::{
     wire::CloseCode,
 };
 
-impl Group {
+impl LocalMember {
     /// GRP-93: tells Raft which candidates a copy may vote for, and lifts that limit once the copy
     /// has caught up.
-    pub(super) fn limit_votes(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn limit_votes(&mut self, cx: &mut Cx<'_>) {
         if !self.cluster.is_copy() {
             return;
         }
@@ -55,7 +55,7 @@ impl Group {
     }
 
     /// Sets this member's storage aside if a voter reports that it is an older copy.
-    pub(super) fn on_rollback_warning(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_rollback_warning(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         if self.has_store_to_lose()
             && self.bonds.get(&peer).is_some_and(|announced| announced.holds)
         {
@@ -88,7 +88,7 @@ impl Group {
     }
 
     /// Handles a new announcement from a member.
-    pub(super) fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.changes |= Changes::BONDS;
         self.cluster.forget(&peer);
         let Some(announced) = self.bonds.get(&peer) else { return };

@@ -1,6 +1,6 @@
 //! Resolving a split brain: negotiating which lineage continues, and the operator's overrides (GRP-14).
 
-use super::Group;
+use super::LocalMember;
 use crate::{
     groups::{
         Notice, OperatorError,
@@ -14,7 +14,7 @@ use crate::{
     raft::Lineage,
 };
 
-impl Group {
+impl LocalMember {
     /// Negotiates with the leaders of other established lineages which side of a split brain
     /// continues.
     pub(super) fn negotiate_conflicts(&mut self, cx: &mut Cx<'_>) {
@@ -53,7 +53,7 @@ impl Group {
     }
 
     /// Handles a committed split-brain decision.
-    pub(super) fn on_decided(&mut self, decision: Decision, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_decided(&mut self, decision: Decision, cx: &mut Cx<'_>) {
         let stopped = self.commands.split_brain().stopped;
         if let Decision::Stops(other) = decision
             && stopped == Some(other)
@@ -69,7 +69,12 @@ impl Group {
     }
 
     /// GRP-14: makes this stopped lineage win the split brain, at an operator's request.
-    pub(super) fn override_stop(&mut self, request: RequestId, leader: PeerId, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn override_stop(
+        &mut self,
+        request: RequestId,
+        leader: PeerId,
+        cx: &mut Cx<'_>,
+    ) {
         if leader != cx.me {
             return self.reply(request, Err(OperatorError::NotLeader), cx);
         }
@@ -86,7 +91,7 @@ impl Group {
     }
 
     /// GRP-14: discards this lineage in favour of `to`, at an operator's request.
-    pub(super) fn yield_to(&mut self, request: RequestId, to: Lineage, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn yield_to(&mut self, request: RequestId, to: Lineage, cx: &mut Cx<'_>) {
         // A lineage that is provisional or has stopped confirms nothing.
         let confirms = self.bonds.leader_of(to).map(|(_, it)| it.established && it.commands > 0);
         let Some(raft) =
@@ -126,7 +131,7 @@ impl Group {
 
     /// Leaves this lineage after its `Yield` entry was committed. Every member that applies the
     /// entry does so.
-    pub(super) fn on_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
         let done = self.operator.yielded(to);
         self.give_up(cx);
         if let Some(done) = done {

@@ -1,32 +1,23 @@
 //! Snapshot markers, the driver's snapshot results, and compacting the log behind a snapshot.
 
-use super::Group;
+use super::LocalMember;
 use crate::{
     Digest,
     groups::{
-        Counter, Input, Notice, OperatorError, Output, commands::control::Control, context::Cx,
+        Counter, Input, Notice, Output, commands::control::Control, context::Cx,
         dirty_flags::Changes,
     },
     raft::{self, LogIndex, Snapshot},
 };
 
-impl Group {
-    pub(super) fn on_snapshot_input(&mut self, input: Input, cx: &mut Cx<'_>) {
+impl LocalMember {
+    pub(in crate::groups) fn on_snapshot_input(&mut self, input: Input, cx: &mut Cx<'_>) {
         let tenure = self.cluster.tenure();
         let (_, snapshots, mut step) = self.parts(cx);
         match input {
             Input::StateDigest { at, digest } => {
                 let diverged = snapshots.on_digest(at, digest, tenure, &mut step);
                 self.on_diverged(diverged, cx);
-            }
-            Input::Frozen { snapshot, bytes, digest } => {
-                self.on_frozen(&snapshot, bytes, digest, cx);
-            }
-            Input::FreezeFailed(at) => {
-                snapshots.on_freeze_failed(at);
-                if let Some(request) = self.operator.recovery_failed(at) {
-                    self.reply(request, Err(OperatorError::SnapshotFailed), cx);
-                }
             }
             Input::Chunk { read, data } => snapshots.on_read(read, data, &mut step),
             Input::ChunkKept => snapshots.on_chunk_kept(&mut step),
@@ -40,13 +31,12 @@ impl Group {
     }
 
     /// GRP-41, GRP-101: drops the entries that a snapshot covers and no member needs.
-    pub(super) fn compact_log(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn compact_log(&mut self, unreadable: Option<LogIndex>, cx: &mut Cx<'_>) {
         let Some(raft) = self.cluster.raft() else { return };
         let urgent = self.cluster.gap_excludes_member;
         let due = self.snapshots.compaction(raft, urgent, cx.now());
         // GRP-103: an entry that cannot be read is kept for nobody.
-        let replaced =
-            self.unreadable_entry().and_then(|at| self.snapshots.last().filter(|last| *last >= at));
+        let replaced = unreadable.and_then(|at| self.snapshots.last().filter(|last| *last >= at));
         if let Some(index) = replaced.or(due) {
             self.changes |= Changes::BONDS.when(self.cluster.has_gap());
             self.raft(raft::Input::Compact(index), cx);
@@ -54,13 +44,18 @@ impl Group {
     }
 
     /// Appends the markers for snapshots and state comparisons that are due, if this member leads.
-    pub(super) fn append_markers(&mut self, cx: &mut Cx<'_>) {
-        let reclaims = self.reclaim_space(cx);
+    /// `reclaims` asks for a snapshot to free space, and `unreadable` is an entry that one must replace.
+    pub(in crate::groups) fn append_markers(
+        &mut self,
+        reclaims: bool,
+        unreadable: Option<LogIndex>,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(raft) = self.cluster.raft().filter(|_| self.cluster.leads()) else { return };
         if self.faults.is_fenced() {
             return;
         }
-        let unreadable = self.unreadable_entry() > self.snapshots.last();
+        let unreadable = unreadable > self.snapshots.last();
         let urgent = unreadable || self.cluster.gap_excludes_member;
         if reclaims || self.snapshots.wants_marker(raft, urgent) {
             // A full log must not refuse the entry that compacts it.
@@ -79,21 +74,18 @@ impl Group {
         }
     }
 
-    pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {
-        if self.cluster.raft().is_some_and(|raft| raft.log_limit() != bytes) {
-            self.raft(raft::Input::LogLimit(bytes), cx);
-        }
-    }
-
-    /// Handles a snapshot that the driver took, either for a recovery or at a snapshot marker.
-    fn on_frozen(&mut self, snapshot: &Snapshot, bytes: u64, digest: Digest, cx: &mut Cx<'_>) {
-        if let Some(request) = self.operator.recovered(snapshot) {
-            let result = self.recover_after(snapshot, bytes, digest, cx);
-            return self.reply(request, result, cx);
-        }
+    /// Handles a snapshot that the driver took at a snapshot marker.
+    pub(in crate::groups) fn on_frozen(
+        &mut self,
+        snapshot: &Snapshot,
+        bytes: u64,
+        digest: Digest,
+        unreadable: Option<LogIndex>,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(raft) = self.cluster.raft() else { return };
         self.snapshots.on_frozen(snapshot, bytes, digest, raft, cx.now());
-        self.compact_log(cx);
+        self.compact_log(unreadable, cx);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.serve(&mut step);
     }
@@ -120,7 +112,7 @@ impl Group {
     }
 
     /// GRP-48: fences this member if its state diverged from the other replicas at log index `at`.
-    pub(super) fn on_diverged(&mut self, at: Option<LogIndex>, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_diverged(&mut self, at: Option<LogIndex>, cx: &mut Cx<'_>) {
         if let Some(at) = at.filter(|_| !self.faults.is_fenced()) {
             self.notice(Notice::Diverged { at }, cx);
             self.snapshots.on_diverged();

@@ -1,6 +1,6 @@
 //! Loading a member's storage, and what follows when it fails.
 
-use super::{Group, STORAGE_PROBE};
+use super::LocalMember;
 use crate::{
     groups::{
         CommitPoint, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
@@ -9,17 +9,20 @@ use crate::{
         dirty_flags::Changes,
     },
     ids::PeerId,
-    raft::{self, Lineage, LogIndex, Stored, Write},
+    raft::{self, Lineage, LogIndex, Stored, Ticket, Write},
 };
 
-impl Group {
+/// The id of the empty write that tests whether storage has recovered. Raft's write ids start at 1.
+const STORAGE_PROBE: Ticket = Ticket(0);
+
+impl LocalMember {
     /// Records that the driver found quarantined storage files.
-    pub(super) fn on_set_aside(&mut self, store: SetAside) {
+    pub(in crate::groups) fn on_set_aside(&mut self, store: SetAside) {
         self.cluster.on_set_aside(store);
         self.changes |= Changes::CLUSTER_AND_STATUS;
     }
 
-    pub(super) fn on_loaded(&mut self, loaded: Loaded, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_loaded(&mut self, loaded: Loaded, cx: &mut Cx<'_>) {
         if !self.cluster.is_loading() {
             return;
         }
@@ -69,7 +72,7 @@ impl Group {
     }
 
     /// GRP-64: gives the driver the commit point to store, when that is due.
-    pub(super) fn report_commit(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn report_commit(&mut self, cx: &mut Cx<'_>) {
         let (replica, closed) =
             (self.cluster.replica().filter(|_| self.config.durable), self.is_closed());
         if let Some(point) = self.commit_reports.poll(replica, closed, cx.now()) {
@@ -96,7 +99,7 @@ impl Group {
 
     /// GRP-19: handles a storage fault. Only corrupt storage is replaced. Other faults are treated
     /// as temporary: the data may be intact, and all members may fail at once.
-    pub(super) fn on_store_failed(&mut self, fault: StoreFault, cx: &mut Cx<'_>) {
+    pub(in crate::groups) fn on_store_failed(&mut self, fault: StoreFault, cx: &mut Cx<'_>) {
         if self.faults.store() != Some(&fault) {
             self.notice(Notice::StoreLost(fault.clone()), cx);
         }
@@ -118,9 +121,11 @@ impl Group {
         self.output(Output::Persist { ticket: STORAGE_PROBE, write: Write::default().into() }, cx);
     }
 
-    /// Records that a probe, and so every write before it, is durable.
-    pub(super) fn on_store_recovered(&mut self) {
-        if !self.cluster.is_loading() && self.faults.on_probe_written() {
+    /// Handles a durable write. If it is a probe, every write before it is durable too.
+    pub(in crate::groups) fn on_persisted(&mut self, ticket: Ticket, cx: &mut Cx<'_>) {
+        if ticket != STORAGE_PROBE {
+            self.raft(raft::Input::Persisted(ticket), cx);
+        } else if !self.cluster.is_loading() && self.faults.on_probe_written() {
             self.changes |= Changes::STATUS;
         }
     }

@@ -1,0 +1,81 @@
+//! Passes committed entries to the state machine, and control entries to the part that they concern.
+
+use super::Group;
+use crate::{
+    groups::{commands::control::Control, context::Cx, dirty_flags::Changes},
+    raft::{Kind, Run},
+};
+
+impl Group {
+    /// GRP-20: dispatches committed entries to the state machine while its queue has room.
+    pub(super) fn dispatch_committed(&mut self, cx: &mut Cx<'_>) {
+        let mut runs = core::mem::take(&mut self.runs);
+        while let Some(raft) = self.member.cluster.raft() {
+            if self.member.snapshots.is_installing()
+                || !self.member.commands.next_runs(raft, &mut runs)
+            {
+                break;
+            }
+            let tenure = self.member.cluster.tenure();
+            for run in runs.drain(..) {
+                // Applying an entry may make this member leave the lineage.
+                if self.member.cluster.tenure() == tenure {
+                    self.dispatch(run, cx);
+                }
+            }
+        }
+        runs.clear();
+        self.runs = runs;
+    }
+
+    fn dispatch(&mut self, run: Run, cx: &mut Cx<'_>) {
+        self.reclaim.on_dispatched(&run);
+        let (commands, _, mut step) = self.member.parts(cx);
+        // The index gap left by a restore reaches the state machine as one skipped command.
+        if run.commands() > 0 {
+            let gap = run.gap() > 0;
+            commands.dispatch(run, &mut step);
+            self.member.changes |= Changes::BONDS.when(gap);
+            return;
+        }
+        let control = commands.pass(&run);
+        if run.kind == Kind::Membership {
+            if let Some(replica) = self.member.cluster.replica_mut() {
+                replica.on_voters(&run);
+            }
+            self.member.changes |= Changes::ALL;
+        }
+        if let Some(control) = control {
+            self.on_control(&run, control, cx);
+        }
+    }
+
+    fn on_control(&mut self, run: &Run, control: Control, cx: &mut Cx<'_>) {
+        let (index, tenure) = (self.member.commands.index(), self.member.cluster.tenure());
+        match control {
+            Control::Fork { from } => {
+                if let Some(replica) = self.member.cluster.replica_mut() {
+                    replica.on_forked(from, index);
+                    self.member.changes |= Changes::STATUS;
+                }
+            }
+            Control::Yield { to } => self.member.on_yield(to, cx),
+            Control::Delete { at } => self.deletion.on_deleted(&mut self.member, at, cx),
+            Control::Decided(decision) => self.member.on_decided(decision, cx),
+            Control::Mark => {
+                let Some(replica) = self.member.cluster.replica() else { return };
+                self.reclaim.on_marker(run.first);
+                let snapshot = replica.snapshot(run, index);
+                let sessions = self.member.commands.encoded_sessions(run.first);
+                let (_, snapshots, mut step) = self.member.parts(cx);
+                snapshots.freeze(snapshot, &sessions, &mut step);
+            }
+            Control::Compare => {
+                let (_, snapshots, mut step) = self.member.parts(cx);
+                snapshots.compares_at(index.0);
+                snapshots.take_digest(run.first, tenure, &mut step);
+            }
+            Control::OpenSession { .. } | Control::Skip { .. } => {}
+        }
+    }
+}

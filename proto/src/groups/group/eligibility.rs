@@ -1,0 +1,153 @@
+//! Decides which connected members get the log, and which of them may vote.
+//!
+//! A member that runs an older version gets no log that it cannot read (COL-11, COL-12). A durable
+//! sole voter promotes no in-memory writer (GRP-62): as the second voter, it would add no durability,
+//! and its crash would cost the quorum.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use crate::{
+    Short,
+    groups::{
+        OperatorError, bonds::frames::Signal, context::Cx, dirty_flags::Changes,
+        member::LocalMember,
+    },
+    ids::PeerId,
+    raft::Founders,
+};
+
+/// What this member knows about the eligibility of the others.
+#[derive(Debug, Default)]
+pub(super) struct Eligibility {
+    /// In-memory writers that have to respond before they are promoted.
+    pinged: BTreeSet<PeerId>,
+    /// True if older versions cannot read the log.
+    upgraded_only: bool,
+}
+
+impl Eligibility {
+    /// Tells Raft about changes in the set of connected members.
+    pub(super) fn link_members(&self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let legacy =
+            member.bonds.peers().any(|(peer, announced)| announced.can_vote && cx.is_legacy(&peer));
+        member.snapshots.fix_log_limit(legacy);
+        let met = member.cluster.replica_mut().and_then(|replica| replica.meet(&member.bonds));
+        if let Some(met) = met {
+            member.raft(met, cx);
+        }
+        // A member that cannot decode the decision to stop this lineage must not become its leader.
+        let stopped = member.commands.split_brain().is_stopped();
+        let ineligible_writers = self.ineligible_writers(member);
+        let reads = |peer: &PeerId| {
+            (!stopped || cx.supports_split_brain_decisions(peer))
+                && !ineligible_writers.contains(peer)
+        };
+        let gap = member.cluster.has_gap();
+        member.cluster.gap_excludes_member =
+            gap && member.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
+        let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
+        let admits = |peer: &PeerId| admits(peer) && !(self.upgraded_only && cx.is_outdated(peer));
+        let required = member.needs_deletion;
+        let admits = |peer: &PeerId| admits(peer) && !(required && cx.lacks_deletion(peer));
+        let members =
+            member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits, reads));
+        for event in members.into_iter().flatten() {
+            member.raft(event, cx);
+        }
+    }
+
+    /// Returns the in-memory writers that are currently not eligible as voters.
+    fn ineligible_writers(&self, member: &LocalMember) -> Vec<PeerId> {
+        let suffices = matches!(member.config.founders, Founders::Anybody | Founders::Count(..=1));
+        let writers =
+            || member.bonds.peers().filter(|(_, announced)| announced.can_vote && !announced.left);
+        let few = writers().filter(|(peer, _)| !self.pinged.contains(peer)).count() < 2;
+        let alone = suffices && few && Self::is_durable_sole_voter(member) && member.votes();
+        let silent = |peer: &PeerId| {
+            self.pinged.contains(peer)
+                && !member.cluster.replica().is_some_and(|replica| replica.lists(peer))
+        };
+        let in_memory =
+            writers().filter(|(_, announced)| !announced.is_durable()).map(|(peer, _)| peer);
+        in_memory.filter(|peer| alone || silent(peer)).collect()
+    }
+
+    /// Pings the in-memory writers before a new member makes them eligible as voters. A killed
+    /// writer stays connected until its connection times out.
+    pub(super) fn ping_in_memory_writers(
+        &mut self,
+        member: &mut LocalMember,
+        new: PeerId,
+        cx: &mut Cx<'_>,
+    ) {
+        self.pinged.retain(|peer| *peer != new && member.bonds.get(peer).is_some());
+        if !Self::is_durable_sole_voter(member) {
+            return;
+        }
+        let ineligible_writers = member
+            .bonds
+            .peers()
+            .filter(|(_, announced)| announced.can_vote && !announced.is_durable());
+        for peer in
+            ineligible_writers.map(|(peer, _)| peer).filter(|peer| *peer != new).collect::<Vec<_>>()
+        {
+            if member.bonds.signal(&peer, Signal::Ping, cx) {
+                self.pinged.insert(peer);
+            }
+        }
+    }
+
+    fn is_durable_sole_voter(member: &LocalMember) -> bool {
+        member.config.durable
+            && member.cluster.raft().is_some_and(|raft| raft.membership().seats() == [raft.seat()])
+    }
+
+    pub(super) fn on_pong(&mut self, member: &mut LocalMember, peer: &PeerId) {
+        member.changes |= Changes::BONDS.when(self.pinged.remove(peer));
+    }
+
+    pub(super) fn require_upgraded(
+        &mut self,
+        member: &mut LocalMember,
+        required: bool,
+        cx: &Cx<'_>,
+    ) {
+        self.upgraded_only = required;
+        member.changes |= Changes::BONDS;
+        self.warn_about_outdated(member, cx);
+    }
+
+    pub(super) fn warn_about_outdated(&self, member: &LocalMember, cx: &Cx<'_>) {
+        for (peer, _) in member.bonds.peers() {
+            self.warn_if_outdated(member, &peer, cx);
+        }
+    }
+
+    pub(super) fn warn_if_outdated(&self, member: &LocalMember, peer: &PeerId, cx: &Cx<'_>) {
+        let feature = if self.upgraded_only && cx.is_outdated(peer) {
+            "entry versions"
+        } else if member.needs_deletion && cx.lacks_deletion(peer) {
+            "deleting collections"
+        } else {
+            return;
+        };
+        tracing::warn!(
+            %peer,
+            group = %Short(member.config.id),
+            "not replicating to this peer until it is upgraded: it does not support {feature}"
+        );
+    }
+
+    /// Checks that every voter and every reachable member is known to be upgraded.
+    pub(super) fn check_upgraded(member: &LocalMember, cx: &Cx<'_>) -> Result<(), OperatorError> {
+        if let Some((peer, _)) = member.bonds.peers().find(|(peer, _)| cx.is_legacy(peer)) {
+            return Err(OperatorError::Outdated(peer));
+        }
+        let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
+        let mut others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me);
+        match others.find(|peer| member.bonds.get(peer).is_none()) {
+            Some(peer) => Err(OperatorError::VersionUnknown(peer)),
+            None => Ok(()),
+        }
+    }
+}

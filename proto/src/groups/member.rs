@@ -1,0 +1,412 @@
+//! This node's member of one group: its bonds, replica, commands and snapshots.
+//!
+//! These parts depend on each other within one Raft step, so they are stepped together here. The
+//! parts of a [`Group`](super::group::Group) build on the member, which knows none of them: it
+//! leaves [`Changes`] for them to act on.
+
+mod index_gaps;
+mod lineage;
+mod rollback;
+mod snapshots;
+mod split_brain;
+mod storage;
+
+use alloc::{string::String, vec::Vec};
+
+use super::{
+    CoreOutput, Counter, GroupConfig, MemberOptions, Notice, OperatorError, Output, Rejection,
+    bonds::{
+        Bonds,
+        frames::{Class, Frame, Signal},
+    },
+    cluster::{ClusterState, Leaving, Operator, Replica, new_seat},
+    commands::{Commands, control::Control},
+    commit_point::CommitReports,
+    context::Cx,
+    dirty_flags::Changes,
+    faults::Faults,
+    freshness::{Freshness, Stage},
+    redundancy,
+    snapshots::Snapshots,
+    step_context::Step,
+};
+use crate::{
+    core::{Core as _, Outbox},
+    ids::{PeerId, RequestId},
+    raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, Role, Seat},
+    rng::Rng,
+    time::{Instant, earliest},
+};
+
+/// Marks the read-index requests of probes and checks. Those of callers count from one.
+const OWN_READ: u64 = 1 << 63;
+
+/// Returns a new id for the read-index request of a probe or check.
+pub(super) const fn read_id(cx: &mut Cx<'_>) -> u64 {
+    OWN_READ | cx.next_serial()
+}
+
+/// The state of this node's member of a group. See the module documentation.
+#[derive(Debug)]
+pub(super) struct LocalMember {
+    pub(super) config: GroupConfig,
+    pub(super) options: MemberOptions,
+    pub(super) bonds: Bonds,
+    pub(super) cluster: ClusterState,
+    pub(super) commands: Commands,
+    pub(super) snapshots: Snapshots,
+    pub(super) faults: Faults,
+    pub(super) leaving: Leaving,
+    /// GRP-82: true if this member stopped participating because its schema is incompatible.
+    pub(super) withdrawn: bool,
+    /// COL-15: true if only members that support deletion can apply this replica's log.
+    pub(super) needs_deletion: bool,
+    /// The dirty flags to process before the step ends.
+    pub(super) changes: Changes,
+    operator: Operator,
+    commit_reports: CommitReports,
+    /// A reusable buffer for Raft's outputs, empty between steps.
+    outputs: Outbox<raft::Output>,
+}
+
+impl LocalMember {
+    /// Creates the member. A durable one stays idle until its storage is loaded.
+    pub(super) fn new(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
+        let mut rng = Rng::new(cx.shared.rng.bytes());
+        let idle = config.durable || config.timing.check().is_err();
+        let seat = (!idle).then(|| new_seat(cx.me, &mut rng));
+        let commands = Commands::new(cx.me, rng.next_u64(), &config.timing);
+        let mut member = Self {
+            options: MemberOptions::default(),
+            bonds: Bonds::new(&config),
+            cluster: ClusterState::new(cx.me, seat, rng.next_u64(), rng),
+            commands,
+            snapshots: Snapshots::new(&config),
+            faults: Faults::new(),
+            leaving: Leaving::No,
+            withdrawn: false,
+            needs_deletion: false,
+            changes: Changes::BONDS | Changes::CLUSTER,
+            operator: Operator::default(),
+            commit_reports: CommitReports::default(),
+            outputs: Outbox::new(),
+            config,
+        };
+        member.update_rejection();
+        member
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.cluster.deadline(&self.config),
+            self.commit_reports.deadline(),
+            self.commands.deadline(),
+            self.snapshots.deadline(),
+            self.operator.deadline(),
+            self.leaving.deadline(),
+        ])
+    }
+
+    pub(super) fn on_timeout(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.now();
+        if self.cluster.raft().and_then(RaftCore::deadline).is_some_and(|at| at <= now) {
+            self.raft(raft::Input::Timeout, cx);
+        }
+        self.changes |= self.cluster.on_timeout(&self.config, now);
+        let (commands, snapshots, mut step) = self.parts(cx);
+        snapshots.on_timeout(&mut step);
+        commands.on_timeout(now);
+        for late in self.operator.on_timeout(now) {
+            self.reply(late, Err(OperatorError::TimedOut), cx);
+        }
+    }
+
+    /// Returns true once [`Output::Closed`] has been emitted.
+    pub(super) fn is_closed(&self) -> bool {
+        self.leaving == Leaving::Over
+    }
+
+    /// Returns true if this member is configured to vote and is not giving up its vote.
+    pub(super) fn votes(&self) -> bool {
+        self.config.can_vote && !self.leaving.resigns()
+    }
+
+    /// Returns true if this member can serve commands and reads.
+    pub(super) fn serves(&self) -> bool {
+        !self.faults.is_fenced()
+            && !self.cluster.is_storage_unusable()
+            && self.config.timing.check().is_ok()
+    }
+
+    pub(super) fn lineage(&self) -> Option<Lineage> {
+        self.cluster.replica().map(Replica::lineage)
+    }
+
+    // --- Raft ------------------------------------------------------------------------------
+
+    /// Passes an input to Raft and executes its outputs. Returns the output that answers the input,
+    /// if there is one.
+    pub(super) fn raft(&mut self, input: raft::Input, cx: &mut Cx<'_>) -> Option<raft::Output> {
+        self.cluster.replica_mut()?.handle(cx.now(), input, &mut self.outputs);
+        // Executing an output may step Raft again, so the buffer is taken out meanwhile.
+        let mut outputs = core::mem::take(&mut self.outputs);
+        let mut answer = None;
+        for output in outputs.drain() {
+            match output {
+                raft::Output::Accepted { .. }
+                | raft::Output::Refused(_)
+                | raft::Output::Released(_) => answer = Some(output),
+                output => self.execute(output, cx),
+            }
+        }
+        self.outputs = outputs;
+        answer
+    }
+
+    /// Proposes entries as the leader, and returns the log index of the first.
+    pub(super) fn propose(
+        &mut self,
+        proposal: raft::Input,
+        cx: &mut Cx<'_>,
+    ) -> Result<LogIndex, raft::Refused> {
+        match self.raft(proposal, cx) {
+            Some(raft::Output::Accepted { first, .. }) => Ok(first.index),
+            Some(raft::Output::Refused(refused)) => Err(refused),
+            _ => Err(raft::Refused::NotLeader),
+        }
+    }
+
+    pub(super) fn execute(&mut self, action: raft::Output, cx: &mut Cx<'_>) {
+        let Some(replica) = self.cluster.replica_mut() else { return };
+        match action {
+            raft::Output::Send { to, message } => {
+                let frame = Frame::Raft { lineage: replica.lineage(), seat: to.id, message };
+                if !self.commands.spans.is_empty()
+                    && let Frame::Raft { message: Message::Append(append), .. } = &frame
+                {
+                    let (commands, _, mut step) = self.parts(cx);
+                    for run in &append.runs {
+                        commands.spans.send(
+                            (run.origin, run.count),
+                            (&to.peer, Class::Bond),
+                            &mut step,
+                        );
+                    }
+                }
+                self.bonds.send(&to.peer, &frame, cx);
+            }
+            raft::Output::Persist { ticket, write } => {
+                self.output(Output::Persist { ticket, write }, cx);
+            }
+            raft::Output::Apply(run) => replica.commit(&run),
+            raft::Output::Role { role, leader, .. } => self.on_role(role, leader, cx),
+            raft::Output::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
+            raft::Output::ReadReady { id, index } => self.on_read_index(id, index),
+            raft::Output::Truncated(from) => {
+                self.snapshots.on_truncated(from);
+                self.changes |= Changes::TRUNCATED;
+            }
+            raft::Output::Fetch { from, base } => {
+                let (_, snapshots, mut step) = self.parts(cx);
+                snapshots.on_behind(from, base, &mut step);
+            }
+            raft::Output::Accepted { .. }
+            | raft::Output::Refused(_)
+            | raft::Output::Released(_) => {}
+        }
+    }
+
+    /// Handles a change of role, term or leader.
+    fn on_role(&mut self, role: Role, leader: Option<Seat>, cx: &mut Cx<'_>) {
+        self.changes |= Changes::CLUSTER_AND_STATUS;
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.on_role(role, leader, cx.now());
+        }
+        self.cluster.reset_conflicts();
+        if leader.is_some_and(|leader| leader.peer != cx.me)
+            && let Some(done) = self.operator.transferred()
+        {
+            self.reply(done, Ok(()), cx);
+        }
+        let (commands, snapshots, mut step) = self.parts(cx);
+        if let Some(raft) = step.raft {
+            commands.on_leader(role, leader, raft);
+        }
+        snapshots.on_leader(role, leader, &mut step);
+        let unfit = role == Role::Leader && self.faults.should_not_lead();
+        self.changes |= Changes::STEP_DOWN.when(unfit);
+        let id = self.config.id;
+        cx.out.push(CoreOutput::Count(match role {
+            Role::Candidate => Counter::Election(id),
+            _ => Counter::LeaderChanged(id),
+        }));
+    }
+
+    /// GRP-08: periodically tells Raft that a large entry is still arriving.
+    pub(super) fn on_receiving(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let pause = self.config.timing.heartbeat_interval / 2;
+        let Some(replica) = self.cluster.replica_mut() else { return };
+        let announced =
+            self.bonds.get(&peer).filter(|announced| announced.lineage == Some(replica.lineage()));
+        let Some(seat) = announced.map(|announced| Seat { peer, id: announced.seat }) else {
+            return;
+        };
+        if replica.on_receiving(seat, cx.now(), pause) {
+            self.raft(raft::Input::Receiving(seat), cx);
+        }
+    }
+
+    /// Passes a read index to the caller, probe or check that requested it.
+    fn on_read_index(&mut self, id: u64, index: LogIndex) {
+        if id & OWN_READ == 0 {
+            return self.commands.on_read_ready(id, index);
+        }
+        self.on_check_read_index(id, index);
+        self.with_freshness(|freshness| {
+            if freshness.stage() == Some(Stage::ReadIndex(id)) {
+                freshness.advance(Stage::Dispatch(index));
+            }
+        });
+    }
+
+    pub(super) fn with_freshness(&mut self, act: impl FnOnce(&mut Freshness)) {
+        if let Some(replica) = self.cluster.replica_mut() {
+            act(&mut replica.freshness);
+        }
+    }
+
+    fn on_check_read_index(&mut self, id: u64, index: LogIndex) {
+        if let Some(replica) = self.cluster.replica_mut()
+            && replica.responses.stage() == Some(redundancy::Stage::ReadIndex(id))
+        {
+            replica.responses.advance(redundancy::Stage::Commit(index));
+        }
+    }
+
+    /// Appends a control entry as the leader. Returns `None` if Raft refuses it.
+    pub(super) fn append_control(
+        &mut self,
+        control: &Control,
+        cx: &mut Cx<'_>,
+    ) -> Option<LogIndex> {
+        let (kind, origin, data) = (Kind::Control, Origin::default(), control.encode());
+        let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
+        self.propose(event, cx).ok()
+    }
+
+    pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {
+        if self.cluster.raft().is_some_and(|raft| raft.log_limit() != bytes) {
+            self.raft(raft::Input::LogLimit(bytes), cx);
+        }
+    }
+
+    // --- requests and settings -------------------------------------------------------------
+
+    pub(super) fn on_can_vote(&mut self, can_vote: bool, cx: &mut Cx<'_>) {
+        if self.config.can_vote != can_vote {
+            self.config.can_vote = can_vote;
+            self.changes |= Changes::ALL;
+            self.update_rejection();
+            self.raft(raft::Input::CanVote(can_vote), cx);
+        }
+    }
+
+    pub(super) fn on_options(&mut self, options: MemberOptions, cx: &mut Cx<'_>) {
+        self.options = options;
+        self.update_rejection();
+        for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
+            self.declare_writes(&peer, cx);
+        }
+    }
+
+    /// GRP-62: tells a member if this one writes without a vote.
+    pub(super) fn declare_writes(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if self.options.writes_without_vote {
+            self.bonds.signal(peer, Signal::Writes, cx);
+        }
+    }
+
+    /// Updates whether new commands are rejected, and with which reason.
+    fn update_rejection(&mut self) {
+        let rejection = if self.leaving.has_begun() || self.withdrawn {
+            Some(Rejection::Closed)
+        } else if self.config.timing.check().is_err() {
+            Some(Rejection::Timing)
+        } else if self.cluster.is_storage_unusable() {
+            Some(Rejection::StoreFailed)
+        } else {
+            (!self.config.can_vote && !self.options.writes_without_vote)
+                .then_some(Rejection::ReadOnly)
+        };
+        self.commands.refuse(rejection);
+    }
+
+    /// Ends all pending commands and reads, because this member applies no more entries.
+    pub(super) fn fail_pending(&mut self, rejection: Rejection, cx: &mut Cx<'_>) {
+        let (commands, _, mut step) = self.parts(cx);
+        commands.end(rejection, &mut step);
+    }
+
+    /// GRP-26: marks the state machine as failed and transfers leadership away from this member.
+    pub(super) fn fence(&mut self, what: impl Into<String>, cx: &mut Cx<'_>) {
+        self.faults.fence(what);
+        self.changes |= Changes::STATUS;
+        self.raft(raft::Input::Transfer(None), cx);
+    }
+
+    /// GRP-25: transfers leadership to another voter.
+    pub(super) fn transfer(&mut self, request: RequestId, to: Option<PeerId>, cx: &mut Cx<'_>) {
+        match self.cluster.successor(to, &self.bonds) {
+            Ok(seat) => {
+                if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
+                    self.reply(earlier, Err(OperatorError::TimedOut), cx);
+                }
+                self.raft(raft::Input::Transfer(seat), cx);
+            }
+            Err(error) => self.reply(request, Err(error), cx),
+        }
+    }
+
+    pub(super) fn until(&self, cx: &Cx<'_>) -> Instant {
+        cx.now() + self.config.timing.election_timeout
+    }
+
+    pub(super) fn reply(
+        &self,
+        request: RequestId,
+        result: Result<(), OperatorError>,
+        cx: &mut Cx<'_>,
+    ) {
+        self.output(Output::Reply { request, result }, cx);
+    }
+
+    /// Removes and returns the operator's requests, because the group is closing.
+    pub(super) fn end_requests(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+        self.operator.end()
+    }
+
+    // --- helpers ---------------------------------------------------------------------------
+
+    /// Splits the borrow of `self` into commands, snapshots and the context that both need.
+    pub(super) fn parts<'a, 'c>(
+        &'a mut self,
+        cx: &'a mut Cx<'c>,
+    ) -> (&'a mut Commands, &'a mut Snapshots, Step<'a, 'c>) {
+        let step = Step {
+            group: self.config.id,
+            raft: self.cluster.raft(),
+            fenced: self.faults.is_fenced(),
+            bonds: &mut self.bonds,
+            cx,
+        };
+        (&mut self.commands, &mut self.snapshots, step)
+    }
+
+    pub(super) fn output(&self, output: Output, cx: &mut Cx<'_>) {
+        cx.output(self.config.id, output);
+    }
+
+    pub(super) fn notice(&self, notice: Notice, cx: &mut Cx<'_>) {
+        self.output(Output::Notice(notice), cx);
+    }
+}
