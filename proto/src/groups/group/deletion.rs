@@ -38,17 +38,17 @@ pub(super) struct Deletion {
 }
 
 impl Deletion {
-    pub(in crate::groups) const fn deadline(&self) -> Option<Instant> {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
         self.retry
     }
 
     /// Removes and returns all requests.
-    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         (self.retry, self.asked) = (None, false);
         core::mem::take(&mut self.requests).into_iter().map(|(request, _)| request)
     }
 
-    pub(in crate::groups) fn on_input(
+    pub(super) fn on_input(
         &mut self,
         member: &mut LocalMember,
         input: DeletionInput,
@@ -89,7 +89,7 @@ impl Deletion {
     }
 
     /// Applies the tombstones and claims that concern this member, and advances its requests.
-    pub(in crate::groups) fn settle(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+    pub(super) fn settle(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         if member.cluster.leader().is_some() {
             self.served = member.lineage();
         }

@@ -70,7 +70,7 @@ impl Group {
         }
     }
 
-    pub(in crate::groups) fn close(&mut self, cx: &mut Cx<'_>) {
+    fn close(&mut self, cx: &mut Cx<'_>) {
         self.member.config.can_vote = self.member.votes();
         self.member.leaving = Leaving::Over;
         self.member.announce(cx);

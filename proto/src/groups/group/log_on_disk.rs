@@ -39,7 +39,7 @@ struct Read {
 }
 
 impl LogOnDisk {
-    pub(in crate::groups) const fn deadline(&self) -> Option<Instant> {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
         self.paused_until
     }
 

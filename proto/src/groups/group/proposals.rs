@@ -17,7 +17,7 @@ impl Group {
     // --- appending -------------------------------------------------------------------------
 
     /// Proposes entries to Raft on behalf of `peer`. Returns the log index of the first.
-    pub(in crate::groups) fn propose(
+    fn propose(
         &mut self,
         peer: PeerId,
         kind: Kind,

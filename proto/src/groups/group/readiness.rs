@@ -26,7 +26,7 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    pub(in crate::groups) const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self { usable: false, published: Published::new() }
     }
 
@@ -38,7 +38,7 @@ impl Readiness {
         self.published.is_online()
     }
 
-    pub(in crate::groups) fn deadline(&self, member: &LocalMember) -> Option<Instant> {
+    pub(super) fn deadline(&self, member: &LocalMember) -> Option<Instant> {
         let stall = Self::stall_deadline(member).filter(|_| !member.faults.is_store_stalled());
         let due = |it: &Replica| it.freshness.deadline(&member.config.timing, it.can_probe());
         let probe = member.cluster.replica().and_then(due);
@@ -86,7 +86,7 @@ impl Readiness {
     }
 
     /// GRP-72: true if this member would store and apply new entries, given room on its disk.
-    pub(super) fn is_usable(member: &LocalMember) -> bool {
+    fn is_usable(member: &LocalMember) -> bool {
         Self::freshness(member) == State::Fresh
             && !member.faults.should_not_lead()
             && !member.faults.is_store_stalled()
@@ -94,7 +94,7 @@ impl Readiness {
             && !member.snapshots.is_fetching()
     }
 
-    pub(in crate::groups) fn freshness(member: &LocalMember) -> State {
+    fn freshness(member: &LocalMember) -> State {
         member.cluster.replica().map_or(State::Unconfirmed, |replica| replica.freshness.state())
     }
 

@@ -48,7 +48,7 @@ struct Request {
 }
 
 impl Reclaim {
-    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         earliest([self.garbage.deadline(), (!self.requests.is_empty()).then_some(self.next_ask)])
     }
 
@@ -83,7 +83,7 @@ impl Reclaim {
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.requests).into_iter().map(|request| request.id)
     }
 

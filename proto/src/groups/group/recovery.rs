@@ -121,7 +121,7 @@ impl Recovery {
         }
     }
 
-    pub(in crate::groups) fn poll(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+    pub(super) fn poll(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         if self.loading.is_none() || Self::missing_for_fork(member).is_some() {
             return;
         }
@@ -136,7 +136,7 @@ impl Recovery {
     }
 
     /// Completes the recovery that waits for this snapshot. Returns false if there is none.
-    pub(in crate::groups) fn on_frozen(
+    pub(super) fn on_frozen(
         &mut self,
         member: &mut LocalMember,
         snapshot: &Snapshot,
@@ -175,7 +175,7 @@ impl Recovery {
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         let Self { loading, freezing } = core::mem::take(self);
         freezing.map(|(request, _)| request).into_iter().chain(loading.map(|it| it.request))
     }

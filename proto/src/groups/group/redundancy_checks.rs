@@ -25,12 +25,12 @@ pub(super) struct RedundancyChecks {
 }
 
 impl RedundancyChecks {
-    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.running.first().map(|check| check.until)
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.running).into_iter().map(|check| check.request)
     }
 

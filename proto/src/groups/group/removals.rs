@@ -28,7 +28,7 @@ struct Removal {
 }
 
 impl Removals {
-    pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.0.iter().map(|removal| removal.retry).min()
     }
 
@@ -42,7 +42,7 @@ impl Removals {
     }
 
     /// Responds to the requests that have ended.
-    pub(in crate::groups) fn settle(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+    pub(super) fn settle(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
         let LocalMember { cluster, bonds, .. } = member;
         self.0.retain(|&Removal { request, peer, until, .. }| {
             let resigned = peer == cx.me && !cluster.is_loading() && !cluster.holds();
@@ -66,7 +66,7 @@ impl Removals {
     }
 
     /// Removes and returns all requests, because the group is closing.
-    pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
+    pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
         core::mem::take(&mut self.0).into_iter().map(|removal| removal.request)
     }
 
