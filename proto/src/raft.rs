@@ -45,7 +45,9 @@
 //! - INV-RAFT-2: two logs that share an entry are identical up to it.
 //! - INV-RAFT-3: a leader holds every committed entry.
 //! - INV-RAFT-4: the commit index and the term never decrease.
-//! - INV-RAFT-5: committed entries are never truncated (asserted).
+//! - INV-RAFT-5: committed entries are never truncated.
+//!
+//! A member asserts the part of each that it can see. The tests and the simulator compare members.
 //!
 //! References: D. Ongaro, *Consensus: Bridging Theory and Practice* (2014), by section; rules
 //! RAFT-nn in `docs/spec/raft.md`.
@@ -490,10 +492,12 @@ impl RaftCore {
     /// Finishes a step: persists appended entries, advances the commit index and sends a pending
     /// acknowledgement.
     fn settle(&mut self, now: Instant, out: &mut Outbox<Output>) {
+        // The write goes out before the messages, so that the disk and the network work in parallel.
         self.flush(now, out);
         if matches!(self.state, State::Leader(_)) {
             self.lead(now, out);
         }
+        // Leading may have appended a change of voters.
         self.flush(now, out);
         self.acknowledge(out);
         self.report(out);
@@ -506,6 +510,7 @@ impl Core for RaftCore {
     type Action = Output;
 
     fn handle(&mut self, now: Instant, event: Input, out: &mut Outbox<Output>) {
+        let commit = self.commit;
         match event {
             Input::Timeout => self.on_timeout(now, out),
             Input::Linked { seat, can_vote } => self.on_linked(seat, can_vote, now, out),
@@ -552,6 +557,8 @@ impl Core for RaftCore {
             }
         }
         self.settle(now, out);
+        debug_assert!(self.commit >= commit, "INV-RAFT-4");
+        debug_assert!(self.commit <= self.log.last().index, "INV-RAFT-3");
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -132,6 +132,8 @@ impl Bonds {
 
     /// Removes and returns the oldest pending event.
     pub(super) fn next_event(&mut self) -> Option<BondEvent> {
+        // `up` counts the `Up` events less the `Down` events.
+        debug_assert_eq!(self.up, self.peers().count(), "INV-GRP-2");
         self.events.pop_front()
     }
 
@@ -406,9 +408,8 @@ impl Bonds {
         chunk: &mut Bytes,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let Some(bond) = self.bond_mut(peer) else {
-            return false;
-        };
+        debug_assert!(self.bond_mut(peer).and_then(|it| it.which(channel)).is_some(), "INV-GRP-1");
+        let Some(bond) = self.bond_mut(peer) else { return false };
         bond.last_data = cx.now();
         let Some(which) = bond.which(channel) else { return false };
         let Some(channel_state) = bond.channel_state_mut(which) else { return false };
@@ -484,6 +485,7 @@ impl Bonds {
                 Frame::Raft { lineage, seat: theirs.seat, message }
             }
         };
+        debug_assert!(bond.is_up(), "INV-GRP-3");
         self.events.push_back(BondEvent::Frame { peer: *peer, frame });
         Ok(())
     }
@@ -521,9 +523,7 @@ impl Bonds {
 
     /// Records that the transport accepted `bytes` from a channel's send queue.
     pub(super) fn on_drained(&mut self, peer: &PeerId, channel: ChannelId, bytes: u32) {
-        let Some(bond) = self.bond_mut(peer) else {
-            return;
-        };
+        let Some(bond) = self.bond_mut(peer) else { return };
         let Some(which) = bond.which(channel) else { return };
         if let Some(channel_state) = bond.channel_state_mut(which) {
             channel_state.undrained = channel_state.undrained.saturating_sub(u64::from(bytes));

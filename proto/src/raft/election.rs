@@ -195,6 +195,7 @@ impl RaftCore {
     /// Becomes leader and appends the term's first entry, which allows earlier entries to commit
     /// (§5.4.2).
     fn become_leader(&mut self, now: Instant) {
+        debug_assert_eq!(self.hard.vote, Some(self.seat()), "INV-RAFT-1");
         self.leader = Some(self.seat());
         self.heard = None;
         self.voted = None;

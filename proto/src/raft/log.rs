@@ -137,8 +137,8 @@ impl Log {
     /// # Panics
     /// If the run is not contiguous with the log, or its term is lower than that of the last entry.
     pub fn append(&mut self, run: Run) {
-        assert!(run.first == self.last.index.next(), "runs are contiguous");
-        assert!(run.term >= self.last.term, "terms in the log must not decrease");
+        assert!(run.first == self.last.index.next(), "INV-RAFT-2: runs are contiguous");
+        assert!(run.term >= self.last.term, "INV-RAFT-2: terms in the log must not decrease");
         self.push(run);
     }
 

@@ -116,6 +116,13 @@ impl RaftCore {
     }
 
     pub(super) fn set_hard(&mut self, hard: HardState) {
+        // One vote per term is what makes a leader unique.
+        let same_term = hard.term == self.hard.term;
+        debug_assert!(
+            !same_term || self.hard.vote.is_none_or(|it| hard.vote == Some(it)),
+            "INV-RAFT-1"
+        );
+        debug_assert!(hard.term >= self.hard.term, "INV-RAFT-4");
         self.hard = hard;
         if self.config.durable {
             self.store.write.hard = Some(hard);
@@ -200,6 +207,7 @@ impl RaftCore {
     /// If that would remove committed entries (INV-RAFT-5). Callers check this first.
     pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Output>) {
         assert!(index > self.commit, "committed entries must never be truncated");
+        debug_assert!(!matches!(self.state, super::State::Leader(_)), "INV-RAFT-3");
         self.log.truncate(index);
         self.memberships.truncate(index.0);
         if self.config.durable {
