@@ -43,7 +43,7 @@ impl Requirements<'_> {
         if self.validators.is_empty() {
             return Decision { outcome: Ok(()), recheck: tick };
         }
-        match resources.validate(self.validators, subject.entry, now) {
+        match resources.with_deadlines(|it| it.validate(self.validators, subject.entry, now)) {
             Ok(verdict) => {
                 let recheck = earliest([tick, TicketDeadlines::next_check(verdict, now)]);
                 Decision { outcome: Ok(()), recheck }

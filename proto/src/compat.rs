@@ -5,42 +5,41 @@
 
 use alloc::collections::VecDeque;
 
-use crate::core::{Core, Outbox};
+use crate::{
+    core::{Core, Outbox},
+    limits,
+};
 
 /// A core, with the buffer in which its outputs wait for conversion.
 #[derive(Debug)]
 pub(crate) struct Adapter<C: Core> {
     pub(crate) core: C,
     outputs: Outbox<C::Action>,
+    /// The outputs that the released enum cannot express, for the host to poll.
+    pub(crate) others: VecDeque<C::Action>,
 }
 
 impl<C: Core> Adapter<C> {
     pub(crate) const fn new(core: C) -> Self {
-        Self { core, outputs: Outbox::new() }
+        Self { core, outputs: Outbox::new(), others: VecDeque::new() }
     }
 
-    /// Runs a step. Outputs that the released enum `A` cannot express go to `other`.
     #[inline]
-    pub(crate) fn handle<A: TryFrom<C::Action, Error = C::Action>>(
-        &mut self,
-        env: C::Env<'_>,
-        input: C::Event,
-        out: &mut Outbox<A>,
-        mut other: impl FnMut(C::Action),
-    ) {
-        self.core.handle(env, input, &mut self.outputs);
-        if !self.outputs.is_empty() {
-            out.extend(
-                self.outputs.drain().filter_map(|it| it.try_into().map_err(&mut other).ok()),
-            );
+    pub(crate) fn handle<A>(&mut self, env: C::Env<'_>, input: C::Event, out: &mut Outbox<A>)
+    where
+        A: TryFrom<C::Action, Error = C::Action>,
+    {
+        // A host need not poll, so what it leaves from earlier steps is limited.
+        while self.others.len() > limits::STREAM_REPORTS {
+            self.others.pop_front();
         }
-    }
-}
-
-/// Drops the oldest reports that a host has left from earlier steps, as it need not take any.
-pub(crate) fn limit_backlog<R>(reports: &mut VecDeque<R>, limit: usize) {
-    if reports.len() > limit {
-        reports.drain(..reports.len() - limit);
+        self.core.handle(env, input, &mut self.outputs);
+        for output in self.outputs.drain() {
+            match output.try_into() {
+                Ok(action) => out.push(action),
+                Err(output) => self.others.push_back(output),
+            }
+        }
     }
 }
 
@@ -88,16 +87,46 @@ macro_rules! frozen_enum {
     };
 }
 
-/// Forwards views from a released type to the core in its field `adapter`.
+/// Forwards views from a released type to its `core()`.
 macro_rules! forward_views {
     ($core:ident: $([$($const:ident)?] $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {
         $(
             #[doc = concat!("See [`", stringify!($core), "::", stringify!($name), "`].")]
             pub $($const)? fn $name(&self $(, $arg: $type)*) -> $result {
-                self.adapter.core.$name($($arg),*)
+                self.core().$name($($arg),*)
             }
         )*
     };
 }
 
-pub(crate) use {forward_views, frozen_enum};
+/// Defines a released core type as an [`Adapter`] with the `Event` and `Action` in scope.
+macro_rules! released_core {
+    ($name:ident($core:ident)) => {
+        #[doc = concat!("The released interface of [`", stringify!($core), "`].")]
+        #[derive(Debug)]
+        pub struct $name(Adapter<$core>);
+
+        impl $name {
+            const fn core(&self) -> &$core {
+                &self.0.core
+            }
+        }
+
+        impl Core for $name {
+            type Env<'a> = Env<'a>;
+            type Event = Event;
+            type Action = Action;
+
+            #[inline]
+            fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
+                self.0.handle(env, event.into(), out);
+            }
+
+            fn deadline(&self) -> Option<Instant> {
+                self.core().deadline()
+            }
+        }
+    };
+}
+
+pub(crate) use {forward_views, frozen_enum, released_core};

@@ -259,7 +259,7 @@ impl Node {
             "INV-NODE-1"
         );
         while matches!(event, Event::Timeout)
-            && let Some(channel) = self.router.channels.pop_expired(now.mono)
+            && let Some(channel) = self.router.channels.pop_expired(now.mono, None)
         {
             self.router.refuse(channel, CloseCode::TIMEOUT, out);
         }
@@ -295,33 +295,45 @@ impl Node {
             Routed::Reach(input) => {
                 let env = reach::Env::new(now, discovery.catalog(), links.paths(), links.policy());
                 self.reach.handle(env, input, &mut scratch.reach);
-                scratch.reach.drain().for_each(|output| router.on_reach(output, out));
+                for output in scratch.reach.drain() {
+                    router.on_reach(output, out);
+                }
             }
             Routed::Discovery(input) => {
                 let env = discovery::Env { now, paths: links.paths() };
                 discovery.handle(env, input, &mut scratch.discovery);
-                scratch.discovery.drain().for_each(|output| router.on_discovery(output, out));
+                for output in scratch.discovery.drain() {
+                    router.on_discovery(output, out);
+                }
             }
             Routed::Streams(input) => {
                 let env = streams::Env { now, catalog: discovery.catalog(), paths: links.paths() };
                 self.streams.handle(env, input, &mut scratch.streams);
-                scratch.streams.drain().for_each(|output| router.on_streams(output, out));
+                for output in scratch.streams.drain() {
+                    router.on_streams(output, out);
+                }
             }
             Routed::Functions(input) => {
                 let env =
                     functions::Env { now, catalog: discovery.catalog(), paths: links.paths() };
                 self.functions.handle(env, input, &mut scratch.functions);
-                scratch.functions.drain().for_each(|output| router.on_functions(output, out));
+                for output in scratch.functions.drain() {
+                    router.on_functions(output, out);
+                }
             }
             Routed::Groups(input) => {
                 let env = groups::Env { now, catalog: discovery.catalog(), paths: links.paths() };
                 self.groups.handle(env, input, &mut scratch.groups);
-                scratch.groups.drain().for_each(|output| router.on_groups(output, out));
+                for output in scratch.groups.drain() {
+                    router.on_groups(output, out);
+                }
             }
             Routed::Eventual(input) => {
                 let env = eventual::Env { now, catalog: discovery.catalog(), paths: links.paths() };
                 self.eventual.handle(env, input, &mut scratch.eventual);
-                scratch.eventual.drain().for_each(|output| router.on_eventual(output, out));
+                for output in scratch.eventual.drain() {
+                    router.on_eventual(output, out);
+                }
             }
             Routed::Stopped => out.push(Action::Stopped.into()),
         }

@@ -75,12 +75,12 @@ use alloc::{
 use core::time::Duration;
 
 #[doc(hidden)]
-pub use self::compat::{Action, Event, Raft};
+pub use self::compat::{Event, Raft};
 pub use self::{
     config::{Config, Founders},
     events::{
-        Ack, Append, Fault, HardState, Input, Kind, Lag, LogIndex, Message, Origin, Outcome,
-        Output, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
+        Ack, Action, Append, Fault, HardState, Input, Kind, Lag, LogIndex, Message, Origin,
+        Outcome, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
     },
     log::Log,
     voters::{Lineage, Membership, Seat, SeatId, Voters},
@@ -372,9 +372,9 @@ impl RaftCore {
             || self.known_replicas.range(all).any(|known_replicas| known_replicas != seat)
     }
 
-    fn send(&self, to: Seat, message: Message, out: &mut Outbox<Output>) {
+    fn send(&self, to: Seat, message: Message, out: &mut Outbox<Action>) {
         if self.peers.contains_key(&to) {
-            out.push(Output::Send { to, message });
+            out.push(Action::Send { to, message });
         }
     }
 
@@ -396,7 +396,7 @@ impl RaftCore {
 
     /// Advances the commit index to `index`, and emits the newly committed entries for the host to
     /// apply.
-    fn commit_to(&mut self, index: LogIndex, out: &mut Outbox<Output>) {
+    fn commit_to(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
         let index = index.min(self.log.last().index);
         if index <= self.commit {
             return;
@@ -404,7 +404,7 @@ impl RaftCore {
         let from = self.commit.next();
         self.commit = index;
         self.memberships.commit(index.0);
-        self.log.visit(from, index, usize::MAX, |run| out.push(Output::Apply(run)));
+        self.log.visit(from, index, usize::MAX, |run| out.push(Action::Apply(run)));
     }
 
     /// Appends a run of entries to the log and to the pending storage write.
@@ -423,16 +423,16 @@ impl RaftCore {
         self.log.append(run);
     }
 
-    fn report(&mut self, out: &mut Outbox<Output>) {
+    fn report(&mut self, out: &mut Outbox<Action>) {
         let now = (self.role(), self.hard.term, self.leader);
         if now != self.reported {
             self.reported = now;
             let (role, term, leader) = now;
-            out.push(Output::Role { role, term, leader });
+            out.push(Action::Role { role, term, leader });
         }
     }
 
-    fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Output>) {
+    fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Action>) {
         let heartbeat = self.peers.get(&seat).map_or(Duration::ZERO, |peer| peer.heartbeat);
         if self.peers.insert(seat, Peer { can_vote, heartbeat }).is_none() {
             self.request_late_vote(seat, out);
@@ -462,7 +462,7 @@ impl RaftCore {
         self.sync_members(now);
     }
 
-    fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Output>) {
+    fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Action>) {
         if !self.peers.contains_key(&from) {
             return;
         }
@@ -491,7 +491,7 @@ impl RaftCore {
 
     /// Finishes a step: persists appended entries, advances the commit index and sends a pending
     /// acknowledgement.
-    fn settle(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    fn settle(&mut self, now: Instant, out: &mut Outbox<Action>) {
         // The write goes out before the messages, so that the disk and the network work in parallel.
         self.flush(now, out);
         if matches!(self.state, State::Leader(_)) {
@@ -507,9 +507,9 @@ impl RaftCore {
 impl Core for RaftCore {
     type Env<'a> = Instant;
     type Event = Input;
-    type Action = Output;
+    type Action = Action;
 
-    fn handle(&mut self, now: Instant, event: Input, out: &mut Outbox<Output>) {
+    fn handle(&mut self, now: Instant, event: Input, out: &mut Outbox<Action>) {
         let commit = self.commit;
         match event {
             Input::Timeout => self.on_timeout(now, out),
@@ -552,9 +552,7 @@ impl Core for RaftCore {
             Input::LogLimit(bytes) => return self.log_limit = bytes,
             Input::Unload { tail, applied } => return self.on_unload(tail, applied),
             Input::UnloadedWeights(weights) => return self.log.set_unloaded_weights(weights),
-            Input::Release(snapshot) => {
-                return out.push(Output::Released(self.log.release(snapshot)));
-            }
+            Input::Release(snapshot) => return self.log.release(snapshot),
         }
         self.settle(now, out);
         debug_assert!(self.commit >= commit, "INV-RAFT-4");

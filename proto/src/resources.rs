@@ -4,14 +4,7 @@ use alloc::sync::Arc;
 
 use spin::mutex::SpinMutex;
 
-use crate::{
-    budget::Budget,
-    discovery::PeerEntry,
-    ids::ChannelId,
-    tickets::{Refusal, TicketDeadlines, TicketValidator, Verdict},
-    time::Now,
-    wire::Protocol,
-};
+use crate::{budget::Budget, ids::ChannelId, tickets::TicketDeadlines, wire::Protocol};
 
 /// The memory budget, ticket deadlines and channel ids of one node.
 ///
@@ -70,14 +63,9 @@ impl Resources {
         })
     }
 
-    /// Validates a peer's tickets. A ticket has one deadline, whichever core sees it first (TKT-02).
-    pub(crate) fn validate(
-        &mut self,
-        validators: &[Arc<dyn TicketValidator>],
-        entry: &PeerEntry,
-        now: Now,
-    ) -> Result<Verdict, Refusal> {
-        self.with_state(|state| state.ticket_deadlines.validate(validators, entry, now))
+    /// Lends the ticket deadlines. A ticket has one, whichever core sees it first (TKT-02).
+    pub(crate) fn with_deadlines<R>(&mut self, act: impl FnOnce(&mut TicketDeadlines) -> R) -> R {
+        self.with_state(|state| act(&mut state.ticket_deadlines))
     }
 
     fn with_state<R>(&mut self, act: impl FnOnce(&mut State) -> R) -> R {

@@ -1,39 +1,24 @@
 //! The released interface of the discovery core.
 
-use alloc::vec::Vec;
-
-use bytes::Bytes;
-
-use super::{
-    Catalog, Change, Command, CommandError, Config, Counter, DiscoveryCore, EndpointAddr, Env,
-    Input, Output, PeerEntryVersion, Presence, SignedPeerEntry, Tombstone,
-};
+use super::*;
 use crate::{
-    compat::{Adapter, forward_views, frozen_enum},
-    core::{Core, Outbox},
-    ids::{LinkId, NetworkId, PeerId, RequestId, Side},
+    compat::*,
+    ids::{RequestId, Side},
     paths::DownReason,
-    rng::Rng,
-    time::{Instant, Now},
-    wire::CloseCode,
 };
 
-/// A [`DiscoveryCore`] without connection roles and the search for peers.
-#[derive(Debug)]
-pub struct Discovery {
-    adapter: Adapter<DiscoveryCore>,
-}
+released_core!(Discovery(DiscoveryCore));
 
 impl Discovery {
     /// See [`DiscoveryCore::new`].
     #[must_use]
     pub fn new(config: Config, network: NetworkId, me: PeerId, rng: Rng, now: Now) -> Self {
-        Self { adapter: Adapter::new(DiscoveryCore::new(config, network, me, rng, now)) }
+        Self(Adapter::new(DiscoveryCore::new(config, network, me, rng, now)))
     }
 
     /// Handles an [`Input::Zones`].
     pub fn enter_zones(&mut self, env: Env<'_>, ours: Vec<Presence>, out: &mut Outbox<Action>) {
-        self.adapter.handle(env, Input::Zones(ours), out, drop);
+        self.0.handle(env, Input::Zones(ours), out);
     }
 
     forward_views! { DiscoveryCore:
@@ -41,21 +26,6 @@ impl Discovery {
         [const] clashes() -> u64;
         [const] date_correction() -> i64;
         [] clock_ahead() -> i64;
-    }
-}
-
-impl Core for Discovery {
-    type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
-
-    #[inline]
-    fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        self.adapter.handle(env, event.into(), out, drop);
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.adapter.core.deadline()
     }
 }
 

@@ -72,7 +72,8 @@ impl DiscoveryCore {
         let (mut member, mut again) = (false, None);
         if let Some(entry) = self.catalog.signed(&peer) {
             for ours in &self.zones.ours {
-                match self.resources.validate(ours.zone.validators(), entry, step.now) {
+                let validators = ours.zone.validators();
+                match self.resources.with_deadlines(|it| it.validate(validators, entry, step.now)) {
                     Ok(_) => {
                         member = true;
                         hidden = join(hidden, ours);

@@ -10,16 +10,16 @@ use super::{
     state::{State, Write, WriteError, Written},
     vector::Vector,
 };
+pub use crate::streams::Env;
 use crate::{
     channels::ChannelEvent,
-    discovery::Catalog,
     groups::{GroupKey, Schema},
     ids::{ChannelId, Digest, GroupId, LinkId, PeerId, UniqueId},
     limits,
-    paths::{DownReason, Paths},
+    paths::DownReason,
     streams::Predicate,
     tickets::TicketValidator,
-    time::{Instant, Now},
+    time::Instant,
     wire::{CloseCode, Head},
 };
 
@@ -228,17 +228,6 @@ pub struct Counters {
     pub catch_ups: u64,
     /// The channels that this replica refused or closed for a fault of the peer.
     pub refusals: u64,
-}
-
-/// The read-only environment of a step.
-#[derive(Clone, Copy, Debug)]
-pub struct Env<'a> {
-    /// The clocks.
-    pub now: Now,
-    /// The known peers.
-    pub catalog: &'a Catalog,
-    /// The established connections.
-    pub paths: &'a Paths,
 }
 
 /// An input event for [`Replicas`](super::Replicas).

@@ -1,68 +1,29 @@
 //! The released interface of the groups core.
 
-use alloc::collections::VecDeque;
+use super::*;
+use crate::{compat::*, ids::LinkId, paths::DownReason, wire::Head};
 
-use bytes::Bytes;
-
-use super::{CoreInput, CoreOutput, Counter, Env, Fact, GroupsCore, Input, Output, Report};
-use crate::{
-    compat::{Adapter, frozen_enum, limit_backlog},
-    core::{Core, Outbox},
-    ids::{ChannelId, GroupId, LinkId, PeerId},
-    limits,
-    paths::DownReason,
-    rng::Rng,
-    time::Instant,
-    wire::{CloseCode, Head},
-};
-
-/// A [`GroupsCore`] whose reports are polled.
-#[derive(Debug)]
-pub struct Groups {
-    adapter: Adapter<GroupsCore>,
-    reports: VecDeque<Report>,
-}
+released_core!(Groups(GroupsCore));
 
 impl Groups {
     /// See [`GroupsCore::new`].
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
-        Self { adapter: Adapter::new(GroupsCore::new(me, rng)), reports: VecDeque::new() }
+        Self(Adapter::new(GroupsCore::new(me, rng)))
     }
 
-    /// Handles a [`CoreInput::Fact`].
+    /// Handles [`CoreInput::Fact`].
     pub fn learn(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<Action>) {
-        self.step(env, CoreInput::Fact(fact), out);
+        self.0.handle(env, CoreInput::Fact(fact), out);
     }
 
     /// Returns the next report for the host. Call it after each step until it returns `None`.
     pub fn report(&mut self) -> Option<Report> {
-        self.reports.pop_front()
-    }
-
-    #[inline]
-    fn step(&mut self, env: Env<'_>, input: CoreInput, out: &mut Outbox<Action>) {
-        limit_backlog(&mut self.reports, limits::GROUPS);
-        self.adapter.handle(env, input, out, |output| {
-            if let CoreOutput::Report(report) = output {
-                self.reports.push_back(report);
+        loop {
+            if let CoreOutput::Report(report) = self.0.others.pop_front()? {
+                return Some(report);
             }
-        });
-    }
-}
-
-impl Core for Groups {
-    type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
-
-    #[inline]
-    fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        self.step(env, event.into(), out);
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.adapter.core.deadline()
+        }
     }
 }
 

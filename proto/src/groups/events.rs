@@ -7,27 +7,15 @@ use bytes::Bytes;
 use super::{
     Cursor, Fact, GroupConfig, Index, Loaded, Notice, Rejection, Report, Status, StoreFault,
 };
+pub use crate::streams::Env;
 use crate::{
     Digest,
     channels::ChannelEvent,
-    discovery::Catalog,
     ids::{ChannelId, GroupId, LinkId, PeerId, RequestId},
-    links::{DownReason, Paths},
+    links::DownReason,
     raft::{Lineage, LogIndex, Position, Seat, Snapshot, Term, Ticket, Write},
-    time::Now,
     wire::{CloseCode, Head},
 };
-
-/// The read-only environment of one step of [`GroupsCore`](super::GroupsCore).
-#[derive(Clone, Copy, Debug)]
-pub struct Env<'a> {
-    /// The monotonic and the wall clock.
-    pub now: Now,
-    /// The known peers and the groups that they list.
-    pub catalog: &'a Catalog,
-    /// The established connections.
-    pub paths: &'a Paths,
-}
 
 /// An input event for [`GroupsCore`](super::GroupsCore).
 #[derive(Clone, Debug)]

@@ -46,6 +46,9 @@ pub(super) const fn read_id(cx: &mut Cx<'_>) -> u64 {
     OWN_READ | cx.next_serial()
 }
 
+/// The log index at which Raft appended a proposal, or the reason why it refused.
+type AppendResult = Result<LogIndex, raft::Refused>;
+
 /// The state of this node's member of a group. See the module documentation.
 #[derive(Debug)]
 pub(super) struct LocalMember {
@@ -65,8 +68,8 @@ pub(super) struct LocalMember {
     pub(super) changes: Changes,
     operator: Operator,
     commit_reports: CommitReports,
-    /// A reusable buffer for Raft's outputs, empty between steps.
-    outputs: Outbox<raft::Output>,
+    /// A reusable buffer for Raft's actions, empty between steps.
+    actions: Outbox<raft::Action>,
 }
 
 impl LocalMember {
@@ -89,7 +92,7 @@ impl LocalMember {
             changes: Changes::BONDS | Changes::CLUSTER,
             operator: Operator::default(),
             commit_reports: CommitReports::default(),
-            outputs: Outbox::new(),
+            actions: Outbox::new(),
             config,
         };
         member.update_rejection();
@@ -144,42 +147,27 @@ impl LocalMember {
 
     // --- Raft ------------------------------------------------------------------------------
 
-    /// Passes an input to Raft and executes its outputs. Returns the output that answers the input,
-    /// if there is one.
-    pub(super) fn raft(&mut self, input: raft::Input, cx: &mut Cx<'_>) -> Option<raft::Output> {
-        self.cluster.replica_mut()?.handle(cx.now(), input, &mut self.outputs);
-        // Executing an output may step Raft again, so the buffer is taken out meanwhile.
-        let mut outputs = core::mem::take(&mut self.outputs);
+    /// Passes an input to Raft and executes its actions. Returns its answer to a proposal or a read.
+    pub(super) fn raft(&mut self, input: raft::Input, cx: &mut Cx<'_>) -> Option<AppendResult> {
+        self.cluster.replica_mut()?.handle(cx.now(), input, &mut self.actions);
+        // Executing an action may step Raft again, so the buffer is taken out meanwhile.
+        let mut actions = core::mem::take(&mut self.actions);
         let mut answer = None;
-        for output in outputs.drain() {
-            match output {
-                raft::Output::Accepted { .. }
-                | raft::Output::Refused(_)
-                | raft::Output::Released(_) => answer = Some(output),
-                output => self.execute(output, cx),
+        for action in actions.drain() {
+            match action {
+                raft::Action::Accepted { first, .. } => answer = Some(Ok(first.index)),
+                raft::Action::Refused(refused) => answer = Some(Err(refused)),
+                action => self.execute(action, cx),
             }
         }
-        self.outputs = outputs;
+        self.actions = actions;
         answer
     }
 
-    /// Proposes entries as the leader, and returns the log index of the first.
-    pub(super) fn propose(
-        &mut self,
-        proposal: raft::Input,
-        cx: &mut Cx<'_>,
-    ) -> Result<LogIndex, raft::Refused> {
-        match self.raft(proposal, cx) {
-            Some(raft::Output::Accepted { first, .. }) => Ok(first.index),
-            Some(raft::Output::Refused(refused)) => Err(refused),
-            _ => Err(raft::Refused::NotLeader),
-        }
-    }
-
-    pub(super) fn execute(&mut self, action: raft::Output, cx: &mut Cx<'_>) {
+    pub(super) fn execute(&mut self, action: raft::Action, cx: &mut Cx<'_>) {
         let Some(replica) = self.cluster.replica_mut() else { return };
         match action {
-            raft::Output::Send { to, message } => {
+            raft::Action::Send { to, message } => {
                 let frame = Frame::Raft { lineage: replica.lineage(), seat: to.id, message };
                 if !self.commands.spans.is_empty()
                     && let Frame::Raft { message: Message::Append(append), .. } = &frame
@@ -195,24 +183,22 @@ impl LocalMember {
                 }
                 self.bonds.send(&to.peer, &frame, cx);
             }
-            raft::Output::Persist { ticket, write } => {
+            raft::Action::Persist { ticket, write } => {
                 self.output(Output::Persist { ticket, write }, cx);
             }
-            raft::Output::Apply(run) => replica.commit(&run),
-            raft::Output::Role { role, leader, .. } => self.on_role(role, leader, cx),
-            raft::Output::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
-            raft::Output::ReadReady { id, index } => self.on_read_index(id, index),
-            raft::Output::Truncated(from) => {
+            raft::Action::Apply(run) => replica.commit(&run),
+            raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
+            raft::Action::Faulty { seat, fault } => self.on_faulty(seat.peer, fault, cx),
+            raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
+            raft::Action::Truncated(from) => {
                 self.snapshots.on_truncated(from);
                 self.changes |= Changes::TRUNCATED;
             }
-            raft::Output::Fetch { from, base } => {
+            raft::Action::Fetch { from, base } => {
                 let (_, snapshots, mut step) = self.parts(cx);
                 snapshots.on_behind(from, base, &mut step);
             }
-            raft::Output::Accepted { .. }
-            | raft::Output::Refused(_)
-            | raft::Output::Released(_) => {}
+            raft::Action::Accepted { .. } | raft::Action::Refused(_) => {}
         }
     }
 
@@ -291,7 +277,7 @@ impl LocalMember {
     ) -> Option<LogIndex> {
         let (kind, origin, data) = (Kind::Control, Origin::default(), control.encode());
         let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
-        self.propose(event, cx).ok()
+        self.raft(event, cx)?.ok()
     }
 
     pub(super) fn limit_log(&mut self, bytes: u64, cx: &mut Cx<'_>) {

@@ -5,48 +5,23 @@ use core::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 
-use super::{
-    Counter, DialError, DownReason, Env, Input, LinkLimits, LinksCore, Output, Paths, Policy,
-};
+use super::*;
 use crate::{
-    compat::{Adapter, forward_views, frozen_enum},
-    core::{Core, CoreId, Outbox},
-    discovery::SignedPeerEntry,
-    ids::{ChannelId, LinkId, NetworkId, PeerId, Side},
-    rng::Rng,
-    time::Instant,
-    wire::{CloseCode, Head, Protocol},
+    compat::*,
+    core::CoreId,
+    wire::{Head, Protocol},
 };
 
-/// A [`LinksCore`] without NAT traversal and keep-alive modes.
-#[derive(Debug)]
-pub struct Links {
-    adapter: Adapter<LinksCore>,
-}
+released_core!(Links(LinksCore));
 
 impl Links {
     /// See [`LinksCore::new`].
     #[must_use]
     pub fn new(network: NetworkId, me: PeerId, rng: Rng) -> Self {
-        Self { adapter: Adapter::new(LinksCore::new(network, me, rng)) }
+        Self(Adapter::new(LinksCore::new(network, me, rng)))
     }
 
     forward_views! { LinksCore: [const] paths() -> &Paths; }
-}
-
-impl Core for Links {
-    type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
-
-    #[inline]
-    fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        self.adapter.handle(env, event.into(), out, drop);
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.adapter.core.deadline()
-    }
 }
 
 /// The released subset of [`CoreId`].

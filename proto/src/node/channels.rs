@@ -10,7 +10,7 @@ use crate::{
     core::CoreId,
     eventual, functions,
     ids::{ChannelId, PeerId},
-    limits, streams,
+    streams,
     time::Instant,
     wire::{CloseCode, Protocol, header},
 };
@@ -26,27 +26,17 @@ fn first_frame(kind: u8) -> Option<(CoreId, u32)> {
 }
 
 /// The owners of all open channels of a node, except the control channels.
-#[derive(Debug)]
-pub(super) struct Channels(ChannelTable<CoreId>);
+pub(super) type Channels = ChannelTable<CoreId>;
 
 impl Channels {
-    pub(super) const fn new() -> Self {
-        Self(ChannelTable::new(limits::SUBSCRIBE_TIMEOUT))
-    }
-
     /// Records a channel that a core opens, and returns its protocol.
     pub(super) fn on_open(&mut self, owner: CoreId, channel: ChannelId) -> Protocol {
-        self.0.assign(channel, owner);
+        self.assign(channel, owner);
         match owner {
             CoreId::Discovery | CoreId::Reach => Protocol::Control,
             CoreId::Groups => Protocol::Group,
             CoreId::Streams | CoreId::Functions | CoreId::Eventual => Protocol::Stream,
         }
-    }
-
-    /// Forgets a channel that either side closed, and returns its owner.
-    pub(super) fn on_closed(&mut self, channel: ChannelId) -> Option<CoreId> {
-        self.0.end(channel)
     }
 
     /// Records an incoming channel, and returns its owner if the protocol decides that.
@@ -58,9 +48,9 @@ impl Channels {
         now: Instant,
     ) -> Option<CoreId> {
         match protocol {
-            Protocol::Control => self.0.assign(channel, CoreId::Reach),
-            Protocol::Group => self.0.assign(channel, CoreId::Groups),
-            Protocol::Stream => self.0.accept(peer, channel, now),
+            Protocol::Control => self.assign(channel, CoreId::Reach),
+            Protocol::Group => self.assign(channel, CoreId::Groups),
+            Protocol::Stream => self.accept(peer, channel, now),
         }
         self.owner(channel)
     }
@@ -73,27 +63,13 @@ impl Channels {
         mut chunk: Bytes,
     ) -> Option<Result<(CoreId, [ChannelEvent; 2]), CloseCode>> {
         let limit = |kind| first_frame(kind).map(|(_, limit)| limit);
-        let Ok(Opened { peer, frame, .. }) = self.0.first_frame(channel, &mut chunk, limit)? else {
+        let Ok(Opened { peer, frame, .. }) = self.first_frame(channel, &mut chunk, limit)? else {
             return Some(Err(CloseCode::PROTOCOL_VIOLATION));
         };
         let (owner, _) = first_frame(frame.kind)?;
-        self.0.assign(channel, owner);
+        self.assign(channel, owner);
         let head = header(frame.kind, frame.payload.len() as u32);
         let data = [&head[..], &frame.payload, &chunk].concat().into();
         Some(Ok((owner, [ChannelEvent::Accepted(peer), ChannelEvent::Data(data)])))
-    }
-
-    #[inline]
-    pub(super) fn owner(&self, channel: ChannelId) -> Option<CoreId> {
-        self.0.owner(channel)
-    }
-
-    /// Removes a channel whose first frame has not arrived in time.
-    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<ChannelId> {
-        self.0.pop_expired(now, None)
-    }
-
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.0.deadline()
     }
 }

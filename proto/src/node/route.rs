@@ -27,7 +27,7 @@ use crate::{
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
     eventual, functions, groups,
     ids::{ChannelId, LinkId, PeerId},
-    links, reach, streams,
+    limits, links, reach, streams,
     time::Instant,
     wire::{CloseCode, Frame},
 };
@@ -66,7 +66,7 @@ impl Router {
         Self {
             queue: VecDeque::new(),
             deferred: VecDeque::new(),
-            channels: Channels::new(),
+            channels: Channels::new(limits::SUBSCRIBE_TIMEOUT),
             controls_keep_alive: false,
             search: SearchStatus::default(),
             leave_message: None,
@@ -240,7 +240,7 @@ impl Router {
                 return self.deliver(owner, channel, ChannelEvent::Drained(bytes));
             }
             L::ChannelDown { channel, reason, .. } => {
-                let owner = self.channels.on_closed(channel);
+                let owner = self.channels.end(channel);
                 return self.deliver(owner, channel, ChannelEvent::Down(reason));
             }
         };
@@ -443,7 +443,7 @@ impl Router {
     }
 
     fn close(&mut self, channel: ChannelId, code: CloseCode) -> links::Input {
-        self.channels.on_closed(channel);
+        self.channels.end(channel);
         links::Input::CloseChannel { channel, code }
     }
 

@@ -1,37 +1,25 @@
 //! The released interface of the Raft core.
 
-use alloc::{boxed::Box, vec::Vec};
-
 use bytes::Bytes;
 
-use super::{
-    Config, Fault, HardState, Input, Kind, Lag, Log, LogIndex, Membership, Message, Origin, Output,
-    Position, RaftCore, Refused, Role, Run, Seat, Snapshot, Stored, Term, Ticket, Write,
-};
-use crate::{
-    compat::{Adapter, forward_views, frozen_enum},
-    core::{Core, Outbox},
-    rng::Rng,
-    time::Instant,
-};
+use super::*;
+use crate::compat::*;
 
-/// A [`RaftCore`] without fast failover, pacing and a log on disk.
+/// The released interface of [`RaftCore`]. Both have the same actions.
 #[derive(Debug)]
-pub struct Raft {
-    adapter: Adapter<RaftCore>,
-}
+pub struct Raft(RaftCore);
 
 impl Raft {
     /// See [`RaftCore::new`].
     #[must_use]
     pub fn new(config: Config, stored: Stored, rng: Rng, now: Instant) -> Self {
-        Self { adapter: Adapter::new(RaftCore::new(config, stored, rng, now)) }
+        Self(RaftCore::new(config, stored, rng, now))
     }
 
     /// See [`RaftCore::found`].
     #[must_use]
     pub fn found(config: Config, rng: Rng, now: Instant) -> Self {
-        Self { adapter: Adapter::new(RaftCore::found(config, rng, now)) }
+        Self(RaftCore::found(config, rng, now))
     }
 
     /// See [`RaftCore::fork`].
@@ -44,15 +32,18 @@ impl Raft {
         rng: Rng,
         now: Instant,
     ) -> Self {
-        let old = &old.adapter.core;
-        Self { adapter: Adapter::new(RaftCore::fork(config, old, base, mark, rng, now)) }
+        Self(RaftCore::fork(config, &old.0, base, mark, rng, now))
     }
 
     /// See [`RaftCore::thrifty`].
     #[must_use]
     pub const fn thrifty(mut self) -> Self {
-        self.adapter.core.thrifty = true;
+        self.0.thrifty = true;
         self
+    }
+
+    const fn core(&self) -> &RaftCore {
+        &self.0
     }
 
     forward_views! { RaftCore:
@@ -80,11 +71,11 @@ impl Core for Raft {
 
     #[inline]
     fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        self.adapter.handle(env, event.into(), out, drop);
+        self.0.handle(env, event.into(), out);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.adapter.core.deadline()
+        self.0.deadline()
     }
 }
 
@@ -103,21 +94,5 @@ frozen_enum! {
         Install { term: Term, snapshot: Snapshot },
         CanVote(it: bool),
         Transfer(it: Option<Seat>),
-    }
-}
-
-frozen_enum! {
-    #[derive(PartialEq, Eq)]
-    Action from Output {
-        Send { to: Seat, message: Message },
-        Persist { ticket: Ticket, write: Box<Write> },
-        Accepted { first: Position, count: u32 },
-        Refused(it: Refused),
-        Apply(it: Run),
-        ReadReady { id: u64, index: LogIndex },
-        Truncated(it: LogIndex),
-        Fetch { from: Seat, base: Position },
-        Role { role: Role, term: Term, leader: Option<Seat> },
-        Faulty { seat: Seat, fault: Fault },
     }
 }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::{
-    HardState, Membership, Message, Output, Position, RaftCore, Seat, State, Term,
+    Action, HardState, Membership, Message, Position, RaftCore, Seat, State, Term,
     replication::Leader, store::Deferred,
 };
 use crate::{core::Outbox, time::Instant};
@@ -81,7 +81,7 @@ impl RaftCore {
         !self.leadership_blocked && self.holds()
     }
 
-    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if matches!(self.state, State::Leader(_)) {
             return self.on_leader_timeout(now, out);
         }
@@ -100,7 +100,7 @@ impl RaftCore {
 
     /// RAFT-01: starts a pre-vote, which asks whether an election would succeed without changing
     /// any term.
-    fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let tally = VoteTally::of(self.seat());
         let alone = tally.wins(self.membership(), |seat| self.is_superseded(seat));
         if alone {
@@ -113,7 +113,7 @@ impl RaftCore {
 
     /// RAFT-02: starts an election in the next term. Votes are requested once this member's own
     /// vote is durable.
-    pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Action>) {
         let term = self.hard.term.next();
         self.set_hard(HardState { term, vote: Some(self.seat()) });
         self.voted = Some(now);
@@ -131,7 +131,7 @@ impl RaftCore {
         term: Term,
         transfer: bool,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         let State::Candidate(tally) = &mut self.state else { return };
         if term != self.hard.term {
@@ -143,7 +143,7 @@ impl RaftCore {
     }
 
     /// RAFT-31: asks a voter that connects during an election, because it may break a tie.
-    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Output>) {
+    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Action>) {
         if matches!(&self.state, State::Candidate(tally) if tally.votes_requested)
             && self.membership().lists(&seat)
         {
@@ -152,13 +152,13 @@ impl RaftCore {
         }
     }
 
-    fn send_to_voters(&self, message: &Message, out: &mut Outbox<Output>) {
+    fn send_to_voters(&self, message: &Message, out: &mut Outbox<Action>) {
         for seat in self.membership().seats() {
             self.send(seat, message.clone(), out);
         }
     }
 
-    fn count_votes(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    fn count_votes(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let superseded = |seat: &Seat| self.is_superseded(seat);
         match &self.state {
             State::PreCandidate(tally) if tally.wins(self.membership(), superseded) => {
@@ -210,7 +210,7 @@ impl RaftCore {
         term: Term,
         last: Position,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         let later = term > self.hard.term;
         if later && self.leader == Some(from) {
@@ -234,7 +234,7 @@ impl RaftCore {
         term: Term,
         granted: bool,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if !granted && term > self.hard.term {
             return self.step_down(term, now);
@@ -253,7 +253,7 @@ impl RaftCore {
         last: Position,
         transfer: bool,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if self.has_recent_leader(now) && !transfer {
             return;
@@ -291,7 +291,7 @@ impl RaftCore {
         term: Term,
         granted: bool,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if term > self.hard.term {
             return self.step_down(term, now);
@@ -304,7 +304,7 @@ impl RaftCore {
     }
 
     /// Starts an election immediately, because the leader is transferring leadership (§3.10).
-    pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Action>) {
         let follows = matches!(self.state, State::Follower) && term == self.hard.term;
         if follows && self.config.can_vote && self.may_campaign() {
             self.campaign(true, now, out);

@@ -414,14 +414,13 @@ pub enum Input {
     UnloadedWeights(Vec<u64>),
     /// These unloaded entries were read from disk (RAFT-33). Ignored unless they match the log.
     Page(Vec<Run>),
-    /// The host has a snapshot up to this entry, and wants an [`Output::Released`].
+    /// The host has a snapshot up to this entry, so those that are in memory stay there until they are compacted.
     Release(LogIndex),
 }
 
 /// An action that a Raft member asks its host to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Output {
+pub enum Action {
     /// Send a message to a connected member.
     Send {
         /// The member to send the message to.
@@ -479,8 +478,6 @@ pub enum Output {
         /// The kind of fault.
         fault: Fault,
     },
-    /// The entries up to this index will not be read from disk again.
-    Released(LogIndex),
 }
 
 /// Why a proposal or read was refused. Nothing changed.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{
-    Ack, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Output, Position, RaftCore,
+    Ack, Action, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Position, RaftCore,
     Run, Seat, Snapshot, State, Term, min_leader_timeout,
 };
 use crate::{core::Outbox, time::Instant};
@@ -36,7 +36,7 @@ impl RaftCore {
         term: Term,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) -> bool {
         if term < self.hard.term {
             // The answer tells the former leader of the new term.
@@ -46,7 +46,7 @@ impl RaftCore {
             return false;
         }
         if term == self.hard.term && matches!(self.state, State::Leader(_)) {
-            out.push(Output::Faulty { seat: from, fault: Fault::Nonsense });
+            out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
             return false;
         }
         if self.leader != Some(from) || term > self.hard.term {
@@ -75,10 +75,10 @@ impl RaftCore {
         from: Seat,
         append: Append,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if !append.is_valid() {
-            return out.push(Output::Faulty { seat: from, fault: Fault::Nonsense });
+            return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
         }
         if !self.follow(from, append.term, append.round, now, out) {
             return;
@@ -95,7 +95,7 @@ impl RaftCore {
             }
             Match::Contradiction => {
                 let fault = Fault::ContradictsCommit;
-                return out.push(Output::Faulty { seat: from, fault });
+                return out.push(Action::Faulty { seat: from, fault });
             }
             Match::UpTo(known) => self.take(known, runs, out),
         }
@@ -138,7 +138,7 @@ impl RaftCore {
     }
 
     /// Appends the entries after `known`, replacing any conflicting ones in the log.
-    fn take(&mut self, known: LogIndex, runs: alloc::vec::Vec<Run>, out: &mut Outbox<Output>) {
+    fn take(&mut self, known: LogIndex, runs: alloc::vec::Vec<Run>, out: &mut Outbox<Action>) {
         for run in runs {
             if run.end().index <= known {
                 continue;
@@ -182,7 +182,7 @@ impl RaftCore {
         term: Term,
         commit: LogIndex,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if term == self.hard.term && self.leader == Some(from) && from != self.seat() {
             self.heard = Some(now);
@@ -198,7 +198,7 @@ impl RaftCore {
         base: Position,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if !self.follow(from, term, round, now, out) {
             return;
@@ -213,7 +213,7 @@ impl RaftCore {
         let outcome = Outcome::Conflict { at: base.index, hint: self.log.last() };
         let ack = Ack { term: self.hard.term, round, outcome };
         self.send(from, Message::Ack(ack), out);
-        out.push(Output::Fetch { from, base });
+        out.push(Action::Fetch { from, base });
     }
 
     pub(super) fn on_install(&mut self, term: Term, snapshot: Snapshot, now: Instant) {
@@ -248,7 +248,7 @@ impl RaftCore {
     }
 
     /// Sends the pending acknowledgement to the leader, if it is due.
-    pub(super) fn acknowledge(&mut self, out: &mut Outbox<Output>) {
+    pub(super) fn acknowledge(&mut self, out: &mut Outbox<Action>) {
         if !core::mem::take(&mut self.pending_ack.now) {
             return;
         }
@@ -320,12 +320,12 @@ mod tests {
         raft
     }
 
-    fn asks(out: &mut Outbox<Output>) -> (usize, usize) {
+    fn asks(out: &mut Outbox<Action>) -> (usize, usize) {
         let (mut votes, mut acks) = (0, 0);
         for action in out.drain() {
             match action {
-                Output::Send { message: Message::PreVote { .. }, .. } => votes += 1,
-                Output::Send { to, message: Message::Ack(_) } if to == seat(2) => acks += 1,
+                Action::Send { message: Message::PreVote { .. }, .. } => votes += 1,
+                Action::Send { to, message: Message::Ack(_) } if to == seat(2) => acks += 1,
                 _ => {}
             }
         }
@@ -351,8 +351,8 @@ mod tests {
             }
             for action in out.drain() {
                 match action {
-                    Output::Persist { ticket, .. } => tickets.push(ticket),
-                    Output::Send { message: Message::Ack(ack), .. } => confirmed.push(ack.outcome),
+                    Action::Persist { ticket, .. } => tickets.push(ticket),
+                    Action::Send { message: Message::Ack(ack), .. } => confirmed.push(ack.outcome),
                     _ => {}
                 }
             }
@@ -365,7 +365,7 @@ mod tests {
             raft.handle(Instant::ZERO, Input::Persisted(ticket), &mut out);
         }
         let last = out.drain().filter_map(|action| match action {
-            Output::Send { message: Message::Ack(ack), .. } => Some(ack.outcome),
+            Action::Send { message: Message::Ack(ack), .. } => Some(ack.outcome),
             _ => None,
         });
         let all = Outcome::Matched { received: LogIndex(6), durable: LogIndex(6) };
@@ -413,10 +413,10 @@ mod tests {
             for action in out.drain().collect::<Vec<_>>() {
                 let (term, granted) = (Term(2), true);
                 let message = match action {
-                    Output::Send { to, message: Message::PreVote { .. } } if to == from => {
+                    Action::Send { to, message: Message::PreVote { .. } } if to == from => {
                         Message::PreVoteReply { term, granted }
                     }
-                    Output::Send { to, message: Message::Vote { .. } } if to == from => {
+                    Action::Send { to, message: Message::Vote { .. } } if to == from => {
                         Message::VoteReply { term, granted }
                     }
                     _ => continue,
@@ -424,12 +424,12 @@ mod tests {
                 raft.handle(now, Input::Message { from, message }, &mut out);
             }
         }
-        let mut ack = |outcome, out: &mut Outbox<Output>| {
+        let mut ack = |outcome, out: &mut Outbox<Action>| {
             out.drain();
             let message = Message::Ack(Ack { term: Term(2), round: 0, outcome });
             raft.handle(now, Input::Message { from, message }, out);
-            let sent = |action: &Output| match action {
-                Output::Send { to, message: Message::Append(append) } if *to == from => {
+            let sent = |action: &Action| match action {
+                Action::Send { to, message: Message::Append(append) } if *to == from => {
                     Some((append.prev.index.0, append.runs.len()))
                 }
                 _ => None,

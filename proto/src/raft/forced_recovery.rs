@@ -93,7 +93,7 @@ mod tests {
     use crate::{
         core::{Core as _, Outbox},
         fixtures::seat,
-        raft::{Input, Lineage, LogIndex, Output, Role, Ticket},
+        raft::{Action, Input, Lineage, LogIndex, Role, Ticket},
     };
 
     fn config(lineage: u8) -> Config {
@@ -104,7 +104,7 @@ mod tests {
         let mut out = Outbox::new();
         raft.handle(Instant::from_millis(1), event, &mut out);
         let ticket = |action| match action {
-            Output::Persist { ticket, .. } => Some(ticket),
+            Action::Persist { ticket, .. } => Some(ticket),
             _ => None,
         };
         out.drain().filter_map(ticket).collect()

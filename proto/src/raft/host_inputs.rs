@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{LogIndex, Output, RaftCore, Seat, State};
+use super::{Action, LogIndex, RaftCore, Seat, State};
 use crate::{core::Outbox, ids::PeerId, time::Instant};
 
 impl RaftCore {
@@ -13,7 +13,7 @@ impl RaftCore {
         }
     }
 
-    pub(super) fn on_early_campaign(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_early_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
         // An election that this member voted in gets its full time.
         if matches!(self.state, State::Follower | State::PreCandidate(_))
             && self.voted.is_none_or(|at| now.since(at) >= self.config.election_timeout)
@@ -27,7 +27,7 @@ impl RaftCore {
         &mut self,
         blocked: bool,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         self.leadership_blocked = blocked;
         if !blocked {

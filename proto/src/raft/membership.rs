@@ -1,7 +1,7 @@
 //! Membership changes: the leader promotes learners, replaces lost voters and removes leaving ones.
 
 use super::{
-    Founders, Kind, Membership, Message, Output, RaftCore, Run, Seat, State, Voters,
+    Action, Founders, Kind, Membership, Message, RaftCore, Run, Seat, State, Voters,
     events::encode, progress::Progress, replication::Leader,
 };
 use crate::{core::Outbox, time::Instant};
@@ -163,7 +163,7 @@ impl RaftCore {
         }
     }
 
-    pub(super) fn on_transfer(&mut self, to: Option<Seat>, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_transfer(&mut self, to: Option<Seat>, now: Instant, out: &mut Outbox<Action>) {
         let Some(to) = to.or_else(|| self.successor()) else { return };
         let State::Leader(leader) = &mut self.state else { return };
         let able = leader.member(&to).is_some_and(Progress::may_lead);
@@ -193,7 +193,7 @@ impl RaftCore {
     }
 
     /// Asks the chosen successor to campaign once it has the whole log.
-    pub(super) fn transfer_if_ready(&mut self, seat: Seat, out: &mut Outbox<Output>) {
+    pub(super) fn transfer_if_ready(&mut self, seat: Seat, out: &mut Outbox<Action>) {
         let last = self.log.last().index;
         let State::Leader(leader) = &self.state else { return };
         let wanted = leader.transfer.is_some_and(|(to, _)| to == seat);
@@ -203,7 +203,7 @@ impl RaftCore {
     }
 
     /// Steps down if the committed voter set does not list this leader any more (§4.2.2).
-    pub(super) fn resign_if_removed(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn resign_if_removed(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if !matches!(self.state, State::Leader(_)) || self.memberships.lists(&self.config.seat) {
             return;
         }
@@ -214,7 +214,7 @@ impl RaftCore {
     }
 
     /// Steps down, and asks the best successor to campaign, so that no election timeout is lost.
-    pub(super) fn step_down_to_successor(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn step_down_to_successor(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if let Some(successor) = self.successor() {
             self.send(successor, Message::Campaign { term: self.hard.term }, out);
         }

@@ -2,7 +2,7 @@
 
 use alloc::{collections::VecDeque, vec::Vec};
 
-use super::{LogIndex, Message, Output, RaftCore, Refused, Seat, State, Term};
+use super::{Action, LogIndex, Message, RaftCore, Refused, Seat, State, Term};
 use crate::{core::Outbox, limits, time::Instant};
 
 /// The origin of a read: the local host, or another member with its request id.
@@ -62,16 +62,16 @@ impl Reads {
 }
 
 impl RaftCore {
-    pub(super) fn on_read(&mut self, id: u64, out: &mut Outbox<Output>) {
+    pub(super) fn on_read(&mut self, id: u64, out: &mut Outbox<Action>) {
         if self.reads.len() >= limits::READS {
-            return out.push(Output::Refused(Refused::TooManyReads));
+            return out.push(Action::Refused(Refused::TooManyReads));
         }
         self.reads.waiting.push_back(Requester::Local(id));
         self.request_read_index(out);
     }
 
     /// Sends one read-index request to the leader for all waiting reads.
-    pub(super) fn request_read_index(&mut self, out: &mut Outbox<Output>) {
+    pub(super) fn request_read_index(&mut self, out: &mut Outbox<Action>) {
         let Some(leader) = self.leader.filter(|leader| *leader != self.seat()) else { return };
         if self.reads.batch.is_some() || self.reads.waiting.is_empty() {
             return;
@@ -99,7 +99,7 @@ impl RaftCore {
         term: Term,
         id: u64,
         index: LogIndex,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         if term != self.hard.term {
             return;
@@ -112,7 +112,7 @@ impl RaftCore {
 
     /// RAFT-13: starts a heartbeat round for the waiting reads. It requires a committed entry of
     /// this term; until then the commit index may miss writes that earlier leaders acknowledged.
-    pub(super) fn begin_round(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn begin_round(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let led = self.log.term_at(self.commit) == Some(self.hard.term);
         let State::Leader(leader) = &mut self.state else { return };
         if !led || self.reads.batch.is_some() || self.reads.waiting.is_empty() {
@@ -126,7 +126,7 @@ impl RaftCore {
     }
 
     /// Completes the reads of the current round once a quorum has acknowledged it.
-    pub(super) fn finish_round(&mut self, out: &mut Outbox<Output>) {
+    pub(super) fn finish_round(&mut self, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &self.state else { return };
         let Some(batch) = &self.reads.batch else { return };
         let (me, round) = (self.config.seat, batch.id);
@@ -144,10 +144,10 @@ impl RaftCore {
         }
     }
 
-    fn answer(&self, requesters: Vec<Requester>, index: LogIndex, out: &mut Outbox<Output>) {
+    fn answer(&self, requesters: Vec<Requester>, index: LogIndex, out: &mut Outbox<Action>) {
         for requester in requesters {
             match requester {
-                Requester::Local(id) => out.push(Output::ReadReady { id, index }),
+                Requester::Local(id) => out.push(Action::ReadReady { id, index }),
                 Requester::Remote(seat, id) => {
                     let term = self.hard.term;
                     self.send(seat, Message::ReadReply { term, id, index }, out);

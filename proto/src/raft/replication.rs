@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{
-    Ack, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Output, Position,
+    Ack, Action, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Position,
     RaftCore, Refused, Run, Seat, State, Voters,
     deferred_replication::Streak,
     events::encode,
@@ -159,14 +159,14 @@ impl RaftCore {
         count: u32,
         origin: Origin,
         data: Bytes,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         assert!(
             matches!(kind, Kind::Commands | Kind::Control),
             "the host may propose only command and control entries"
         );
         if let Some(refused) = self.refusal(kind) {
-            return out.push(Output::Refused(refused));
+            return out.push(Action::Refused(refused));
         }
         let (term, index) = (self.hard.term, self.log.last().index.next());
         let run = Run { term, first: index, count, kind, origin, data };
@@ -177,7 +177,7 @@ impl RaftCore {
             leader.membership_dirty = true;
         }
         self.append(run);
-        out.push(Output::Accepted { first: Position { term, index }, count });
+        out.push(Action::Accepted { first: Position { term, index }, count });
     }
 
     /// Records that `asker` must be notified as soon as the last entry commits.
@@ -204,7 +204,7 @@ impl RaftCore {
     }
 
     /// Runs the leader's work at the end of each step: membership changes, commits and replication.
-    pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn lead(&mut self, now: Instant, out: &mut Outbox<Action>) {
         loop {
             let changed = self.change_voters(now);
             let advanced = self.advance(now, out);
@@ -219,7 +219,7 @@ impl RaftCore {
 
     /// RAFT-08: advances the commit index to the last entry of this term that a quorum of every
     /// voter set has stored.
-    fn advance(&mut self, now: Instant, out: &mut Outbox<Output>) -> bool {
+    fn advance(&mut self, now: Instant, out: &mut Outbox<Action>) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let me = self.config.seat;
         let kept = self.durable();
@@ -252,7 +252,7 @@ impl RaftCore {
     }
 
     /// Sends every member its missing entries, or the commit index if it is missing none.
-    fn replicate(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    fn replicate(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
         let due = leader.commit_notice_is_due(now);
         let mut members = core::mem::take(&mut leader.members);
@@ -330,7 +330,7 @@ impl RaftCore {
         member: &mut Progress,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         let limit = self.limit_of(member);
         if !member.voter && member.next > limit.next() {
@@ -369,13 +369,13 @@ impl RaftCore {
         index: LogIndex,
         runs: Vec<Run>,
         round: u64,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         let term = self.log.term_at(index).expect("every index after the log's base has a term");
         let prev = Position { term, index };
         member.commit_sent = self.commit;
         let append = Append { term: self.hard.term, prev, runs, commit: self.commit, round };
-        out.push(Output::Send { to: member.seat, message: Message::Append(append) });
+        out.push(Action::Send { to: member.seat, message: Message::Append(append) });
     }
 
     fn point_to_snapshot(
@@ -383,15 +383,15 @@ impl RaftCore {
         member: &mut Progress,
         round: u64,
         now: Instant,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         member.sent = now;
         let message = Message::Behind { term: self.hard.term, round, base: self.log.base() };
-        out.push(Output::Send { to: member.seat, message });
+        out.push(Action::Send { to: member.seat, message });
     }
 
     /// Sends a heartbeat to idle members, or to all members if `all` is set.
-    pub(super) fn send_heartbeats(&mut self, all: bool, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn send_heartbeats(&mut self, all: bool, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
         let mut members = core::mem::take(&mut leader.members);
         let (round, me) = (leader.round, self.config.seat);
@@ -431,7 +431,7 @@ impl RaftCore {
         }
     }
 
-    pub(super) fn on_leader_timeout(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_leader_timeout(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
         if leader.transfer.is_some_and(|(_, at)| at <= now) {
             leader.transfer = None;
@@ -469,7 +469,7 @@ impl RaftCore {
         self.memberships.latest().has_majority(recent, superseded)
     }
 
-    pub(super) fn on_ack(&mut self, from: Seat, ack: Ack, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_ack(&mut self, from: Seat, ack: Ack, now: Instant, out: &mut Outbox<Action>) {
         if ack.term > self.hard.term {
             return self.step_down(ack.term, now);
         }
@@ -487,7 +487,7 @@ impl RaftCore {
             }
         };
         if !valid || ack.round > round {
-            return out.push(Output::Faulty { seat: from, fault: Fault::Nonsense });
+            return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
         }
         member.heard = now;
         member.evicted = false;
@@ -510,7 +510,7 @@ impl RaftCore {
     }
 
     /// Moves a member's next index back after a conflict, by a whole term at a time (§5.3).
-    fn on_conflict(&mut self, from: Seat, at: LogIndex, hint: Position, out: &mut Outbox<Output>) {
+    fn on_conflict(&mut self, from: Seat, at: LogIndex, hint: Position, out: &mut Outbox<Action>) {
         let agree = self.log.last_within(hint.index, hint.term);
         let base = self.log.base();
         let State::Leader(leader) = &mut self.state else { return };
@@ -521,7 +521,7 @@ impl RaftCore {
             ReplicationMode::Pipeline => at <= member.received,
         };
         if at <= member.durable && at > LogIndex(0) {
-            return out.push(Output::Faulty { seat: from, fault: Fault::LostStore });
+            return out.push(Action::Faulty { seat: from, fault: Fault::LostStore });
         }
         if late {
             return;

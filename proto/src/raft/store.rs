@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
-use super::{HardState, LogIndex, Message, Output, RaftCore, Seat, State, Term, Ticket, Write};
+use super::{Action, HardState, LogIndex, Message, RaftCore, Seat, State, Term, Ticket, Write};
 use crate::{core::Outbox, limits, time::Instant};
 
 /// An action that is deferred until a write is durable.
@@ -130,7 +130,7 @@ impl RaftCore {
     }
 
     /// RAFT-05: defers `deferred` until all changes of the current step are durable.
-    pub(super) fn defer(&mut self, deferred: Deferred, out: &mut Outbox<Output>) {
+    pub(super) fn defer(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
         if self.config.durable {
             self.store.fresh.push_back(deferred);
         } else {
@@ -138,7 +138,7 @@ impl RaftCore {
         }
     }
 
-    fn release(&mut self, deferred: Deferred, out: &mut Outbox<Output>) {
+    fn release(&mut self, deferred: Deferred, out: &mut Outbox<Action>) {
         match deferred {
             // A message from an earlier term is obsolete.
             Deferred::Send(to, message) if message.term() == self.hard.term => {
@@ -152,7 +152,7 @@ impl RaftCore {
     }
 
     /// Emits the changes of the current step as one storage write.
-    pub(super) fn flush(&mut self, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn flush(&mut self, now: Instant, out: &mut Outbox<Action>) {
         if !self.config.durable {
             return;
         }
@@ -163,7 +163,7 @@ impl RaftCore {
             let bytes = write.runs.iter().map(|run| run.data.len() + limits::RUN_COST).sum();
             self.store.unwritten += bytes;
             self.store.pending.push_back(Pending { ticket, last, bytes, since: now, done: false });
-            out.push(Output::Persist { ticket, write });
+            out.push(Action::Persist { ticket, write });
         }
         while let Some(deferred) = self.store.fresh.pop_front() {
             if self.store.pending.is_empty() {
@@ -176,7 +176,7 @@ impl RaftCore {
 
     /// RAFT-06: handles a completed write. It counts once all earlier writes are complete, and only
     /// for entries still in the log.
-    pub(super) fn on_persisted(&mut self, ticket: Ticket, now: Instant, out: &mut Outbox<Output>) {
+    pub(super) fn on_persisted(&mut self, ticket: Ticket, now: Instant, out: &mut Outbox<Action>) {
         if let Some(pending) = self.store.pending.iter_mut().find(|p| p.ticket == ticket) {
             pending.done = true;
         }
@@ -205,7 +205,7 @@ impl RaftCore {
     ///
     /// # Panics
     /// If that would remove committed entries (INV-RAFT-5). Callers check this first.
-    pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Output>) {
+    pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
         assert!(index > self.commit, "committed entries must never be truncated");
         debug_assert!(!matches!(self.state, super::State::Leader(_)), "INV-RAFT-3");
         self.log.truncate(index);
@@ -213,7 +213,7 @@ impl RaftCore {
         if self.config.durable {
             self.store.truncate(index);
         }
-        out.push(Output::Truncated(index));
+        out.push(Action::Truncated(index));
     }
 
     /// Resets the stored log to start after a snapshot.

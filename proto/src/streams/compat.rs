@@ -1,71 +1,33 @@
 //! The released interface of the streams core.
 
-use alloc::collections::VecDeque;
-
-use bytes::Bytes;
-
-use super::{
-    Change, ConsumerConfig, Counter, Delivery, Env, Input, Output, ProducerConfig, Report, Request,
-    StreamsCore,
-};
+use super::*;
 use crate::{
-    compat::{Adapter, frozen_enum, limit_backlog},
-    core::{Core, Outbox},
-    ids::{ChannelId, ConsumerId, LinkId, PeerId, ProducerId, SubscriptionId},
-    limits,
-    paths::DownReason,
-    rng::Rng,
-    time::Instant,
-    wire::{CloseCode, Head},
+    compat::*,
+    ids::{LinkId, SubscriptionId},
+    wire::Head,
 };
 
-/// A [`StreamsCore`] whose reports are polled.
-#[derive(Debug)]
-pub struct Streams {
-    adapter: Adapter<StreamsCore>,
-    reports: VecDeque<Report>,
-}
+released_core!(Streams(StreamsCore));
 
 impl Streams {
     /// See [`StreamsCore::new`].
     #[must_use]
     pub const fn new(me: PeerId, rng: Rng) -> Self {
-        Self { adapter: Adapter::new(StreamsCore::new(me, rng)), reports: VecDeque::new() }
+        Self(Adapter::new(StreamsCore::new(me, rng)))
     }
 
-    /// Handles an [`Input::Request`].
+    /// Handles [`Input::Request`].
     pub fn request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Action>) {
-        self.step(env, Input::Request(request), out);
+        self.0.handle(env, Input::Request(request), out);
     }
 
     /// Returns the next report for the host. Call it after each step until it returns `None`.
     pub fn report(&mut self) -> Option<Report> {
-        self.reports.pop_front()
-    }
-
-    #[inline]
-    fn step(&mut self, env: Env<'_>, input: Input, out: &mut Outbox<Action>) {
-        limit_backlog(&mut self.reports, limits::STREAM_REPORTS);
-        self.adapter.handle(env, input, out, |output| {
-            if let Output::Report(report) = output {
-                self.reports.push_back(report);
+        loop {
+            if let Output::Report(report) = self.0.others.pop_front()? {
+                return Some(report);
             }
-        });
-    }
-}
-
-impl Core for Streams {
-    type Env<'a> = Env<'a>;
-    type Event = Event;
-    type Action = Action;
-
-    #[inline]
-    fn handle(&mut self, env: Self::Env<'_>, event: Event, out: &mut Outbox<Action>) {
-        self.step(env, event.into(), out);
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.adapter.core.deadline()
+        }
     }
 }
 

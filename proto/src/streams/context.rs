@@ -190,6 +190,7 @@ impl<'a> Cx<'a> {
         Some(channel)
     }
 
+    #[inline]
     pub(super) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
         if self.shared.loopback.contains(channel) {
             self.shared.loopback.write(channel, head, body);

@@ -19,12 +19,12 @@ use crate::{
     wire::{CloseCode, Head},
 };
 
-/// The read-only environment of a step of the streams core.
+/// The read-only environment of a step of the cores above links and discovery.
 #[derive(Clone, Copy, Debug)]
 pub struct Env<'a> {
     /// The monotonic and the wall clock.
     pub now: Now,
-    /// The known peers and the streams that they produce.
+    /// The known peers and what they advertise.
     pub catalog: &'a Catalog,
     /// Admitted links and their round-trip times.
     pub paths: &'a Paths,

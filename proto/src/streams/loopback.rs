@@ -52,7 +52,7 @@ impl LoopbackChannels {
 
     /// Returns true for an open channel whose other end is in this core as well.
     pub(super) fn contains(&self, channel: ChannelId) -> bool {
-        self.ends.contains_key(&channel)
+        !self.ends.is_empty() && self.ends.contains_key(&channel)
     }
 
     pub(super) fn write(&mut self, from: ChannelId, head: Head, body: Bytes) {

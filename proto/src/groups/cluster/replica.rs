@@ -8,7 +8,7 @@ use crate::{
     groups::{bonds::Bonds, freshness::Freshness, index::Index, redundancy::Responses},
     ids::PeerId,
     raft::{
-        Input, Lineage, LogIndex, Membership, Message, Output, Position, RaftCore, Role, Run, Seat,
+        Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
         Snapshot,
     },
     time::Instant,
@@ -193,7 +193,7 @@ impl Replica {
         &mut self,
         now: Instant,
         event: Input,
-        out: &mut Outbox<Output>,
+        out: &mut Outbox<Action>,
     ) {
         self.raft.handle(now, event, out);
     }

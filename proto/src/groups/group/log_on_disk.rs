@@ -84,15 +84,14 @@ impl LogOnDisk {
         }
     }
 
+    /// Tells the driver which entries it need not keep for reading.
     fn release_log(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
-        let Some(raft) = member.cluster.raft() else { return };
-        let snapshot = member.snapshots.last().unwrap_or_default().max(raft.log().base().index);
-        if snapshot > self.released
-            && let Some(raft::Output::Released(through)) =
-                member.raft(raft::Input::Release(snapshot), cx)
-            && through > self.released
-        {
+        let Some(log) = member.cluster.raft().map(raft::RaftCore::log) else { return };
+        let snapshot = member.snapshots.last().unwrap_or_default().max(log.base().index);
+        let through = log.releasable(snapshot);
+        if through > self.released {
             self.released = through;
+            member.raft(raft::Input::Release(snapshot), cx);
             cx.shared.reports.push(Report::LogReleased { group: member.config.id, through });
         }
     }

@@ -37,7 +37,9 @@ impl Group {
             return Err(RefusalReason::NotLeader);
         }
         let asker = self.member.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
-        Ok(self.member.propose(raft::Input::Propose { kind, count, origin, data, asker }, cx)?)
+        let appended =
+            self.member.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx);
+        appended.ok_or(RefusalReason::NotLeader)?.map_err(RefusalReason::from)
     }
 
     /// GRP-65: returns true while the first command has to wait. If initial members are configured,
@@ -82,7 +84,7 @@ impl Group {
 
     fn submit_reads(&mut self, cx: &mut Cx<'_>) -> bool {
         let Some(id) = self.member.commands.next_read() else { return false };
-        if let Some(raft::Output::Refused(_)) = self.member.raft(raft::Input::Read { id }, cx) {
+        if let Some(Err(_)) = self.member.raft(raft::Input::Read { id }, cx) {
             self.member.commands.on_read_refused();
         }
         true

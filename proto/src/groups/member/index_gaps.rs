@@ -34,7 +34,7 @@ impl LocalMember {
         let gap = self.gap_after(other, cx);
         let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
         let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
-        gap == 0 || self.propose(event, cx).is_ok()
+        gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
     }
 
     /// STORE-36: appends a gap on request, after which commands have higher indexes than `index`.

@@ -66,13 +66,16 @@ impl Log {
     }
 
     /// Returns the index up to which the disk is no longer needed, given a snapshot that ends at
-    /// `snapshot`. Entries up to that index stay loaded until they are compacted.
-    pub(crate) fn release(&mut self, snapshot: LogIndex) -> LogIndex {
-        if self.unloaded > self.base.index {
-            return self.base.index;
+    /// `snapshot`.
+    pub(crate) fn releasable(&self, snapshot: LogIndex) -> LogIndex {
+        if self.unloaded > self.base.index { self.base.index } else { snapshot }
+    }
+
+    /// Keeps the [releasable](Self::releasable) entries loaded until they are compacted.
+    pub(in crate::raft) fn release(&mut self, snapshot: LogIndex) {
+        if self.unloaded <= self.base.index {
+            self.examined = self.examined.max(self.end - self.weight_after(snapshot));
         }
-        self.examined = self.examined.max(self.end - self.weight_after(snapshot));
-        snapshot
     }
 
     /// Returns an index after which no entry is unloaded.
