@@ -80,13 +80,20 @@ impl Leader {
     }
 
     pub(super) fn member(&self, seat: &Seat) -> Option<&Progress> {
-        let at = self.members.binary_search_by(|member| member.seat.cmp(seat)).ok()?;
-        Some(&self.members[at])
+        Some(&self.members[self.position(seat)?])
     }
 
     pub(super) fn member_mut(&mut self, seat: &Seat) -> Option<&mut Progress> {
-        let at = self.members.binary_search_by(|member| member.seat.cmp(seat)).ok()?;
+        let at = self.position(seat)?;
         Some(&mut self.members[at])
+    }
+
+    fn position(&self, seat: &Seat) -> Option<usize> {
+        // For the usual handful of members, testing for equality is much cheaper than ordering.
+        if self.members.len() <= limits::MAX_VOTERS {
+            return self.members.iter().position(|member| member.seat == *seat);
+        }
+        self.members.binary_search_by(|member| member.seat.cmp(seat)).ok()
     }
 }
 

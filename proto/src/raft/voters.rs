@@ -95,7 +95,7 @@ impl Voters {
     /// Returns `true` if this replica is in the set.
     #[must_use]
     pub fn contains(&self, seat: &Seat) -> bool {
-        self.0.binary_search(seat).is_ok()
+        self.0.contains(seat)
     }
 
     /// Returns the number of voters.
