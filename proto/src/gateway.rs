@@ -26,6 +26,7 @@ use crate::{
     limits,
     reach::{RelayMode, is_private},
     rng::Rng,
+    time::Backoff,
     time::Instant,
 };
 
@@ -299,7 +300,7 @@ impl Mapper {
         }
         self.next =
             Some(now + self.lease.map_or(self.backoff, |it| self.backoff.min(it.renew_max())));
-        self.backoff = (self.backoff * 2).min(limits::MAPPING_LEASE / 2);
+        self.backoff = Backoff::double(self.backoff, limits::MAPPING_LEASE / 2);
     }
 
     /// Abandons the current attempt and deletes the mapping.

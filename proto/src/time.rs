@@ -4,6 +4,8 @@
 //! Monotonic time drives every timeout and ordering decision. Wall time is used only for signed
 //! timestamps and ticket expiry.
 
+mod backoff;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::{
     fmt,
@@ -12,6 +14,8 @@ use core::{
 };
 
 use serde::{Deserialize, Serialize};
+
+pub use self::backoff::Backoff;
 
 /// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
 /// be constructed, stored and replayed.

@@ -23,7 +23,7 @@ use metrics::Counter;
 use mosaik_proto::{
     limits,
     raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
-    time::Instant,
+    time::{Backoff, Instant},
 };
 
 use super::{
@@ -353,7 +353,7 @@ impl Worker {
         let pause = match self.failure.take() {
             _ if quiet => limits::STORE_LOCK_RETRY,
             _ if waits => 10 * limits::STORE_LOCK_RETRY,
-            Some(before) => (before.pause * 2).min(limits::STORE_RETRY_MAX),
+            Some(before) => Backoff::double(before.pause, limits::STORE_RETRY_MAX),
             None => limits::STORE_RETRY_MIN,
         };
         let error = match self.store.holder().filter(|_| waits && !quiet) {

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId},
     limits,
-    time::Instant,
+    time::{Backoff, Instant},
 };
 
 /// The initial backoff between version increases caused by another node using our key.
@@ -327,7 +327,7 @@ impl DiscoveryCore {
          since the last start");
         clash.asked = above;
         clash.next = step.now.mono + clash.wait;
-        clash.wait = (clash.wait * 2).min(RAISE_MAX);
+        clash.wait = Backoff::double(clash.wait, RAISE_MAX);
         step.out.push(Output::Raise { above });
     }
 

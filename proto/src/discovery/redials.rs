@@ -7,7 +7,11 @@ use alloc::{
 use core::time::Duration;
 
 use super::{DiscoveryCore, Step, Timer, connect_reasons::ConnectReason};
-use crate::{ids::PeerId, limits, time::Instant};
+use crate::{
+    ids::PeerId,
+    limits,
+    time::{Backoff, Instant},
+};
 
 /// The peers that are marked down, and the schedule of their redials.
 #[derive(Debug, Default)]
@@ -137,7 +141,7 @@ impl DiscoveryCore {
         };
         down.trying = false;
         self.redials.trying -= 1;
-        down.wait = (down.wait * 2).min(longest);
+        down.wait = Backoff::double(down.wait, longest);
         let (wait, reported) =
             (self.rng.jittered(down.wait, 4), core::mem::take(&mut down.reported));
         self.wants.release(peer, ConnectReason::Revive, step.out);
@@ -173,7 +177,7 @@ impl DiscoveryCore {
         self.redials.trying += 1;
         (down.trying, down.tried) = (true, step.now.mono);
         if core::mem::take(&mut down.reported) {
-            down.report_wait = (down.report_wait * 2).min(limits::REVIVE_MAX);
+            down.report_wait = Backoff::double(down.report_wait, limits::REVIVE_MAX);
         }
         self.timers.set(Timer::Redialled(peer), Some(step.now.mono + limits::ATTEMPT));
         // The record is hidden, so the links core cannot look up its addresses.

@@ -12,7 +12,7 @@ use crate::{
     ids::PeerId,
     limits,
     refusals::Refusal,
-    time::{Instant, earliest},
+    time::{Backoff, Instant, earliest},
     wire::CloseCode,
 };
 
@@ -219,8 +219,8 @@ impl Member {
                 self.failures = 0;
             }
         }
-        let wait = limits::BOND_RETRY_MIN * (1 << self.failures.min(8));
-        self.retry_at = now + wait.min(limits::BOND_RETRY_MAX);
+        let backoff = Backoff { min: limits::BOND_RETRY_MIN, max: limits::BOND_RETRY_MAX };
+        self.retry_at = now + backoff.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
     }
 

@@ -12,7 +12,11 @@ use super::{
     transfer::Transfer,
     vector::{Dot, Vector},
 };
-use crate::{ids::PeerId, limits, time::Instant};
+use crate::{
+    ids::PeerId,
+    limits,
+    time::{Backoff, Instant},
+};
 
 /// The received parts of a catch-up. They are not shown, because their causes may be missing.
 #[derive(Debug)]
@@ -90,7 +94,8 @@ impl Staged {
     /// Returns how long the source may send nothing. It grows, because on a congested link every
     /// source stalls.
     pub(super) fn patience(&self) -> Duration {
-        limits::EVENTUAL_PULL_STALL * (5 << self.stalls.min(4))
+        let min = limits::EVENTUAL_PULL_STALL * 5;
+        Backoff { min, max: min * 16 }.delay(self.stalls)
     }
 
     /// Makes `peer` the source, and returns the one that it replaces.

@@ -6,6 +6,7 @@ use core::time::Duration;
 use crate::{
     ids::{CallId, CallerId, PeerId},
     limits,
+    time::Backoff,
 };
 
 /// The only handler that a call may go to, if there is one.
@@ -65,9 +66,10 @@ impl Backlog {
             self.probes = 0;
             return None;
         }
-        let delay = limits::CALL_AGAIN_MIN * (1 << self.probes.min(7));
+        let backoff = Backoff { min: limits::CALL_AGAIN_MIN, max: limits::CALL_PROBE_MAX };
+        let delay = backoff.delay(self.probes);
         self.probes = self.probes.saturating_add(1);
         let jitter = (caller.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as u32;
-        Some(delay.min(limits::CALL_PROBE_MAX) * (64 - jitter) / 64)
+        Some(delay * (64 - jitter) / 64)
     }
 }

@@ -32,7 +32,7 @@ use crate::{
     ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
     limits,
     refusals::Refusal,
-    time::Instant,
+    time::{Backoff, Instant},
     trace::wants_spans,
     wire::CloseCode,
 };
@@ -324,8 +324,8 @@ impl Client {
             return self.end(id, Err(Failure::Lost), cx);
         }
         if again {
-            let wait = limits::CALL_AGAIN_MIN.saturating_mul(1 << call.rounds.min(7));
-            let at = cx.now() + wait.min(limits::CALL_AGAIN_MAX);
+            let backoff = Backoff { min: limits::CALL_AGAIN_MIN, max: limits::CALL_AGAIN_MAX };
+            let at = cx.now() + backoff.delay(call.rounds);
             cx.shared.timers.set(Timer::Retry(id), Some(at));
         }
         if let Some(caller) = self.callers.get_mut(&call.caller) {

@@ -10,7 +10,7 @@ use crate::{
     ids::{LinkId, PeerId},
     limits,
     rng::Rng,
-    time::Instant,
+    time::{Backoff, Instant},
 };
 
 /// The state of the outgoing connection attempt to one peer.
@@ -337,8 +337,8 @@ impl Dialing {
             self.targets.remove(peer);
             return;
         }
-        let doubled = limits::REDIAL_MIN * (1 << target.failures.min(10));
-        let wait = self.rng.jittered(doubled.min(limits::REDIAL_MAX), 4);
+        let backoff = Backoff { min: limits::REDIAL_MIN, max: limits::REDIAL_MAX };
+        let wait = self.rng.jittered(backoff.delay(target.failures), 4);
         if failed {
             target.failures = target.failures.saturating_add(1);
         }

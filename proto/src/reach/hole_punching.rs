@@ -3,7 +3,11 @@
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
 
-use crate::{ids::PeerId, limits, time::Instant};
+use crate::{
+    ids::PeerId,
+    limits,
+    time::{Backoff, Instant},
+};
 
 /// The end that dials first in a hole punch. Some NATs change the port mapping if the remote packet
 /// arrives before the local one leaves.
@@ -29,8 +33,8 @@ impl History {
         if self.through && self.count == 1 {
             return self.began + limits::ROUND;
         }
-        let quiet = limits::ROUND_QUIET * (1 << self.count.saturating_sub(2).min(8));
-        self.began + limits::ROUND + quiet.min(limits::ROUND_QUIET_MAX)
+        let quiet = Backoff { min: limits::ROUND_QUIET, max: limits::ROUND_QUIET_MAX };
+        self.began + limits::ROUND + quiet.delay(self.count.saturating_sub(2))
     }
 }
 

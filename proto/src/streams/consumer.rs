@@ -532,8 +532,8 @@ impl Consumer {
         }
         let Backoff { min, max } = self.config.backoff;
         let min = min.max(limits::RESUBSCRIBE_FLOOR);
-        let doubled = min.saturating_mul(1 << incoming.failures.min(8));
-        let wait = cx.shared.rng.jittered(doubled.min(max), 4).max(min);
+        let delay = Backoff { min, max }.delay(incoming.failures);
+        let wait = cx.shared.rng.jittered(delay, 4).max(min);
         incoming.failures = incoming.failures.saturating_add(1);
         let at = cx.now() + wait;
         incoming.phase = Phase::Waiting;

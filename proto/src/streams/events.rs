@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, EndReason, Replay, Report, Request, StreamKind, Terms};
+pub use crate::time::Backoff;
 use crate::{
     authorization::Predicate,
     channels::ChannelEvent,
@@ -99,23 +100,6 @@ impl fmt::Debug for ProducerConfig {
             .field("max_consumers", &self.max_consumers)
             .field("validators", &self.validators.len())
             .finish_non_exhaustive()
-    }
-}
-
-/// The backoff before a consumer resubscribes to a producer that refused or disconnected it. The
-/// delay doubles from `min` to `max`, with jitter. A change of the producer's peer record ends it
-/// at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Backoff {
-    /// The delay before the first retry.
-    pub min: Duration,
-    /// The maximum delay between retries.
-    pub max: Duration,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self { min: limits::RESUBSCRIBE_MIN, max: limits::RESUBSCRIBE_MAX }
     }
 }
 

@@ -8,6 +8,7 @@ use mosaik_proto::{
     ids::GroupId,
     inspect::{Membership, Role, Topic},
     limits,
+    time::Backoff,
 };
 
 use super::{
@@ -52,7 +53,7 @@ impl<R: Runtime> Server<R> {
         let background = &self.registry.shared.background;
         let (mut last, mut interval) = (MessageId::default(), limits::CONTROL_POLL_MIN);
         while self.pause(interval).await {
-            interval = (interval * 2).min(limits::CONTROL_POLL_MAX);
+            interval = Backoff::double(interval, limits::CONTROL_POLL_MAX);
             let (polled, files) = (Arc::clone(&files), Arc::clone(&files));
             let Some((id, body)) = background.run_and_wait(move || polled.receive(&last)).await
             else {

@@ -2,7 +2,10 @@
 
 use core::time::Duration;
 
-use crate::limits::{BOND_RETRY_MAX, BOND_RETRY_MIN};
+use crate::{
+    limits::{BOND_RETRY_MAX, BOND_RETRY_MIN},
+    time::Backoff,
+};
 
 /// The number of retries faster than [`BOND_RETRY_MIN`] after the peer declined. When members start
 /// together, the peer is usually still opening its storage.
@@ -22,9 +25,9 @@ impl Retry {
             self.early += 1;
             return BOND_RETRY_MIN / (2 << (FAST_RETRIES - self.early));
         }
-        let doubled = BOND_RETRY_MIN.saturating_mul(1 << self.failures.min(8));
+        let wait = Backoff { min: BOND_RETRY_MIN, max: BOND_RETRY_MAX }.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
-        doubled.min(BOND_RETRY_MAX)
+        wait
     }
 }
 

@@ -34,7 +34,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{Lineage, LogIndex, Position},
-    time::Instant,
+    time::{Backoff, Instant},
 };
 
 /// An effect of fetching or serving.
@@ -330,7 +330,8 @@ impl Fetch {
     pub(super) fn on_fetch_failed(&mut self, what: &str, now: Instant, out: &mut Outbox<Effect>) {
         let times = self.note_refusal(what);
         self.cancel(out);
-        self.backoff_until = Some(now + limits::FETCH_SILENCE * (1 << times.min(5)));
+        let backoff = Backoff { min: limits::FETCH_SILENCE, max: limits::FETCH_SILENCE * 32 };
+        self.backoff_until = Some(now + backoff.delay(times));
     }
 
     // --- inside ----------------------------------------------------------------------------

@@ -11,7 +11,7 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     limits,
     streams::DeadLetterReason,
-    time::{Instant, earliest},
+    time::{Backoff, Instant, earliest},
 };
 
 /// The delivery history of a job.
@@ -123,11 +123,9 @@ impl ConsumerGroup {
         if let Some(reason) = failure.filter(|_| exhausted) {
             return self.dead_letter(number, reason);
         }
-        let wait = match job.deliveries {
-            0 | 1 => Duration::ZERO,
-            again => limits::JOB_AGAIN_MIN.saturating_mul(1 << (again - 2).min(16)),
-        };
-        self.retry_queue.insert((now + wait.min(limits::JOB_AGAIN_MAX), number));
+        let backoff = Backoff { min: limits::JOB_AGAIN_MIN, max: limits::JOB_AGAIN_MAX };
+        let wait = job.deliveries.checked_sub(2).map_or(Duration::ZERO, |it| backoff.delay(it));
+        self.retry_queue.insert((now + wait, number));
     }
 
     fn count_failure(&mut self, number: u64) {
