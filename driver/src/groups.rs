@@ -68,9 +68,7 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
-pub(crate) use self::client::{
-    command_queue::unreported_failure::UnreportedFailure, wake_batch::WakeBatch,
-};
+pub(crate) use self::client::{unreported_failure::UnreportedFailure, wake_batch::WakeBatch};
 pub use self::{
     admin::{Admin, RetireNodeError},
     builder::{FoundersArg, GroupBuilder, Groups},

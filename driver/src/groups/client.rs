@@ -7,6 +7,7 @@ pub(super) mod execute;
 pub(super) mod query;
 pub(super) mod read_barrier;
 pub(super) mod read_queue;
+pub(crate) mod unreported_failure;
 pub(crate) mod wake_batch;
 
 use std::{

@@ -1,7 +1,6 @@
 //! The queue of this node's commands in one group, from submission until their outcome is known.
 
 mod proposal;
-pub(crate) mod unreported_failure;
 
 use std::{
     collections::VecDeque,
@@ -19,9 +18,8 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
-use self::unreported_failure::UnreportedFailure;
-pub use self::unreported_failure::UnsentWrite;
-use super::wake_batch::WakeBatch;
+pub use super::unreported_failure::UnsentWrite;
+use super::{unreported_failure::UnreportedFailure, wake_batch::WakeBatch};
 use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
 
 /// The open batch gets a new buffer when it has fewer free bytes than this.

@@ -259,9 +259,10 @@ mod tests {
     #[test]
     fn raft_32_released_entries_stay_loaded() {
         let mut log = log(1);
-        assert_eq!(log.release(LogIndex(50)), LogIndex(50));
+        assert_eq!(log.releasable(LogIndex(50)), LogIndex(50));
+        log.release(LogIndex(50));
         log.unload(TAIL, ALL, ALL);
         assert_eq!(loaded(&log, 1, 100).len(), 50);
-        assert_eq!(log.release(LogIndex(500)), LogIndex(0), "unloaded entries need the disk");
+        assert_eq!(log.releasable(LogIndex(500)), LogIndex(0), "unloaded entries need the disk");
     }
 }

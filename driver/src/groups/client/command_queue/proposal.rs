@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
-use super::unreported_failure::UnreportedFailure;
+use crate::groups::client::unreported_failure::UnreportedFailure;
 use crate::{
     groups::apply::response_cache::IndexedResponse, sync::multipart_result::MultipartResult,
 };
