@@ -34,12 +34,12 @@ impl PendingWrite {
         let (outcomes, index) = match self.submitted.as_ref().expect("the write has not resolved") {
             Submitted::Queued(outcomes, index) => (outcomes, *index),
             Submitted::AfterGap(..) => {
-                self.queue.gap.close();
+                self.queue.on_reported(Rejection::EarlierWriteFailed);
                 return Some(Err(Failure::Refused(Rejection::EarlierWriteFailed)));
             }
             Submitted::Failed(failure) => {
-                if let Failure::Refused(Rejection::QueueFull) = failure {
-                    self.queue.on_overflow_reported();
+                if let Failure::Refused(why) = failure {
+                    self.queue.on_reported(*why);
                 }
                 return Some(Err(failure.clone()));
             }
@@ -90,7 +90,10 @@ impl Drop for PendingWrite {
             Some(Submitted::Failed(failure)) => {
                 self.queue.gap.open(self.number, &format_args!("{failure:?}"));
             }
-            Some(Submitted::AfterGap(..)) | None => {}
+            Some(Submitted::AfterGap(..)) => {
+                self.queue.gap.open(self.number, &"an earlier write failed");
+            }
+            None => {}
         }
     }
 }

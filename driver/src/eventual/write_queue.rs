@@ -19,7 +19,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    groups::{UnreportedFailure, WakeBatch},
+    groups::{Denied, UnreportedFailure, WakeBatch, WriteGate},
     storage::Space,
     sync::{
         event_source::{Inbox, Source},
@@ -85,10 +85,7 @@ struct State {
     synced: u64,
     /// The number of writes that were accepted.
     accepted: u64,
-    /// The number of writes that were refused because of an unreported failure.
-    gap_refusals: u64,
-    /// True from an overflow until a caller has received that error.
-    overflowed: bool,
+    gate: WriteGate,
     /// The error of every new write, while the replica is unavailable or closed.
     refusal: Option<Failure>,
     woken: WakeBatch,
@@ -177,22 +174,11 @@ impl WriteQueue {
         if !has_room {
             return Submitted::Failed(Failure::Refused(Rejection::DiskFull));
         }
-        if !state.overflowed && state.queued_bytes >= limits::COMMANDS_QUEUED_BYTES {
-            state.overflowed = true;
-            self.gap.on_overflow(limits::COMMANDS_QUEUED_BYTES);
-        }
-        if state.overflowed {
-            return Submitted::Failed(Failure::Refused(Rejection::QueueFull));
-        }
-        match readmitted {
-            // A refused write keeps its place in the order only if no other was made since.
-            Some(refusal) if refusal == state.gap_refusals && self.gap.is_open() => {}
-            Some(_) => return Submitted::Failed(Failure::Refused(Rejection::EarlierWriteFailed)),
-            None if self.gap.is_open() => {
-                state.gap_refusals += 1;
-                return Submitted::AfterGap(Box::new(write), state.gap_refusals);
-            }
-            None => {}
+        let queued = state.queued_bytes;
+        match state.gate.admit(&self.gap, queued, limits::COMMANDS_QUEUED_BYTES, readmitted) {
+            Ok(()) => {}
+            Err(Denied::Full) => return Submitted::Failed(Failure::Refused(Rejection::QueueFull)),
+            Err(Denied::Gap(refusal)) => return Submitted::AfterGap(Box::new(write), refusal),
         }
         let submitted = state.push(write, bytes as u64 + WRITE_COST);
         drop(state);
@@ -205,9 +191,9 @@ impl WriteQueue {
         lock(&self.state).accepted
     }
 
-    /// Accepts writes again, because a caller has received the error of an overflow.
-    pub(super) fn on_overflow_reported(&self) {
-        lock(&self.state).overflowed = false;
+    /// Records that a caller has received this error, so later writes are accepted again.
+    pub(super) fn on_reported(&self, why: Rejection) {
+        lock(&self.state).gate.on_reported(&self.gap, why);
     }
 
     // --- event loop ------------------------------------------------------------------------

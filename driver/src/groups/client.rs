@@ -9,6 +9,7 @@ pub(super) mod read_barrier;
 pub(super) mod read_queue;
 pub(crate) mod unreported_failure;
 pub(crate) mod wake_batch;
+pub(crate) mod write_gate;
 
 use std::{
     collections::BTreeMap,

@@ -19,7 +19,11 @@ use mosaik_proto::{
 
 pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
 pub use super::unreported_failure::UnsentWrite;
-use super::{unreported_failure::UnreportedFailure, wake_batch::WakeBatch};
+use super::{
+    unreported_failure::UnreportedFailure,
+    wake_batch::WakeBatch,
+    write_gate::{Denied, WriteGate},
+};
 use crate::{groups::apply::response_cache::EncodedResponse, sync::watch::lock};
 
 /// The open batch gets a new buffer when it has fewer free bytes than this.
@@ -121,10 +125,7 @@ struct State {
     fed: u64,
     batching: Batching,
     ended: Option<Rejection>,
-    /// True from an overflow until a caller has received the error.
-    overflowed: bool,
-    /// The total number of proposals refused because of an unreported failure.
-    gap_refusals: u64,
+    gate: WriteGate,
 }
 
 /// The state that decides whether the event loop delays the open batch to let it grow.
@@ -318,10 +319,10 @@ impl CommandQueue {
     ) -> Result<bool, Refused<E>> {
         let state = &mut *lock(&self.state);
         if state.ended.is_none() {
-            self.admit(state)?;
-            if self.gap.is_open() {
-                state.gap_refusals += 1;
-                return Err(Refused::Gap(state.gap_refusals));
+            match state.gate.admit(&self.gap, state.queued_bytes(), self.limit, None) {
+                Ok(()) => {}
+                Err(Denied::Full) => return Err(Refused::Full),
+                Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
             }
         }
         state.push(call, write)
@@ -341,25 +342,12 @@ impl CommandQueue {
     /// after all. That keeps the order only if no other proposal was made since.
     pub(crate) fn readmit(&self, refusal: u64) -> bool {
         let state = &mut *lock(&self.state);
-        state.gap_refusals == refusal && self.gap.is_open() && self.admit::<()>(state).is_ok()
-    }
-
-    /// Refuses all proposals after an overflow, so that no write is accepted after a lost one.
-    fn admit<E>(&self, state: &mut State) -> Result<(), Refused<E>> {
-        if !state.overflowed && state.queued_bytes() >= self.limit {
-            state.overflowed = true;
-            self.gap.on_overflow(self.limit);
-        }
-        if state.overflowed { Err(Refused::Full) } else { Ok(()) }
+        state.gate.admit(&self.gap, state.queued_bytes(), self.limit, Some(refusal)).is_ok()
     }
 
     /// Records that a caller has received this error, so later writes are accepted again.
     pub(crate) fn on_reported(&self, why: Rejection) {
-        match why {
-            Rejection::QueueFull => lock(&self.state).overflowed = false,
-            Rejection::EarlierWriteFailed => self.gap.close(),
-            _ => {}
-        }
+        lock(&self.state).gate.on_reported(&self.gap, why);
     }
 
     /// Returns a guard for a write that failed before it was queued.
