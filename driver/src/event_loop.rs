@@ -26,6 +26,7 @@ mod node_requests;
 mod shutdown;
 mod start;
 pub(crate) mod start_quic;
+mod task_links;
 mod timer;
 
 use std::{
@@ -112,14 +113,20 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         match source {
             Source::Node => self.on_node_requests(),
             Source::Link(id) => {
-                let Some(mut turn) = self.links.link(id) else { return };
-                while let Some(event) = self.links.next_of_link(&mut turn, now) {
+                let Some(mut turn) = self.links.tasks().and_then(|it| it.link(id)) else { return };
+                while let Some(event) =
+                    self.links.tasks().and_then(|it| it.next_of_link(&mut turn, now))
+                {
                     self.step(event);
                 }
             }
             Source::Channel(id) => {
-                let Some(mut turn) = self.links.channel(id, now) else { return };
-                while let Some(event) = self.links.next_of_channel(&mut turn) {
+                let Some(mut turn) = self.links.tasks().and_then(|it| it.channel(id, now)) else {
+                    return;
+                };
+                while let Some(event) =
+                    self.links.tasks().and_then(|it| it.next_of_channel(&mut turn))
+                {
                     self.step(event);
                 }
             }
@@ -235,7 +242,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
         }
         // Writes and closes have events of their own.
         more |= self.on_transport();
-        more |= self.links.polled().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        more |= self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono));
         self.eventual.publish(&self.node, self.clock.now.mono);
         self.streams.sample_queues(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));
@@ -250,14 +257,14 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     /// Receives packets if the loop polls the transport directly. Returns `true` if more may be
     /// ready.
     fn receive(&mut self) -> bool {
-        self.links.polled().is_some_and(|polled| polled.receive(self.clock.now.mono))
+        self.links.direct().is_some_and(|polled| polled.receive(self.clock.now.mono))
     }
 
     /// Feeds the events of a polled transport to the node. Returns `true` if more may be ready.
     fn on_transport(&mut self) -> bool {
         let mut more = false;
         for handled in 1..=EVENTS {
-            let Some(event) = self.links.polled().and_then(PolledDriver::next) else { return more };
+            let Some(event) = self.links.direct().and_then(PolledDriver::next) else { return more };
             self.step(event);
             // This may be the last event that the shutdown was waiting for.
             more |= self.shutdown.is_some();
@@ -277,7 +284,7 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
     /// Arms the timer for the next deadline. Returns `true` if it has fired.
     fn poll_deadline(&mut self, cx: &mut Context<'_>) -> bool {
         let end = self.shutdown.as_ref().map(Shutdown::deadline);
-        let polled = self.links.polled().and_then(|polled| polled.deadline());
+        let polled = self.links.direct().and_then(|polled| polled.deadline());
         let all =
             [self.node.deadline(), self.streams.deadline(), self.groups.deadline(), end, polled];
         let reach = Some(self.reach.deadline());
@@ -308,7 +315,9 @@ impl<R: Runtime, T: Transport> Future for EventLoop<R, T> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
         this.requests.shared.inbox.register(cx.waker());
-        this.links.polled().iter().for_each(|polled| polled.watch(cx.waker()));
+        if let Some(polled) = this.links.direct() {
+            polled.watch(cx.waker());
+        }
         for _ in 0..ROUNDS {
             let more = !this.stopped && this.round();
             if this.stopped {

@@ -50,21 +50,20 @@ impl<R: Runtime, T: Transport> EventLoop<R, T> {
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),
             Output::Functions(mosaik_proto::functions::Report::Probing(link)) => {
-                if let Some(polled) = self.links.polled() {
+                if let Some(polled) = self.links.direct() {
                     polled.probe(link);
                 }
             }
             Output::Functions(report) => self.functions.report(report),
             Output::Reach(report) => {
-                if let Some((report, polled)) = self.reach.report(report).zip(self.links.polled()) {
+                if let Some((report, polled)) = self.reach.report(report).zip(self.links.direct()) {
                     polled.reach(report);
                 }
             }
             Output::KeepAlive { link, mode } => {
-                self.links
-                    .polled()
-                    .into_iter()
-                    .for_each(|polled| polled.set_keep_alive(link, mode));
+                if let Some(polled) = self.links.direct() {
+                    polled.set_keep_alive(link, mode);
+                }
             }
             // Ignore reports from cores that this driver sends no requests to.
             _ => {}

@@ -1,79 +1,40 @@
 //! The event loop's handler for connections and channels: produces their events and executes the
 //! core's actions.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::future::Either;
 use mosaik_proto::{
     PeerId,
     ids::{self, ChannelId, LinkId},
-    links::{Counter, DownReason, LinkLimits},
+    links::{Counter, LinkLimits},
     node::Event,
-    time::Instant,
     wire::{CloseCode, Head, Protocol},
 };
 
+use super::task_links::TaskLinks;
 use crate::{
     quic::{PolledDriver, Sockets},
     runtime::Runtime,
     shared::Shared,
-    transport::{
-        Transport,
-        links::{
-            channel::{self, Channel},
-            link_state::{self, SharedLink},
-            link_task,
-            registry::Registry,
-        },
-    },
+    transport::{Transport, links::link_task},
 };
-
-/// The interval at which an active connection's round-trip time is sampled.
-const RTT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The event loop's state for all connections (links) and channels that the protocol core knows of.
 pub(crate) struct LinkHandler<R, T> {
     runtime: Arc<R>,
     transport: Arc<T>,
     shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    links: BTreeMap<LinkId, Link>,
-    /// Connections that the core has closed and the transport has not yet reported as down.
-    closing: BTreeMap<LinkId, Arc<SharedLink>>,
-    channels: BTreeMap<ChannelId, Arc<Channel>>,
-    of_link: BTreeSet<(LinkId, ChannelId)>,
-    /// Closed channels whose last bytes the peer has not acknowledged yet.
-    settling: BTreeMap<ChannelId, Arc<Channel>>,
-    /// The transport, if the event loop polls it directly. The maps above are then empty.
-    polled: Option<Box<PolledDriver>>,
+    backend: Backend,
 }
 
-struct Link {
-    slot: Arc<SharedLink>,
-    rtt_at: Instant,
-}
-
-/// The pending events of one connection, during its turn in the event loop.
-#[derive(Debug)]
-pub(crate) struct LinkTurn {
-    slot: Arc<SharedLink>,
-    events: link_state::PendingEvents,
-}
-
-/// The pending events of one channel, during its turn in the event loop.
-#[derive(Debug)]
-pub(crate) struct ChannelTurn {
-    slot: Arc<Channel>,
-    /// A new sample of the connection's round-trip time, if one is due.
-    rtt: Option<Duration>,
-    chunks: VecDeque<Bytes>,
-    drained: u32,
-    ended: Option<DownReason>,
+/// What performs the I/O of connections.
+enum Backend {
+    /// The event loop polls the transport's sockets.
+    Direct(Box<PolledDriver>),
+    /// Each connection and channel has a task.
+    Tasks(TaskLinks),
 }
 
 impl<R: Runtime, T: Transport> LinkHandler<R, T> {
@@ -87,107 +48,29 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
             runtime: Arc::clone(runtime),
             transport: Arc::clone(transport),
             shared: Arc::clone(shared),
-            registry: Arc::new(Registry::new(Arc::clone(&shared.inbox))),
-            links: BTreeMap::new(),
-            closing: BTreeMap::new(),
-            channels: BTreeMap::new(),
-            of_link: BTreeSet::new(),
-            settling: BTreeMap::new(),
-            polled: sockets.map(|sockets| Box::new(PolledDriver::new(sockets, shared))),
+            backend: match sockets {
+                Some(sockets) => Backend::Direct(Box::new(PolledDriver::new(sockets, shared))),
+                None => Backend::Tasks(TaskLinks::new(shared)),
+            },
         }
     }
 
     /// Spawns the task that accepts incoming connections, unless the loop polls the transport
     /// directly.
     pub(crate) fn accept(&self) {
-        if self.polled.is_some() {
-            return;
-        }
-        let (runtime, registry) = (Arc::clone(&self.runtime), Arc::clone(&self.registry));
+        let Backend::Tasks(tasks) = &self.backend else { return };
+        let (runtime, registry) = (Arc::clone(&self.runtime), Arc::clone(&tasks.registry));
         self.runtime.spawn(link_task::accept(runtime, Arc::clone(&self.transport), registry));
     }
 
-    // --- turns: each returns events until none are left -------------------------------------
-
-    /// Takes the pending events of a connection that was established, opened a channel or closed.
-    pub(crate) fn link(&self, id: LinkId) -> Option<LinkTurn> {
-        let known = self.links.get(&id).map(|link| &link.slot).or_else(|| self.closing.get(&id));
-        let slot = known.map(Arc::clone).or_else(|| self.registry.take_new(id))?;
-        let events = slot.take();
-        Some(LinkTurn { slot, events })
+    /// Returns the backend if the event loop polls the transport itself.
+    pub(crate) fn direct(&mut self) -> Option<&mut PolledDriver> {
+        if let Backend::Direct(direct) = &mut self.backend { Some(direct) } else { None }
     }
 
-    /// Returns the next event of a connection. Handling any event may close the connection.
-    pub(crate) fn next_of_link(&mut self, turn: &mut LinkTurn, now: Instant) -> Option<Event> {
-        let id = turn.slot.id;
-        if let Some(up) = turn.events.up.take() {
-            self.shared.metrics.links.opened.increment(1);
-            self.links.insert(id, Link { slot: Arc::clone(&turn.slot), rtt_at: now });
-            return Some(up);
-        }
-        while let Some(channel) = turn.events.accepted.pop_front() {
-            if self.links.contains_key(&id) {
-                let (link, id) = (channel.link, channel.id);
-                self.of_link.insert((link, id));
-                self.channels.insert(id, channel);
-                return Some(Event::ChannelUp { link, channel: id });
-            }
-            channel.close(CloseCode::CANCELLED);
-        }
-        let reason = turn.events.down.take()?;
-        self.drop_link(id, CloseCode::CANCELLED);
-        self.closing.remove(&id);
-        Some(Event::LinkDown { link: id, reason })
-    }
-
-    /// Takes the pending events of a channel that received data, sent data or closed.
-    pub(crate) fn channel(&mut self, id: ChannelId, now: Instant) -> Option<ChannelTurn> {
-        let Some(slot) = self.channels.get(&id).map(Arc::clone) else {
-            // For a closed channel, only check whether the peer has received everything.
-            if self.settling.get(&id).is_some_and(|slot| slot.take().settled) {
-                self.settling.remove(&id);
-            }
-            return None;
-        };
-        let channel::PendingEvents { chunks, drained, ended, .. } = slot.take();
-        let rtt = self.sample_rtt(slot.link, now);
-        Some(ChannelTurn { slot, rtt, chunks, drained, ended })
-    }
-
-    /// Returns the next event of a channel. Handling any event may close the channel.
-    pub(crate) fn next_of_channel(&mut self, turn: &mut ChannelTurn) -> Option<Event> {
-        let (link, channel) = (turn.slot.link, turn.slot.id);
-        if let Some(rtt) = turn.rtt.take() {
-            return Some(Event::LinkRtt { link, rtt });
-        }
-        if let Some(chunk) = turn.chunks.pop_front() {
-            self.shared.metrics.links.ingress.increment(chunk.len() as u64);
-            return Some(Event::Data { channel, chunk });
-        }
-        let bytes = std::mem::take(&mut turn.drained);
-        if bytes > 0 {
-            self.shared.metrics.links.egress.increment(u64::from(bytes));
-            return Some(Event::Drained { channel, bytes });
-        }
-        let reason = turn.ended.take()?;
-        let slot = self.drop_channel(channel)?;
-        // Close the sending direction too.
-        slot.close(match reason {
-            DownReason::Finished => CloseCode::SUCCESS,
-            _ => CloseCode::CANCELLED,
-        });
-        Some(Event::ChannelDown { channel, reason })
-    }
-
-    fn sample_rtt(&mut self, id: LinkId, now: Instant) -> Option<Duration> {
-        let link = self.links.get_mut(&id).filter(|link| now.since(link.rtt_at) >= RTT_INTERVAL)?;
-        link.rtt_at = now;
-        Some(link.slot.rtt())
-    }
-
-    /// Returns the transport if the event loop polls it directly.
-    pub(crate) fn polled(&mut self) -> Option<&mut PolledDriver> {
-        self.polled.as_deref_mut()
+    /// Returns the backend if tasks run the transport.
+    pub(crate) fn tasks(&mut self) -> Option<&mut TaskLinks> {
+        if let Backend::Tasks(tasks) = &mut self.backend { Some(tasks) } else { None }
     }
 
     // --- actions ---------------------------------------------------------------------------
@@ -204,20 +87,24 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
         self.shared.metrics.links.dials.increment(1);
         // Use a weak reference, so that a slow lookup does not keep a stopped node's port bound.
         let (transport, shared) = (Arc::downgrade(&self.transport), Arc::clone(&self.shared));
-        let (runtime, registry) = (Arc::clone(&self.runtime), Arc::clone(&self.registry));
-        let endpoint = self.polled.as_ref().map(|polled| Arc::clone(polled.local()));
+        let runtime = Arc::clone(&self.runtime);
+        let dialler = match &self.backend {
+            Backend::Direct(direct) => Either::Left(Arc::clone(direct.local())),
+            Backend::Tasks(tasks) => Either::Right(Arc::clone(&tasks.registry)),
+        };
         self.runtime.spawn(async move {
             let (no_addrs, mut all) = (addrs.is_empty(), addrs);
             let known = shared.background.run_and_wait(move || known(no_addrs)).await;
             all.extend(known.into_iter().filter(|addr| !all.contains(addr)).collect::<Vec<_>>());
-            let failed = if let Some(endpoint) = endpoint {
-                endpoint.dial(peer, all, urgent).err()
-            } else {
-                let Some(transport) = transport.upgrade() else { return };
-                let dialled = transport.dial(peer, all).await;
-                dialled
-                    .map(|link| link_task::start(&runtime, &registry, link, ids::Side::Dialer))
-                    .err()
+            let failed = match dialler {
+                Either::Left(endpoint) => endpoint.dial(peer, all, urgent).err(),
+                Either::Right(registry) => {
+                    let Some(transport) = transport.upgrade() else { return };
+                    let dialled = transport.dial(peer, all).await;
+                    dialled
+                        .map(|link| link_task::start(&runtime, &registry, link, ids::Side::Dialer))
+                        .err()
+                }
             };
             if let Some(reason) = failed {
                 shared.dial_failed(Event::DialFailed { peer, reason });
@@ -226,58 +113,38 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
     }
 
     pub(crate) fn open_channel(&mut self, link: LinkId, channel: ChannelId, protocol: Protocol) {
-        if let Some(polled) = &mut self.polled {
-            return polled.open_channel(link, channel, protocol);
-        }
-        if let Some(state) = self.links.get(&link) {
-            let slot = Arc::new(Channel::new(channel, link, Some(protocol)));
-            self.of_link.insert((link, channel));
-            self.channels.insert(channel, Arc::clone(&slot));
-            state.slot.open(slot);
+        match &mut self.backend {
+            Backend::Direct(direct) => direct.open_channel(link, channel, protocol),
+            Backend::Tasks(tasks) => tasks.open_channel(link, channel, protocol),
         }
     }
 
     pub(crate) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
-        if let Some(polled) = &mut self.polled {
-            return polled.write(channel, &head, body);
-        }
-        if let Some(channel) = self.channels.get(&channel) {
-            channel.write(head, body, &self.registry.inbox);
+        match &mut self.backend {
+            Backend::Direct(direct) => direct.write(channel, &head, body),
+            Backend::Tasks(tasks) => tasks.write(channel, head, body),
         }
     }
 
-    /// Closes a channel. After a graceful shutdown it is tracked until the peer has received
-    /// everything.
     pub(crate) fn close_channel(&mut self, id: ChannelId, code: CloseCode) {
-        if let Some(polled) = &mut self.polled {
-            return polled.close_channel(id, code);
-        }
-        if let Some(channel) = self.drop_channel(id)
-            && channel.close(code)
-            && code == CloseCode::GRACEFUL_SHUTDOWN
-        {
-            self.settling.insert(id, channel);
+        match &mut self.backend {
+            Backend::Direct(direct) => direct.close_channel(id, code),
+            Backend::Tasks(tasks) => tasks.close_channel(id, code),
         }
     }
 
     pub(crate) fn close_link(&mut self, id: LinkId, code: CloseCode) {
-        if let Some(polled) = &mut self.polled {
-            return polled.close_link(id, code);
+        match &mut self.backend {
+            Backend::Direct(direct) => direct.close_link(id, code),
+            Backend::Tasks(tasks) => tasks.close_link(id, code),
         }
-        if let Some(link) = self.links.get(&id) {
-            link.slot.close(code);
-            self.closing.insert(id, Arc::clone(&link.slot));
-        }
-        self.drop_link(id, code);
     }
 
     /// Tells the transport that the core admitted the link.
     pub(crate) fn admitted(&mut self, id: LinkId) {
-        if let Some(polled) = &mut self.polled {
-            return polled.admitted(id);
-        }
-        if let Some(link) = self.links.get(&id) {
-            link.slot.admitted();
+        match &mut self.backend {
+            Backend::Direct(direct) => direct.admitted(id),
+            Backend::Tasks(tasks) => tasks.admitted(id),
         }
     }
 
@@ -301,54 +168,30 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
         }
     }
 
-    /// Removes a connection and closes its channels. An error code is passed to the channels too,
-    /// because the peer may see a channel close first.
-    fn drop_link(&mut self, link: LinkId, code: CloseCode) {
-        let code = if channel::graceful(code) { CloseCode::CANCELLED } else { code };
-        self.links.remove(&link);
-        let all = (link, ChannelId(0))..=(link, ChannelId(u64::MAX));
-        self.settling.retain(|_, channel| channel.link != link);
-        let channels: Vec<_> = self.of_link.range(all).map(|(_, channel)| *channel).collect();
-        for id in channels {
-            let Some(channel) = self.drop_channel(id) else { continue };
-            // An idle read or write task does not notice that its connection has closed.
-            channel.close(code);
-        }
-    }
-
-    fn drop_channel(&mut self, id: ChannelId) -> Option<Arc<Channel>> {
-        let channel = self.channels.remove(&id)?;
-        self.of_link.remove(&(channel.link, id));
-        Some(channel)
-    }
-
     // --- shutdown --------------------------------------------------------------------------
 
     /// Returns `true` if peers have acknowledged all data that was written to closed channels.
     pub(crate) fn has_settled(&self) -> bool {
-        self.settling.is_empty() && self.polled.as_ref().is_none_or(|polled| polled.has_settled())
+        match &self.backend {
+            Backend::Direct(direct) => direct.has_settled(),
+            Backend::Tasks(tasks) => tasks.has_settled(),
+        }
     }
 
     /// Closes the transport, and resolves when the peers have been notified.
     pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R, T> {
-        let (transport, polled) = (Arc::clone(&self.transport), self.polled.take());
+        let transport = Arc::clone(&self.transport);
+        // The sockets go with the future. What stays behind has no links, and so ignores all actions.
+        let direct = matches!(self.backend, Backend::Direct(_)).then(|| {
+            std::mem::replace(&mut self.backend, Backend::Tasks(TaskLinks::new(&self.shared)))
+        });
         let runtime = Arc::clone(&self.runtime);
         async move {
-            if let Some(polled) = polled {
-                polled.shutdown(runtime).await;
+            if let Some(Backend::Direct(direct)) = direct {
+                direct.shutdown(runtime).await;
             }
             transport.close(CloseCode::GRACEFUL_SHUTDOWN);
             transport.drained().await;
         }
-    }
-}
-
-/// Ends the tasks of all channels. An idle one does not notice that its connection has closed.
-impl<R, T> Drop for LinkHandler<R, T> {
-    fn drop(&mut self) {
-        self.registry.end();
-        let links = self.links.values().map(|link| &link.slot);
-        links.chain(self.closing.values()).for_each(|slot| slot.abandon());
-        self.channels.values().for_each(|channel| _ = channel.close(CloseCode::CANCELLED));
     }
 }
