@@ -4,21 +4,9 @@
 macro_rules! collection {
     ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty,
         $key:ty => $value:ty) => {
+        $crate::common_methods::constructors!($name [$($type: $bound),*] [$($constant)?], $reader, $writer);
+
         impl<$($type: $bound,)* $(const $constant: u64)?> $name<$($type,)* $($constant,)? true> {
-            /// Opens the collection for reading and writing. Alias of [`writer`](Self::writer).
-            pub fn new(network: &Network, store: impl Into<StoreId>) -> $writer {
-                Self::writer(network, store)
-            }
-
-            /// Alias of [`writer_with_config`](Self::writer_with_config).
-            pub fn new_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $writer {
-                Self::writer_with_config(network, store, config)
-            }
-
             /// Deletes the collection **with all its data, on every member**, also on those that are
             /// down now. In a [`Store`](crate::Store), the other collections stay. Needs a quorum.
             ///
@@ -44,39 +32,6 @@ macro_rules! collection {
         impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
             $name<$($type,)* $($constant,)? IS_WRITER>
         {
-            /// Opens the collection for reading and writing, and makes this node eligible to vote.
-            ///
-            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded)
-            /// or [online](When::online).
-            pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
-                Self::writer_with_config(network, store, CollectionConfig::default())
-            }
-
-            /// Like [`writer`](Self::writer), with the given configuration.
-            pub fn writer_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $writer {
-                let (id, config) = config.into().resolve(store);
-                Self::open_writer(network, id, config)
-            }
-
-            /// Opens a read-only replica of the collection, which does not vote.
-            pub fn reader(network: &Network, store: impl Into<StoreId>) -> $reader {
-                Self::reader_with_config(network, store, CollectionConfig::default())
-            }
-
-            /// Like [`reader`](Self::reader), with the given configuration.
-            pub fn reader_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $reader {
-                let (id, config) = config.into().resolve(store);
-                Self::open_reader(network, id, config)
-            }
-
             /// Returns futures that wait for the collection to reach a state, such as online.
             #[must_use]
             pub const fn when(&self) -> &When {
@@ -199,4 +154,64 @@ macro_rules! impl_into_iterator {
     };
 }
 
-pub(crate) use {collection, impl_into_iterator};
+/// Generates the constructors of a collection type from its [`CollectionFromDef`](crate::CollectionFromDef).
+macro_rules! constructors {
+    ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty) => {
+        impl<$($type: $bound,)* $(const $constant: u64,)?> $name<$($type,)* $($constant,)? true> {
+            /// Opens the collection for reading and writing. Alias of [`writer`](Self::writer).
+            pub fn new(network: &Network, store: impl Into<StoreId>) -> $writer {
+                Self::writer(network, store)
+            }
+
+            /// Alias of [`writer_with_config`](Self::writer_with_config).
+            pub fn new_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $writer {
+                Self::writer_with_config(network, store, config)
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
+            $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            /// Opens the collection for reading and writing. If it has a leader, this makes the
+            /// node eligible to vote.
+            ///
+            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
+            /// and lacks the writes of other members until it has caught up; see [`When`].
+            pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
+                Self::writer_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`writer`](Self::writer), with the given configuration.
+            pub fn writer_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $writer {
+                let (id, config) = config.into().resolve(store);
+                Self::open_writer(network, id, config)
+            }
+
+            /// Opens a read-only replica, which does not vote. The replica of an eventual collection
+            /// still passes writes on, so this is not access control.
+            pub fn reader(network: &Network, store: impl Into<StoreId>) -> $reader {
+                Self::reader_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`reader`](Self::reader), with the given configuration.
+            pub fn reader_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $reader {
+                let (id, config) = config.into().resolve(store);
+                Self::open_reader(network, id, config)
+            }
+        }
+    };
+}
+
+pub(crate) use {collection, constructors, impl_into_iterator};

@@ -3,58 +3,9 @@
 /// Generates the constructors of an eventual type. `$types` describes its kind and parameters.
 macro_rules! eventual {
     ($name:ident [$($type:ident: $bound:ident),*], $reader:ty, $writer:ty, $types:expr) => {
-        impl<$($type: $bound),*> $name<$($type,)* true> {
-            /// Opens the collection for reading and writing. Alias of [`writer`](Self::writer).
-            pub fn new(network: &Network, store: impl Into<StoreId>) -> $writer {
-                Self::writer(network, store)
-            }
-
-            /// Alias of [`writer_with_config`](Self::writer_with_config).
-            pub fn new_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $writer {
-                Self::writer_with_config(network, store, config)
-            }
-        }
+        $crate::common_methods::constructors!($name [$($type: $bound),*] [], $reader, $writer);
 
         impl<$($type: $bound,)* const IS_WRITER: bool> $name<$($type,)* IS_WRITER> {
-            /// Opens the collection for reading and writing.
-            ///
-            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
-            /// and lacks the writes of other members until it is [synced](When::synced).
-            pub fn writer(network: &Network, store: impl Into<StoreId>) -> $writer {
-                Self::writer_with_config(network, store, CollectionConfig::default())
-            }
-
-            /// Like [`writer`](Self::writer), with the given configuration. Founders and voting do
-            /// not apply.
-            pub fn writer_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $writer {
-                let (id, config) = config.into().resolve(store);
-                Self::open_writer(network, id, config)
-            }
-
-            /// Opens a handle that cannot write. The node is a member like any other, and passes
-            /// writes on: this is not access control.
-            pub fn reader(network: &Network, store: impl Into<StoreId>) -> $reader {
-                Self::reader_with_config(network, store, CollectionConfig::default())
-            }
-
-            /// Like [`reader`](Self::reader), with the given configuration.
-            pub fn reader_with_config(
-                network: &Network,
-                store: impl Into<StoreId>,
-                config: impl Into<CollectionConfig>,
-            ) -> $reader {
-                let (id, config) = config.into().resolve(store);
-                Self::open_reader(network, id, config)
-            }
-
             /// Returns futures that wait for the collection to reach a state, such as synced.
             #[must_use]
             pub const fn when(&self) -> &When {
