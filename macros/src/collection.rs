@@ -16,7 +16,12 @@ use syn::{
     parse::{Parse, ParseStream},
 };
 
-use crate::{crate_path::CratePath, declaration::Id, expand::structure, unique_id::id_of};
+use crate::{
+    crate_path::CratePath,
+    declaration::Id,
+    expand::{online_constructor, structure},
+    unique_id::id_of,
+};
 
 /// A parsed `collection!`.
 pub(crate) struct Collection {
@@ -153,8 +158,6 @@ fn implementation(
     };
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
-    let made = Ident::new("made", Span::mixed_site());
-    let waits = Ident::new("waits", Span::mixed_site());
     let factory = quote!(<#collection as #facade::collections::CollectionFromDef>);
     let (result, head, visibility) = if open {
         let head = quote!(#facade::collections::#contract for);
@@ -162,6 +165,7 @@ fn implementation(
     } else {
         (quote!(#factory::#handle), TokenStream::new(), quote!(#[allow(dead_code)] pub(crate)))
     };
+    let online = online_constructor(facade, &online, &quote!(Self::#word), &result);
     let handle = open.then(|| quote!(type #handle = #factory::#handle;));
     quote! {
         #(#conditions)*
@@ -175,19 +179,7 @@ fn implementation(
                 #factory::#opens(#network, #store, #config)
             }
 
-            #visibility fn #online(
-                #network: &#facade::__private::NetworkHandle,
-            ) -> impl ::core::future::Future<Output = #result>
-                 + ::core::marker::Send
-                 + ::core::marker::Sync
-                 + 'static {
-                let #made = Self::#word(#network);
-                let #waits = #made.when().online();
-                async move {
-                    #waits.await;
-                    #made
-                }
-            }
+            #visibility #online
         }
     }
 }

@@ -53,6 +53,29 @@ pub(crate) fn structure(
     }
 }
 
+/// Generates the constructor `name`, which calls `open` and resolves when that handle is online.
+pub(crate) fn online_constructor(
+    facade: &CratePath,
+    name: &Ident,
+    open: &TokenStream,
+    handle: &TokenStream,
+) -> TokenStream {
+    let [network, made, online] =
+        ["network", "made", "online"].map(|it| Ident::new(it, Span::mixed_site()));
+    quote! {
+        fn #name(#network: &#facade::__private::NetworkHandle) -> impl ::core::future::Future<Output = #handle>
+            + ::core::marker::Send + ::core::marker::Sync + 'static
+        {
+            let #made = #open(#network);
+            let #online = #made.when().online();
+            async move {
+                #online.await;
+                #made
+            }
+        }
+    }
+}
+
 fn implementation(
     facade: &CratePath,
     declaration: &Declaration,
@@ -72,7 +95,8 @@ fn implementation(
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
     let made = Ident::new("made", Span::mixed_site());
-    let online = Ident::new("online", Span::mixed_site());
+    let opens = quote!(<Self as #facade::streams::#contract>::#open);
+    let online = online_constructor(facade, &open_online, &opens, &quote!(Self::#handle));
 
     let id = stream_id(declaration);
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
@@ -98,19 +122,7 @@ fn implementation(
                 #build
             }
 
-            fn #open_online(
-                #network: &#facade::__private::NetworkHandle,
-            ) -> impl ::core::future::Future<Output = Self::#handle>
-                 + ::core::marker::Send
-                 + ::core::marker::Sync
-                 + 'static {
-                let #made = <Self as #facade::streams::#contract>::#open(#network);
-                let #online = #made.when().online();
-                async move {
-                    #online.await;
-                    #made
-                }
-            }
+            #online
         }
 
         #worker

@@ -28,7 +28,11 @@ use syn::{
     parse_quote,
 };
 
-use crate::{crate_path::CratePath, declaration::Id, expand::structure};
+use crate::{
+    crate_path::CratePath,
+    declaration::Id,
+    expand::{online_constructor, structure},
+};
 
 /// The handler or the caller side of an RPC function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,8 +239,9 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
     let calls = declared.calls.iter().filter(|(side, _)| *side == Side::Caller);
     let calls = calls.map(|(_, call)| call);
     let network = Ident::new("network", Span::mixed_site());
-    let made = Ident::new("made", Span::mixed_site());
-    let online = Ident::new("online", Span::mixed_site());
+    let opens = quote!(<Self as #facade::functions::FunctionCaller>::caller);
+    let online =
+        online_constructor(facade, &parse_quote!(online_caller), &opens, &quote!(Self::Caller));
     let definition = definition(facade, declared);
     quote! {
         #(#conditions)*
@@ -247,19 +252,7 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
                 #network.functions().caller_of(#definition) #(#calls)* .build()
             }
 
-            fn online_caller(
-                #network: &#facade::__private::NetworkHandle,
-            ) -> impl ::core::future::Future<Output = Self::Caller>
-                 + ::core::marker::Send
-                 + ::core::marker::Sync
-                 + 'static {
-                let #made = <Self as #facade::functions::FunctionCaller>::caller(#network);
-                let #online = #made.when().online();
-                async move {
-                    #online.await;
-                    #made
-                }
-            }
+            #online
         }
     }
 }
