@@ -68,7 +68,11 @@ pub use mosaik_proto::{
     time::Instant,
 };
 
-pub(crate) use self::client::{unreported_failure::UnreportedFailure, wake_batch::WakeBatch};
+pub(crate) use self::client::{
+    unreported_failure::UnreportedFailure,
+    wake_batch::WakeBatch,
+    write_gate::{Denied, WriteGate},
+};
 pub use self::{
     admin::{Admin, RetireNodeError},
     builder::{FoundersArg, GroupBuilder, Groups},

@@ -38,7 +38,7 @@ impl GroupsCore {
             return;
         };
         if let Some((member, group)) = topic.membership.as_mut().zip(self.groups.get(&topic.id)) {
-            let others = group.bonds.peers().filter(|(_, announced)| announced.established);
+            let others = group.member.bonds.peers().filter(|(_, announced)| announced.established);
             member.warn_of_other_cluster(others.filter_map(|(peer, it)| Some((peer, it.lineage?))));
         }
         for lag in raft.lags().filter(|lag| lag.linked) {

@@ -207,7 +207,7 @@ impl RaftCore {
     /// If that would remove committed entries (INV-RAFT-5). Callers check this first.
     pub(super) fn truncate(&mut self, index: LogIndex, out: &mut Outbox<Action>) {
         assert!(index > self.commit, "committed entries must never be truncated");
-        debug_assert!(!matches!(self.state, super::State::Leader(_)), "INV-RAFT-3");
+        debug_assert!(!matches!(self.state, State::Leader(_)), "INV-RAFT-3");
         self.log.truncate(index);
         self.memberships.truncate(index.0);
         if self.config.durable {
