@@ -27,65 +27,29 @@ pub struct Env<'a> {
 /// An input event for [`DiscoveryCore`](super::DiscoveryCore).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// This node's record was signed, either initially or after a change.
     Local(SignedPeerEntry),
     /// A connection to a peer was established and admitted.
-    Connected {
-        /// The remote peer.
-        peer: PeerId,
-        /// The id of the connection.
-        link: LinkId,
-        /// Whether this node dialled or accepted the connection.
-        side: Side,
-        /// The peer's verified record from the handshake.
-        entry: SignedPeerEntry,
-    },
+    Connected { peer: PeerId, link: LinkId, side: Side, entry: SignedPeerEntry },
     /// An admitted connection closed and was not replaced.
-    Disconnected {
-        /// The remote peer.
-        peer: PeerId,
-        /// The id of the connection.
-        link: LinkId,
-        /// Why the connection closed.
-        reason: DownReason,
-    },
-    /// An attempt to connect to a wanted peer failed. The links core keeps retrying.
-    Unreachable {
-        /// The peer that was dialled.
-        peer: PeerId,
-        /// True if the authenticated peer reported that it is in a different network.
-        foreign: bool,
-    },
-    /// A discovery frame arrived on the control channel of an admitted connection.
-    Frame {
-        /// The peer that sent the frame.
-        peer: PeerId,
-        /// The connection that the frame arrived on.
-        link: LinkId,
-        /// The frame kind, one of those in [`frames`](super::frames).
-        kind: u8,
-        /// The payload, already checked against the size limit of its kind.
-        payload: Bytes,
-    },
+    Disconnected { peer: PeerId, link: LinkId, reason: DownReason },
+    /// An attempt to connect to a wanted peer failed. The links core keeps retrying. `foreign` is
+    /// true if the authenticated peer reported that it is in a different network.
+    Unreachable { peer: PeerId, foreign: bool },
+    /// A discovery frame arrived on the control channel of an admitted connection. Its kind is one
+    /// of those in [`frames`](super::frames), and its size has been checked.
+    Frame { peer: PeerId, link: LinkId, kind: u8, payload: Bytes },
     /// The transport accepted bytes from the control channel's send queue.
-    Drained {
-        /// The connection that was written to.
-        link: LinkId,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    Drained { link: LinkId, bytes: u32 },
     /// An address source reported peers of this network.
     Found(Vec<EndpointAddr>),
-    /// The application submitted a command.
-    Command {
-        /// The id of the request, which is answered by one [`Output::Reply`].
-        request: RequestId,
-        /// The command to execute.
-        command: Command,
-    },
+    /// The application submitted a command. `request` is the id of the request, which is answered
+    /// by one [`Output::Reply`].
+    Command { request: RequestId, command: Command },
     /// The application cancelled this request.
     Cancel(RequestId),
     /// The node is shutting down, and sends this leave message to its peers.
@@ -139,32 +103,17 @@ pub enum CommandError {
 /// An action that [`DiscoveryCore`](super::DiscoveryCore) asks another core or the driver to perform.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
     /// Asks the links core to keep a connection to this peer. Repeating it updates the addresses.
-    Want {
-        /// The peer to connect to.
-        peer: PeerId,
-        /// Addresses to try in addition to those in the peer's record.
-        addrs: Vec<core::net::SocketAddr>,
-    },
+    /// `addrs` are addresses to try in addition to those in the peer's record.
+    Want { peer: PeerId, addrs: Vec<core::net::SocketAddr> },
     /// Tells the links core that discovery no longer needs a connection to this peer.
     Unwant(PeerId),
     /// Asks the links core to send a frame on a control channel.
-    Send {
-        /// The connection to send on.
-        link: LinkId,
-        /// The frame's kind.
-        kind: u8,
-        /// The frame's payload.
-        payload: Bytes,
-    },
+    Send { link: LinkId, kind: u8, payload: Bytes },
     /// Asks the links core to close a connection.
-    Close {
-        /// The connection to close.
-        link: LinkId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
+    Close { link: LinkId, code: CloseCode },
     /// Asks the links core to close the connection to a leaving peer once its channels have closed.
     Retire(LinkId),
     /// Tells the other cores that this peer's record was added, changed or removed.
@@ -172,17 +121,10 @@ pub enum Output {
     /// Asks the driver to update the application's view of the catalog.
     Publish(Change),
     /// Asks the driver to complete a request.
-    Reply {
-        /// The id of the request.
-        request: RequestId,
-        /// The result of the request.
-        result: Result<(), CommandError>,
-    },
-    /// Asks the driver to re-sign this node's record with a higher version.
-    Raise {
-        /// The version that the new one must exceed.
-        above: PeerEntryVersion,
-    },
+    Reply { request: RequestId, result: Result<(), CommandError> },
+    /// Asks the driver to re-sign this node's record with a higher version. `above` is the version
+    /// that the new one must exceed.
+    Raise { above: PeerEntryVersion },
     /// Asks the driver to advertise this node in its address sources and to search them for peers.
     Seek,
     /// Tells the node that the leave message was sent, so connections may be closed.

@@ -20,60 +20,27 @@ use crate::{
 /// An input event for [`GroupsCore`](super::GroupsCore).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum CoreInput {
     /// A deadline may have passed.
     Timeout,
-    /// A connection to a peer was established and admitted.
-    Connected {
-        /// The remote peer.
-        peer: PeerId,
-        /// The id of the connection.
-        link: LinkId,
-        /// The TLS channel binding (RFC 9266), known only to the two ends. Proofs are bound to it.
-        binding: [u8; 32],
-    },
+    /// A connection to a peer was established and admitted. `binding` is the TLS channel binding
+    /// (RFC 9266), known only to the two ends. Proofs are bound to it.
+    Connected { peer: PeerId, link: LinkId, binding: [u8; 32] },
     /// An admitted connection closed, together with all its channels.
-    Disconnected {
-        /// The remote peer.
-        peer: PeerId,
-    },
+    Disconnected { peer: PeerId },
     /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
     /// A peer opened a channel for a group.
-    Accepted {
-        /// The peer that opened the channel.
-        peer: PeerId,
-        /// The id of the new channel.
-        channel: ChannelId,
-    },
+    Accepted { peer: PeerId, channel: ChannelId },
     /// Bytes arrived on a channel.
-    Data {
-        /// The channel that the bytes arrived on.
-        channel: ChannelId,
-        /// The received bytes.
-        chunk: Bytes,
-    },
+    Data { channel: ChannelId, chunk: Bytes },
     /// The transport accepted bytes from a channel's send queue.
-    Drained {
-        /// The channel that was written to.
-        channel: ChannelId,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    Drained { channel: ChannelId, bytes: u32 },
     /// A channel closed.
-    ChannelDown {
-        /// The channel that closed.
-        channel: ChannelId,
-        /// Why the channel closed.
-        reason: DownReason,
-    },
+    ChannelDown { channel: ChannelId, reason: DownReason },
     /// The driver has an input for one group.
-    Input {
-        /// The id of the group.
-        group: GroupId,
-        /// The input for that group.
-        input: Input,
-    },
+    Input { group: GroupId, input: Input },
     /// The node is shutting down, and leaves all groups.
     Shutdown,
     /// An optional input from the driver, for all groups or for one.
@@ -95,41 +62,20 @@ impl CoreInput {
 /// An action that [`GroupsCore`](super::GroupsCore) asks the links core, the driver or the node to perform.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum CoreOutput {
     /// Asks the links core to keep a connection to this peer.
     Want(PeerId),
     /// Tells the links core that groups no longer need a connection to this peer.
     Unwant(PeerId),
     /// Asks the links core to open a channel.
-    Open {
-        /// The connection to open the channel on.
-        link: LinkId,
-        /// The channel's id.
-        channel: ChannelId,
-    },
+    Open { link: LinkId, channel: ChannelId },
     /// Asks the links core to write to a channel.
-    Write {
-        /// The channel to write to.
-        channel: ChannelId,
-        /// The header bytes, written first.
-        head: Head,
-        /// The reference-counted body, written after the header.
-        body: Bytes,
-    },
+    Write { channel: ChannelId, head: Head, body: Bytes },
     /// Asks the links core to close a channel.
-    Close {
-        /// The channel to close.
-        channel: ChannelId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
+    Close { channel: ChannelId, code: CloseCode },
     /// Passes one group's output to the driver.
-    Output {
-        /// The id of the group.
-        group: GroupId,
-        /// The output of that group.
-        output: Output,
-    },
+    Output { group: GroupId, output: Output },
     /// Asks the driver to update a metric.
     Count(Counter),
     /// Tells the node, after [`CoreInput::Shutdown`], that all groups have been left.

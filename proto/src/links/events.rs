@@ -27,71 +27,27 @@ pub struct Env<'a> {
 /// An input event for [`LinksCore`](super::LinksCore).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
-    /// The transport established a connection and authenticated the peer's key.
-    LinkUp {
-        /// The connection id, allocated by the driver.
-        link: LinkId,
-        /// The authenticated peer.
-        peer: PeerId,
-        /// Whether this node dialled or accepted the connection.
-        side: Side,
-        /// The round-trip time of the handshake.
-        rtt: Duration,
-        /// The TLS channel binding (RFC 9266), known only to the two ends.
-        binding: [u8; 32],
-    },
+    /// The transport established a connection and authenticated the peer's key. `binding` is the
+    /// TLS channel binding (RFC 9266), known only to the two ends.
+    LinkUp { link: LinkId, peer: PeerId, side: Side, rtt: Duration, binding: [u8; 32] },
     /// A connection was lost or closed.
-    LinkDown {
-        /// The id of the connection.
-        link: LinkId,
-        /// Why the connection closed.
-        reason: DownReason,
-    },
+    LinkDown { link: LinkId, reason: DownReason },
     /// The transport has a new estimate of the round-trip time.
-    LinkRtt {
-        /// The id of the connection.
-        link: LinkId,
-        /// The estimated round-trip time.
-        rtt: Duration,
-    },
+    LinkRtt { link: LinkId, rtt: Duration },
     /// A requested dial failed.
-    DialFailed {
-        /// The peer that was dialled.
-        peer: PeerId,
-        /// The reason for the failure.
-        reason: DialError,
-    },
+    DialFailed { peer: PeerId, reason: DialError },
     /// The peer opened a channel.
-    ChannelUp {
-        /// The connection that carries the channel.
-        link: LinkId,
-        /// The channel id, allocated by the driver.
-        channel: ChannelId,
-    },
+    ChannelUp { link: LinkId, channel: ChannelId },
     /// Bytes arrived on a channel.
-    Data {
-        /// The channel that the bytes arrived on.
-        channel: ChannelId,
-        /// The received bytes.
-        chunk: Bytes,
-    },
+    Data { channel: ChannelId, chunk: Bytes },
     /// The transport accepted bytes from a channel's send queue.
-    Drained {
-        /// The channel that was written to.
-        channel: ChannelId,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    Drained { channel: ChannelId, bytes: u32 },
     /// A channel closed.
-    ChannelDown {
-        /// The channel that closed.
-        channel: ChannelId,
-        /// Why the channel closed.
-        reason: DownReason,
-    },
+    ChannelDown { channel: ChannelId, reason: DownReason },
     /// This node's record was signed. It is sent in future handshakes.
     Local(SignedPeerEntry),
     /// The application set a new admission policy.
@@ -100,68 +56,23 @@ pub enum Input {
     Limits(LinkLimits),
     /// A peer's record was added, changed or removed.
     EntryChanged(PeerId),
-    /// Another core needs a connection to this peer.
-    Want {
-        /// The core that needs the connection.
-        interest: CoreId,
-        /// The peer to connect to.
-        peer: PeerId,
-        /// Addresses to try in addition to those in the peer's record.
-        addrs: Vec<SocketAddr>,
-    },
+    /// Another core needs a connection to this peer. `addrs` are addresses to try in addition to
+    /// those in the peer's record.
+    Want { interest: CoreId, peer: PeerId, addrs: Vec<SocketAddr> },
     /// Another core no longer needs a connection to this peer.
-    Unwant {
-        /// The core that needed the connection.
-        interest: CoreId,
-        /// The remote peer.
-        peer: PeerId,
-    },
+    Unwant { interest: CoreId, peer: PeerId },
     /// Another core sends a frame on a connection's control channel.
-    SendControl {
-        /// The connection to send on.
-        link: LinkId,
-        /// The frame's kind.
-        kind: u8,
-        /// The frame's payload.
-        payload: Bytes,
-    },
+    SendControl { link: LinkId, kind: u8, payload: Bytes },
     /// Another core opens a channel, with an id that no other channel has had.
-    Open {
-        /// The connection to open the channel on.
-        link: LinkId,
-        /// The id of the new channel.
-        channel: ChannelId,
-        /// The protocol that the channel is for.
-        protocol: Protocol,
-    },
+    Open { link: LinkId, channel: ChannelId, protocol: Protocol },
     /// Another core writes to one of its channels.
-    Write {
-        /// The channel to write to.
-        channel: ChannelId,
-        /// The header bytes, written first.
-        head: Head,
-        /// The reference-counted body, written after the header.
-        body: Bytes,
-    },
+    Write { channel: ChannelId, head: Head, body: Bytes },
     /// Another core closes one of its channels.
-    CloseChannel {
-        /// The channel to close.
-        channel: ChannelId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
+    CloseChannel { channel: ChannelId, code: CloseCode },
     /// Another core closes a connection.
-    CloseLink {
-        /// The connection to close.
-        link: LinkId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
+    CloseLink { link: LinkId, code: CloseCode },
     /// The peer sent a leave message, so the connection closes once its channels have.
-    RetireLink {
-        /// The connection to the leaving peer.
-        link: LinkId,
-    },
+    RetireLink { link: LinkId },
     /// The node is shutting down. All connections close, and new ones are refused.
     Shutdown,
     /// NAT traversal steers a connection.
@@ -176,138 +87,46 @@ pub enum Input {
 /// perform.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
-    /// Asks the transport to connect to a peer, and to report `LinkUp` or `DialFailed`.
-    Dial {
-        /// The peer to connect to.
-        peer: PeerId,
-        /// The addresses to try. If there are none, the driver looks the peer up in its address
-        /// sources.
-        addrs: Vec<SocketAddr>,
-    },
-    /// Asks the transport to open a bidirectional channel.
-    OpenChannel {
-        /// The connection to open the channel on.
-        link: LinkId,
-        /// The id of the new channel.
-        channel: ChannelId,
-        /// The channel's protocol, as a hint for its send priority.
-        protocol: Protocol,
-    },
+    /// Asks the transport to connect to a peer, and to report `LinkUp` or `DialFailed`. `addrs` are
+    /// the addresses to try. If there are none, the driver looks the peer up in its address
+    /// sources.
+    Dial { peer: PeerId, addrs: Vec<SocketAddr> },
+    /// Asks the transport to open a bidirectional channel. `protocol` is the channel's protocol, as
+    /// a hint for its send priority.
+    OpenChannel { link: LinkId, channel: ChannelId, protocol: Protocol },
     /// Asks the transport to write to a channel, and to report `Drained` once it has accepted the
     /// bytes.
-    Write {
-        /// The channel to write to.
-        channel: ChannelId,
-        /// The header bytes, written first.
-        head: Head,
-        /// The reference-counted body, written after the header.
-        body: Bytes,
-    },
+    Write { channel: ChannelId, head: Head, body: Bytes },
     /// Asks the transport to close a channel in both directions.
-    CloseChannel {
-        /// The channel to close.
-        channel: ChannelId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
+    CloseChannel { channel: ChannelId, code: CloseCode },
     /// Asks the transport to close a connection.
-    CloseLink {
-        /// The connection to close.
-        link: LinkId,
-        /// The close code sent to the peer.
-        code: CloseCode,
-    },
-    /// Tells discovery, streams and groups that a connection was admitted.
-    Connected {
-        /// The remote peer.
-        peer: PeerId,
-        /// The id of the connection.
-        link: LinkId,
-        /// Whether this node dialled or accepted the connection.
-        side: Side,
-        /// The peer's verified record.
-        entry: SignedPeerEntry,
-        /// The TLS channel binding, known only to the two ends.
-        binding: [u8; 32],
-    },
+    CloseLink { link: LinkId, code: CloseCode },
+    /// Tells discovery, streams and groups that a connection was admitted. `binding` is the TLS
+    /// channel binding, known only to the two ends.
+    Connected { peer: PeerId, link: LinkId, side: Side, entry: SignedPeerEntry, binding: [u8; 32] },
     /// Tells discovery, streams and groups that an admitted connection closed.
-    Disconnected {
-        /// The remote peer.
-        peer: PeerId,
-        /// The id of the connection.
-        link: LinkId,
-        /// Why the connection closed.
-        reason: DownReason,
-    },
-    /// Tells discovery that an attempt to connect to a wanted peer failed.
-    Unreachable {
-        /// The peer that was dialled.
-        peer: PeerId,
-        /// True if the peer reported that it is in a different network.
-        foreign: bool,
-    },
+    Disconnected { peer: PeerId, link: LinkId, reason: DownReason },
+    /// Tells discovery that an attempt to connect to a wanted peer failed. `foreign` is true if the
+    /// peer reported that it is in a different network.
+    Unreachable { peer: PeerId, foreign: bool },
     /// Passes a frame from a control channel to discovery.
-    Control {
-        /// The peer that sent the frame.
-        peer: PeerId,
-        /// The connection that the frame arrived on.
-        link: LinkId,
-        /// The frame's kind.
-        kind: u8,
-        /// The frame's payload.
-        payload: Bytes,
-    },
+    Control { peer: PeerId, link: LinkId, kind: u8, payload: Bytes },
     /// Tells discovery that the transport accepted bytes from a control channel's send queue.
-    ControlDrained {
-        /// The connection that was written to.
-        link: LinkId,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    ControlDrained { link: LinkId, bytes: u32 },
     /// Tells the core that owns `protocol` that the peer opened a channel.
-    Accepted {
-        /// The peer that opened the channel.
-        peer: PeerId,
-        /// The id of the new channel.
-        channel: ChannelId,
-        /// The protocol that the channel is for.
-        protocol: Protocol,
-    },
-    /// Passes received bytes to the core that owns the channel.
-    Data {
-        /// The channel that the bytes arrived on.
-        channel: ChannelId,
-        /// The protocol that the channel is for.
-        protocol: Protocol,
-        /// The received bytes, without the channel's initial protocol byte.
-        chunk: Bytes,
-    },
+    Accepted { peer: PeerId, channel: ChannelId, protocol: Protocol },
+    /// Passes received bytes to the core that owns the channel. `chunk` is the received bytes,
+    /// without the channel's initial protocol byte.
+    Data { channel: ChannelId, protocol: Protocol, chunk: Bytes },
     /// Tells the core that owns a channel that the transport accepted bytes from its send queue.
-    Drained {
-        /// The channel that was written to.
-        channel: ChannelId,
-        /// The protocol that the channel is for.
-        protocol: Protocol,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    Drained { channel: ChannelId, protocol: Protocol, bytes: u32 },
     /// Tells the core that owns a channel that the peer closed it or the connection was lost.
-    ChannelDown {
-        /// The channel that closed.
-        channel: ChannelId,
-        /// The protocol that the channel was for.
-        protocol: Protocol,
-        /// Why the channel closed.
-        reason: DownReason,
-    },
-    /// Tells the driver that a connection was admitted, has a new round-trip time, or closed.
-    Path {
-        /// The remote peer.
-        peer: PeerId,
-        /// The round-trip time, or `None` if the connection closed.
-        rtt: Option<Duration>,
-    },
+    ChannelDown { channel: ChannelId, protocol: Protocol, reason: DownReason },
+    /// Tells the driver that a connection was admitted, has a new round-trip time, or closed. `rtt`
+    /// is the round-trip time, or `None` if the connection closed.
+    Path { peer: PeerId, rtt: Option<Duration> },
     /// Asks the driver to update a metric.
     Count(Counter),
     /// Asks the transport to change how it monitors a connection.

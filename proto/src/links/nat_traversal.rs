@@ -13,34 +13,20 @@ use crate::{
 /// A request from the NAT traversal core to the links core.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Steer {
     /// Keep a connection to this peer.
     Want(PeerId),
     /// The connection to this peer is no longer needed.
     Unwant(PeerId),
     /// Accept the next connection although it was not dialled here, and let it replace `replaces`.
-    Invite {
-        /// The new connection.
-        link: LinkId,
-        /// The connection to the same peer that it may replace.
-        replaces: Option<LinkId>,
-    },
+    Invite { link: LinkId, replaces: Option<LinkId> },
     /// Close the next connection that is reported.
     Refuse(LinkId),
     /// Sets whether this side closes the connection when it is idle.
-    Own {
-        /// The connection.
-        link: LinkId,
-        /// True if this side closes it.
-        ours: bool,
-    },
+    Own { link: LinkId, ours: bool },
     /// The relay tunnel that carries this connection has closed.
-    Lose {
-        /// The connection.
-        link: LinkId,
-        /// The code with which the tunnel closed.
-        code: CloseCode,
-    },
+    Lose { link: LinkId, code: CloseCode },
     /// Reset all dial backoffs.
     Retry,
 }

@@ -313,17 +313,14 @@ pub struct Snapshot {
 /// An event for a Raft member.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A member of this cluster is connected, and messages to it arrive in order. Repeated when its
-    /// `can_vote` changes.
-    Linked {
-        /// The member's replica id.
-        seat: Seat,
-        /// True if the member may vote and lead. A voter that may not any more wants to leave.
-        can_vote: bool,
-    },
+    /// `can_vote` changes. `can_vote` is true if the member may vote and lead. A voter that may not
+    /// any more wants to leave.
+    Linked { seat: Seat, can_vote: bool },
     /// A member has disconnected. Messages in flight to it may be lost.
     Unlinked(Seat),
     /// The replica ids of all connected peers in any cluster, replacing the previous list. A voter
@@ -331,44 +328,24 @@ pub enum Input {
     /// omitted.
     Met(Vec<Seat>),
     /// A message from a connected member arrived.
-    Message {
-        /// The member that sent the message.
-        from: Seat,
-        /// The received message.
-        message: Message,
-    },
+    Message { from: Seat, message: Message },
     /// Part of a large message from a connected member arrived, which shows that the member is
     /// alive. The host repeats this periodically until the message is complete.
     Receiving(Seat),
     /// A write is durable. It takes effect once all earlier writes are reported too.
     Persisted(Ticket),
-    /// Proposes entries for the log. Only a leader accepts them.
-    Propose {
-        /// [`Kind::Commands`] or [`Kind::Control`].
-        kind: Kind,
-        /// The number of entries; one unless they are commands.
-        count: u32,
-        /// The session and number of the first command.
-        origin: Origin,
-        /// The content of the entries.
-        data: Bytes,
-        /// The proposing member, which is notified as soon as the entries commit (RAFT-08).
-        asker: Option<Seat>,
-    },
+    /// Proposes entries for the log. Only a leader accepts them. `kind` is [`Kind::Commands`] or
+    /// [`Kind::Control`]. `count` is the number of entries; one unless they are commands. `asker`
+    /// is the proposing member, which is notified as soon as the entries commit (RAFT-08).
+    Propose { kind: Kind, count: u32, origin: Origin, data: Bytes, asker: Option<Seat> },
     /// Requests a read index, up to which the host must apply the log before a linearizable read.
-    Read {
-        /// The read's id, which is not used again.
-        id: u64,
-    },
+    /// `id` is the read's id, which is not used again.
+    Read { id: u64 },
     /// Compact the log: the host has a snapshot up to this applied entry.
     Compact(LogIndex),
-    /// The host replaced its state by a snapshot.
-    Install {
-        /// The term of the member that the snapshot comes from, when it was taken.
-        term: Term,
-        /// The snapshot that the log now starts after.
-        snapshot: Snapshot,
-    },
+    /// The host replaced its state by a snapshot. `term` is the term of the member that the
+    /// snapshot comes from, when it was taken.
+    Install { term: Term, snapshot: Snapshot },
     /// Sets whether this member may vote and lead. If not, it is removed from the voters, provided
     /// that another one remains.
     CanVote(bool),
@@ -392,24 +369,13 @@ pub enum Input {
     Heartbeat(Seat, Duration),
     /// The log size in bytes at which a leader refuses proposals (GRP-40).
     LogLimit(u64),
-    /// The channel to a peer has drained (WIN-11, WIN-12).
-    Channel {
-        /// The peer at the other end.
-        peer: PeerId,
-        /// The bytes that the channel has room for.
-        room: usize,
-        /// The minimum round-trip time, on a high-latency path.
-        rtt: Option<Duration>,
-    },
+    /// The channel to a peer has drained (WIN-11, WIN-12). `rtt` is the minimum round-trip time, on
+    /// a high-latency path.
+    Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
     /// Whether to keep the leader's window closed, because the disk has no room for entries (GRP-111).
     Throttle(bool),
     /// Drop the payloads of old, durable commands from memory (RAFT-32).
-    Unload {
-        /// The bytes of entries to keep.
-        tail: u64,
-        /// The last entry that the host has applied.
-        applied: LogIndex,
-    },
+    Unload { tail: u64, applied: LogIndex },
     /// The [weights](super::Log::unloaded_weights) of the stored runs that were unloaded.
     UnloadedWeights(Vec<u64>),
     /// These unloaded entries were read from disk (RAFT-33). Ignored unless they match the log.

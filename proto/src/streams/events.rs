@@ -157,93 +157,39 @@ impl fmt::Debug for ConsumerConfig {
 /// An input event for the streams core.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Input {
     /// A deadline may have passed.
     Timeout,
     /// A connection to a peer was established and admitted.
-    Connected {
-        /// The peer that connected.
-        peer: PeerId,
-        /// The new connection.
-        link: LinkId,
-    },
+    Connected { peer: PeerId, link: LinkId },
     /// A connection to a peer closed. Its channels have already been reported as closed.
-    Disconnected {
-        /// The peer that disconnected.
-        peer: PeerId,
-        /// The connection that closed.
-        link: LinkId,
-    },
+    Disconnected { peer: PeerId, link: LinkId },
     /// A peer's record was added, changed or removed.
     PeerChanged(PeerId),
     /// A peer opened a stream channel.
-    Accepted {
-        /// The peer that opened the channel.
-        peer: PeerId,
-        /// The new channel.
-        channel: ChannelId,
-    },
+    Accepted { peer: PeerId, channel: ChannelId },
     /// Bytes arrived on the channel.
-    Data {
-        /// The channel that received the bytes.
-        channel: ChannelId,
-        /// The received bytes.
-        chunk: Bytes,
-    },
+    Data { channel: ChannelId, chunk: Bytes },
     /// The transport accepted bytes that were written to a channel.
-    Drained {
-        /// The channel that was written to.
-        channel: ChannelId,
-        /// The number of bytes.
-        bytes: u32,
-    },
+    Drained { channel: ChannelId, bytes: u32 },
     /// A channel ended.
-    ChannelDown {
-        /// The channel that closed.
-        channel: ChannelId,
-        /// Why the channel closed.
-        reason: DownReason,
-    },
+    ChannelDown { channel: ChannelId, reason: DownReason },
     /// The application opened a producer.
-    OpenProducer {
-        /// The id of the new producer.
-        producer: ProducerId,
-        /// The producer's configuration.
-        config: ProducerConfig,
-    },
+    OpenProducer { producer: ProducerId, config: ProducerConfig },
     /// The last handle of a producer was dropped. The items that it offered are still sent.
     CloseProducer(ProducerId),
     /// The application opened a consumer.
-    OpenConsumer {
-        /// The id of the new consumer.
-        consumer: ConsumerId,
-        /// The consumer's configuration.
-        config: ConsumerConfig,
-    },
+    OpenConsumer { consumer: ConsumerId, config: ConsumerConfig },
     /// The consumer's handle is gone.
     CloseConsumer(ConsumerId),
-    /// A batch from a producer's send queue, within the window that the core opened.
-    Offer {
-        /// The producer that offers the items.
-        producer: ProducerId,
-        /// The number of items.
-        items: u32,
-        /// The payload bytes of these items.
-        payload: u64,
-        /// The items, each with its length in front (see [`item`](super::item)).
-        data: Bytes,
-    },
-    /// The application took items from a consumer.
-    Consumed {
-        /// The consumer that read the items.
-        consumer: ConsumerId,
-        /// The subscription through which the items came.
-        subscription: SubscriptionId,
-        /// The total items consumed from this subscription.
-        items: u64,
-        /// The total payload bytes consumed from this subscription.
-        bytes: u64,
-    },
+    /// A batch from a producer's send queue, within the window that the core opened. `data` holds
+    /// the items, of `payload` bytes in all, each with its length in front (see
+    /// [`item`](super::item)).
+    Offer { producer: ProducerId, items: u32, payload: u64, data: Bytes },
+    /// The application took items from a consumer. The items and payload bytes are totals of
+    /// the subscription.
+    Consumed { consumer: ConsumerId, subscription: SubscriptionId, items: u64, bytes: u64 },
     /// The node is shutting down, so close every channel gracefully.
     Shutdown,
     /// A request from the host, such as a flush or a job acknowledgement.
@@ -268,55 +214,26 @@ impl Input {
 /// An action that the streams core asks the links core or the host to perform.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
     /// To links: a link to this peer is needed.
     Want(PeerId),
     /// To links: a link to this peer is not needed any more.
     Unwant(PeerId),
     /// To links: open a channel.
-    Open {
-        /// The connection to open the channel on.
-        link: LinkId,
-        /// The id of the new channel.
-        channel: ChannelId,
-    },
+    Open { link: LinkId, channel: ChannelId },
     /// To links: write to a channel.
-    Write {
-        /// The channel to write to.
-        channel: ChannelId,
-        /// Header bytes.
-        head: Head,
-        /// The payload after the header, which may be shared among subscribers.
-        body: Bytes,
-    },
+    Write { channel: ChannelId, head: Head, body: Bytes },
     /// To links: end a channel.
-    Close {
-        /// The channel to close.
-        channel: ChannelId,
-        /// The code that the peer gets.
-        code: CloseCode,
-    },
+    Close { channel: ChannelId, code: CloseCode },
     /// To the host: items for a consumer's application.
     Deliver(Delivery),
-    /// To the host: raises the total items and bytes that may be offered to a producer.
-    Window {
-        /// The producer whose window grew.
-        producer: ProducerId,
-        /// The total items allowed since the producer started.
-        items: u64,
-        /// The total payload bytes allowed since the producer started.
-        bytes: u64,
-    },
+    /// To the host: raises the total items and bytes that may be offered to a producer. Both count
+    /// from its start.
+    Window { producer: ProducerId, items: u64, bytes: u64 },
     /// To the host: items that reached no consumer and never will (STR-20). Sent only if
     /// [`ProducerConfig::undelivered`] is set.
-    Undelivered {
-        /// The producer of the items.
-        producer: ProducerId,
-        /// The number of items.
-        items: u32,
-        /// The length-prefixed items.
-        data: Bytes,
-    },
+    Undelivered { producer: ProducerId, items: u32, data: Bytes },
     /// To the host: a closed producer has finished, and no further actions refer to it.
     Finished(ProducerId),
     /// To the host: update the subscription state that the application sees.
