@@ -114,7 +114,7 @@ impl Node {
             groups: GroupsCore::new(me, rng.fork("groups")),
             eventual: Replicas::new(me, rng.fork("eventual")),
             resources: Resources::new(),
-            router: Router::new(),
+            router: Router::default(),
             scratch: Scratch::default(),
         }
         .share_resources()

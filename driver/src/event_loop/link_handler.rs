@@ -182,9 +182,8 @@ impl<R: Runtime, T: Transport> LinkHandler<R, T> {
     pub(crate) fn close(&mut self) -> impl Future<Output = ()> + Send + 'static + use<R, T> {
         let transport = Arc::clone(&self.transport);
         // The sockets go with the future. What stays behind has no links, and so ignores all actions.
-        let direct = matches!(self.backend, Backend::Direct(_)).then(|| {
-            std::mem::replace(&mut self.backend, Backend::Tasks(TaskLinks::new(&self.shared)))
-        });
+        let idle = self.direct().is_some().then(|| Backend::Tasks(TaskLinks::new(&self.shared)));
+        let direct = idle.map(|idle| std::mem::replace(&mut self.backend, idle));
         let runtime = Arc::clone(&self.runtime);
         async move {
             if let Some(Backend::Direct(direct)) = direct {

@@ -10,7 +10,7 @@ use crate::{
     core::CoreId,
     eventual, functions,
     ids::{ChannelId, PeerId},
-    streams,
+    limits, streams,
     time::Instant,
     wire::{CloseCode, Protocol, header},
 };
@@ -27,6 +27,12 @@ fn first_frame(kind: u8) -> Option<(CoreId, u32)> {
 
 /// The owners of all open channels of a node, except the control channels.
 pub(super) type Channels = ChannelTable<CoreId>;
+
+impl Default for Channels {
+    fn default() -> Self {
+        Self::new(limits::SUBSCRIBE_TIMEOUT)
+    }
+}
 
 impl Channels {
     /// Records a channel that a core opens, and returns its protocol.

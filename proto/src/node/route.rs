@@ -27,7 +27,7 @@ use crate::{
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
     eventual, functions, groups,
     ids::{ChannelId, LinkId, PeerId},
-    limits, links, reach, streams,
+    links, reach, streams,
     time::Instant,
     wire::{CloseCode, Frame},
 };
@@ -47,7 +47,7 @@ pub(super) enum Routed {
 }
 
 /// The inputs that wait for a core, and what decides where they go.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Router {
     pub(super) queue: VecDeque<Routed>,
     /// Inputs that sum up a step, and so wait until `queue` is empty.
@@ -62,17 +62,6 @@ pub(super) struct Router {
 }
 
 impl Router {
-    pub(super) fn new() -> Self {
-        Self {
-            queue: VecDeque::new(),
-            deferred: VecDeque::new(),
-            channels: Channels::new(limits::SUBSCRIBE_TIMEOUT),
-            controls_keep_alive: false,
-            search: SearchStatus::default(),
-            leave_message: None,
-        }
-    }
-
     /// Routes an event from the host. If `steered`, dials go through the NAT traversal core.
     pub(super) fn on_event(&mut self, event: Event, steered: bool) {
         use {discovery::Input as D, links::Input as L, streams::Input as S};
@@ -204,10 +193,8 @@ impl Router {
             }
             L::Path { peer, rtt } => return out.push(Action::Path { peer, rtt }.into()),
             L::Count(counter) => return out.push(Action::CountLinks(counter).into()),
-            L::KeepAlive(link, mode) if self.controls_keep_alive => {
-                return O::report(Output::KeepAlive { link, mode }, out);
-            }
-            L::KeepAlive(..) => return,
+            L::KeepAlive(..) if !self.controls_keep_alive => return,
+            L::KeepAlive(link, mode) => return O::report(Output::KeepAlive { link, mode }, out),
             L::RefusalsChanged => {
                 return self
                     .deferred

@@ -16,24 +16,25 @@ impl Group {
     /// GRP-24: starts a graceful leave. A durable voter normally stays listed and only transfers
     /// leadership, so that a group whose members all stop can restart with any quorum.
     pub(super) fn leave(&mut self, cx: &mut Cx<'_>) {
-        if self.member.leaving.has_begun() {
+        let member = &mut self.member;
+        if member.leaving.has_begun() {
             return;
         }
-        let end = cx.now() + self.member.config.timing.leave_timeout;
-        let led = self.member.cluster.leads();
-        let resigns = !self.member.config.durable
-            || self.member.options.retires_on_leave
-            || self.member.cluster.should_resign(self.member.config.max_voters, &self.member.bonds);
+        let end = cx.now() + member.config.timing.leave_timeout;
+        let led = member.cluster.leads();
+        let resigns = !member.config.durable
+            || member.options.retires_on_leave
+            || member.cluster.should_resign(member.config.max_voters, &member.bonds);
         let vote = if resigns { Vote::Resigning } else { Vote::Kept };
-        self.member.leaving = Leaving::Until { end, led, vote };
+        member.leaving = Leaving::Until { end, led, vote };
         // Writes in flight stay valid after the vote is given up.
-        self.member.options.writes_without_vote |= resigns && self.member.config.can_vote;
-        self.member.on_options(self.member.options, cx);
-        self.member.changes |= Changes::BONDS | Changes::STATUS;
+        member.options.writes_without_vote |= resigns && member.config.can_vote;
+        member.on_options(member.options, cx);
+        member.changes |= Changes::BONDS | Changes::STATUS;
         if resigns {
-            self.member.raft(raft::Input::CanVote(false), cx);
+            member.raft(raft::Input::CanVote(false), cx);
         } else {
-            self.member.raft(raft::Input::Transfer(None), cx);
+            member.raft(raft::Input::Transfer(None), cx);
         }
     }
 
@@ -45,21 +46,18 @@ impl Group {
 
     /// Closes the group once no other member depends on this one.
     pub(super) fn advance_leave(&mut self, cx: &mut Cx<'_>) {
-        if !self.member.leaving.has_begun() {
+        let member = &mut self.member;
+        if !member.leaving.has_begun() {
             return;
         }
-        match self.member.leaving.next_step(
-            &self.member.cluster,
-            self.member.commands.is_idle(),
-            &self.member.bonds,
-        ) {
+        match member.leaving.next_step(&member.cluster, member.commands.is_idle(), &member.bonds) {
             Departure::Later => {}
             Departure::HandOver => {
-                self.member.raft(raft::Input::Transfer(None), cx);
+                member.raft(raft::Input::Transfer(None), cx);
             }
             Departure::Confirm(leader, at) => {
-                let asked = self.member.bonds.signal(&leader.peer, Signal::Leaving, cx);
-                self.member.leaving.advance(if asked {
+                let asked = member.bonds.signal(&leader.peer, Signal::Leaving, cx);
+                member.leaving.advance(if asked {
                     Vote::Confirming(leader, at)
                 } else {
                     Vote::Released

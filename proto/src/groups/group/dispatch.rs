@@ -51,27 +51,29 @@ impl Group {
     }
 
     fn on_control(&mut self, run: &Run, control: Control, cx: &mut Cx<'_>) {
-        let (index, tenure) = (self.member.commands.index(), self.member.cluster.tenure());
+        let member = &mut self.member;
+        let index = member.commands.index();
         match control {
             Control::Fork { from } => {
-                if let Some(replica) = self.member.cluster.replica_mut() {
+                if let Some(replica) = member.cluster.replica_mut() {
                     replica.on_forked(from, index);
-                    self.member.changes |= Changes::STATUS;
+                    member.changes |= Changes::STATUS;
                 }
             }
-            Control::Yield { to } => self.member.on_yield(to, cx),
-            Control::Delete { at } => self.deletion.on_deleted(&mut self.member, at, cx),
-            Control::Decided(decision) => self.member.on_decided(decision, cx),
+            Control::Yield { to } => member.on_yield(to, cx),
+            Control::Delete { at } => self.deletion.on_deleted(member, at, cx),
+            Control::Decided(decision) => member.on_decided(decision, cx),
             Control::Mark => {
-                let Some(replica) = self.member.cluster.replica() else { return };
+                let Some(replica) = member.cluster.replica() else { return };
                 self.reclaim.on_marker(run.first);
                 let snapshot = replica.snapshot(run, index);
-                let sessions = self.member.commands.encoded_sessions(run.first);
-                let (_, snapshots, mut step) = self.member.parts(cx);
+                let sessions = member.commands.encoded_sessions(run.first);
+                let (_, snapshots, mut step) = member.parts(cx);
                 snapshots.freeze(snapshot, &sessions, &mut step);
             }
             Control::Compare => {
-                let (_, snapshots, mut step) = self.member.parts(cx);
+                let tenure = member.cluster.tenure();
+                let (_, snapshots, mut step) = member.parts(cx);
                 snapshots.compares_at(index.0);
                 snapshots.take_digest(run.first, tenure, &mut step);
             }

@@ -90,39 +90,40 @@ impl Group {
     }
 
     fn on_signal(&mut self, peer: PeerId, signal: Signal, cx: &mut Cx<'_>) {
+        let member = &mut self.member;
         match signal {
             Signal::Ping => {
-                self.member.bonds.signal(&peer, Signal::Pong, cx);
+                member.bonds.signal(&peer, Signal::Pong, cx);
             }
-            Signal::Writes => self.member.bonds.allow_writes(&peer),
-            Signal::Remove(voter) => drop(self.member.raft(raft::Input::Evict(voter), cx)),
+            Signal::Writes => member.bonds.allow_writes(&peer),
+            Signal::Remove(voter) => drop(member.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {
-                let member = self.member.bonds.get(&peer).zip(self.member.cluster.raft());
-                if member.is_some_and(|(announced, raft)| {
+                let known = member.bonds.get(&peer).zip(member.cluster.raft());
+                if known.is_some_and(|(announced, raft)| {
                     !raft.is_voter(&Seat { peer, id: announced.seat })
                 }) {
-                    self.member.bonds.signal(&peer, Signal::Released, cx);
+                    member.bonds.signal(&peer, Signal::Released, cx);
                 }
             }
-            Signal::Released if self.member.cluster.leader() == Some(peer) => {
-                self.member.leaving.advance(Vote::Released)
+            Signal::Released if member.cluster.leader() == Some(peer) => {
+                member.leaving.advance(Vote::Released)
             }
             Signal::Pong => {
-                self.member.bonds.on_pong(&peer);
-                self.eligibility.on_pong(&mut self.member, &peer);
+                member.bonds.on_pong(&peer);
+                self.eligibility.on_pong(member, &peer);
             }
             Signal::Usable(usable) => {
-                self.member.bonds.on_usable(&peer, usable);
-                self.member.changes |= Changes::STATUS;
+                member.bonds.on_usable(&peer, usable);
+                member.changes |= Changes::STATUS;
             }
             Signal::Room(room) => {
-                self.member.bonds.on_room(&peer, room);
-                self.member.changes |= Changes::STATUS;
+                member.bonds.on_room(&peer, room);
+                member.changes |= Changes::STATUS;
             }
-            Signal::Check(id) => RedundancyChecks::on_check(&mut self.member, peer, id),
+            Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
             Signal::Delete(_) | Signal::Deleted(..) => {
-                self.deletion.on_signal(&mut self.member, peer, signal, cx)
+                self.deletion.on_signal(member, peer, signal, cx)
             }
             Signal::Compact(operator) => self.reclaim.on_asked(operator),
             Signal::Released => {}

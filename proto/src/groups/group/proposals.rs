@@ -36,7 +36,7 @@ impl Group {
         {
             return Err(RefusalReason::NotLeader);
         }
-        let asker = self.member.bonds.get(&peer).map(|announced| Seat { peer, id: announced.seat });
+        let asker = self.member.bonds.get(&peer).map(|it| Seat { peer, id: it.seat });
         let appended =
             self.member.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx);
         appended.ok_or(RefusalReason::NotLeader)?.map_err(RefusalReason::from)

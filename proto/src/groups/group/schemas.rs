@@ -17,10 +17,8 @@ impl Group {
         }
         let has_data = |announced: &Announcement| announced.established || announced.commands > 0;
         let logged = self.member.cluster.raft().is_some_and(|raft| raft.log().commands() > 0);
-        let (holds, leader) = (
-            logged || self.member.bonds.mine().is_some_and(has_data),
-            self.member.cluster.leader(),
-        );
+        let holds = logged || self.member.bonds.mine().is_some_and(has_data);
+        let leader = self.member.cluster.leader();
         let superior = self.member.bonds.mismatches().filter(|(peer, announced, _)| {
             has_data(announced)
                 || !holds && announced.leads && leader.is_none_or(|leader| leader == *peer)
@@ -50,10 +48,7 @@ impl Group {
     }
 
     fn report_mismatch(&self, why: String, withdrawn: bool, cx: &mut Cx<'_>) {
-        cx.shared.reports.push(Report::SchemaMismatch {
-            group: self.member.config.id,
-            why,
-            withdrawn,
-        });
+        let group = self.member.config.id;
+        cx.shared.reports.push(Report::SchemaMismatch { group, why, withdrawn });
     }
 }
