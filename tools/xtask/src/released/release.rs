@@ -28,7 +28,7 @@ const EXAMPLES: [(&str, &str); 7] = [
     ("rate_limiter", "with a budget of 500 a second"),
 ];
 
-pub(super) const RELEASES: [Release; 3] = [
+pub(super) const RELEASES: [Release; 4] = [
     Release {
         commit: "47ab34c98522974b52077c69c976fa4782007efc",
         pages: &["write-your-own-driver"],
@@ -92,6 +92,14 @@ pub(super) const RELEASES: [Release; 3] = [
             EXAMPLES[5],
             EXAMPLES[6],
         ],
+        services: true,
+        replicas: true,
+    },
+    Release {
+        commit: "60261c6438a9deef78bb6b43c4035488d980904e",
+        // Its other pages and its examples use the API of the release before.
+        pages: &["guides/collections", "guides/groups", "operations/sizing"],
+        examples: &[],
         services: true,
         replicas: true,
     },
