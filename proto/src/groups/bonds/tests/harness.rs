@@ -1,5 +1,5 @@
 //! A test harness with two members and an in-memory connection. Each side does the routing of
-//! `Groups`, but leaves the bond events to the test.
+//! `GroupsCore`, but leaves the bond events to the test.
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
