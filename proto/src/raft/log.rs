@@ -24,6 +24,8 @@ pub struct Log {
     /// The last entry of the snapshot, just before the first run.
     base: Position,
     last: Position,
+    /// All entries after this one have the term of the last.
+    before_last_term: LogIndex,
     commands: u64,
     bytes: u64,
     /// No entry after this one is unloaded.
@@ -110,7 +112,9 @@ impl Log {
     /// The term of an entry; `None` if it is not known here.
     #[must_use]
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
-        if index == self.last.index {
+        // Every step asks for the term of the commit index, which is usually the last term.
+        let after = self.before_last_term.max(self.base.index);
+        if index == self.last.index || after < index && index < self.last.index {
             return Some(self.last.term);
         }
         if index == self.base.index {
@@ -143,6 +147,9 @@ impl Log {
     }
 
     fn push(&mut self, run: Run) {
+        if run.term != self.last.term {
+            self.before_last_term = run.first.prev();
+        }
         self.last = run.end();
         self.bytes += run.data.len() as u64;
         self.commands += run.commands();
@@ -176,6 +183,7 @@ impl Log {
             }
         }
         self.last = self.runs.back().map_or(self.base, Run::end);
+        self.before_last_term = self.last.index;
         self.unloaded = self.unloaded.min(self.last.index);
         self.examined = self.examined.min(self.end);
         self.pages.clear();
