@@ -29,11 +29,14 @@ impl<C: Core> Adapter<C> {
     where
         A: TryFrom<C::Action, Error = C::Action>,
     {
+        self.core.handle(env, input, &mut self.outputs);
+        if self.outputs.is_empty() {
+            return;
+        }
         // A host need not poll, so what it leaves from earlier steps is limited.
         while self.others.len() > limits::STREAM_REPORTS {
             self.others.pop_front();
         }
-        self.core.handle(env, input, &mut self.outputs);
         for output in self.outputs.drain() {
             match output.try_into() {
                 Ok(action) => out.push(action),

@@ -293,7 +293,8 @@ impl Node {
                 }
             }
             Routed::Reach(input) => {
-                let env = reach::Env::new(now, discovery.catalog(), links.paths(), links.policy());
+                let catalog = discovery.catalog();
+                let env = reach::Env { now, catalog, paths: links.paths(), policy: links.policy() };
                 self.reach.handle(env, input, &mut scratch.reach);
                 for output in scratch.reach.drain() {
                     router.on_reach(output, out);

@@ -245,7 +245,7 @@ fn a_group_can_be_joined_again() {
     let durable = || Box::new(GroupConfig { durable: true, ..config("a") });
     let group = config("a").id;
     harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
-    let (seat, stored) = (SeatId([1; 16]), crate::raft::Stored::default());
+    let (seat, stored) = (SeatId([1; 16]), raft::Stored::default());
     let loaded = Loaded { seat, boot: 1, boots: Vec::new(), stored, snapshot: None };
     harness.step(CoreInput::Input { group, input: Input::Loaded(Box::new(loaded)) });
     // The member bootstraps and has a command that is not yet durable, so leaving is not immediate.
@@ -276,7 +276,7 @@ fn bonded(harness: &mut Harness) -> ChannelId {
         follows: None,
         established: true,
         commands: 1,
-        end: crate::raft::Position::default(),
+        end: raft::Position::default(),
         parent: None,
         left: false,
     };
@@ -304,14 +304,14 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
     harness.link(1);
     let channel = bonded(&mut harness);
     let append = |bytes: usize| {
-        let (term, index) = (crate::raft::Term(1), crate::raft::LogIndex(0));
-        let prev = crate::raft::Position::default();
-        let (kind, data) = (crate::raft::Kind::Control, Bytes::from(alloc::vec![1; bytes]));
-        let run = crate::raft::Run::empty(term, index.next(), kind);
-        let run = crate::raft::Run { data, ..run };
+        let (term, index) = (raft::Term(1), raft::LogIndex(0));
+        let prev = raft::Position::default();
+        let (kind, data) = (raft::Kind::Control, Bytes::from(alloc::vec![1; bytes]));
+        let run = raft::Run::empty(term, index.next(), kind);
+        let run = raft::Run { data, ..run };
         let runs = if bytes == 0 { Vec::new() } else { alloc::vec![run] };
-        let append = crate::raft::Append { term, prev, runs, commit: index, round: 1 };
-        let message = crate::raft::Message::Append(append);
+        let append = raft::Append { term, prev, runs, commit: index, round: 1 };
+        let message = raft::Message::Append(append);
         let frame =
             frames::Frame::Raft { lineage: Lineage([7; 16]), seat: SeatId([0; 16]), message };
         let mut bytes = Vec::new();

@@ -175,20 +175,15 @@ pub enum Counter {
 
 /// The read-only environment of one step of [`ReachCore`](super::ReachCore).
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Env<'a> {
-    pub(super) now: Now,
-    pub(super) catalog: &'a Catalog,
-    pub(super) paths: &'a Paths,
-    pub(super) policy: &'a Policy,
-}
-
-impl<'a> Env<'a> {
-    /// Combines the clocks, the known peers, the connections and the admission policy.
-    #[must_use]
-    pub const fn new(now: Now, catalog: &'a Catalog, paths: &'a Paths, policy: &'a Policy) -> Self {
-        Self { now, catalog, paths, policy }
-    }
+    /// The monotonic and the wall clock.
+    pub now: Now,
+    /// The known peers.
+    pub catalog: &'a Catalog,
+    /// The established connections.
+    pub paths: &'a Paths,
+    /// The admission policy.
+    pub policy: &'a Policy,
 }
 
 /// An input to the NAT traversal core.
