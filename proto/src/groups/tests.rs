@@ -256,9 +256,12 @@ fn a_group_can_be_joined_again() {
     harness.step(CoreInput::Input { group, input });
     assert!(!is_closed(&harness.leave("a"), "a"));
     harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
-    assert!(harness.groups.groups[&group].seat().is_some(), "still the first");
+    assert!(harness.groups.groups[&group].member.cluster.seat().is_some(), "still the first");
     assert!(is_closed(&harness.advance(1_000), "a"));
-    assert!(harness.groups.groups[&group].seat().is_none(), "it waits for its store again");
+    assert!(
+        harness.groups.groups[&group].member.cluster.seat().is_none(),
+        "it waits for its store again"
+    );
     // A second leave applies to the rejoined group.
     assert!(is_closed(&harness.leave("a"), "a"));
     assert!(harness.groups.groups.is_empty() && harness.groups.rejoin.is_empty());
