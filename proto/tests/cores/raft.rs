@@ -1,0 +1,134 @@
+//! The Raft core, with the test in the role of the other members.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mosaik_proto::{
+    Core as _,
+    raft::{
+        Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Position, RaftCore,
+        Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, sole,
+    },
+    rng::Rng,
+    streams::item,
+    time::Instant,
+};
+use mosaik_testkit::peers::id;
+
+use crate::harness::{assert_reached_all, step};
+
+fn seat(name: &str) -> Seat {
+    Seat { peer: id(name), id: SeatId([1; 16]) }
+}
+
+const fn at(term: u64, index: u64) -> Position {
+    Position { term: Term(term), index: LogIndex(index) }
+}
+
+fn command() -> Bytes {
+    let mut batch = Vec::new();
+    item::append(&mut batch, &[7; 100]);
+    batch.into()
+}
+
+/// Runs a step, and completes its writes.
+fn run(raft: &mut RaftCore, input: Input) -> Vec<Action> {
+    let mut actions = step(raft, Instant::ZERO, input);
+    for at in 0..actions.len() {
+        if let Action::Persist { ticket, .. } = actions[at] {
+            actions.extend(run(raft, Input::Persisted(ticket)));
+        }
+    }
+    actions
+}
+
+fn lead() {
+    let config = Config { durable: true, ..Config::new(seat("a")) };
+    let raft = &mut RaftCore::found(config, Rng::new([1; 32]), Instant::ZERO).paced();
+    let propose = || Input::Propose {
+        kind: Kind::Commands,
+        count: 1,
+        origin: Origin::default(),
+        data: command(),
+        asker: None,
+    };
+    assert_eq!(raft.deadline(), Some(Instant::ZERO));
+    find!(run(raft, Input::Timeout), Action::Role { role: Role::Leader, .. });
+    find!(run(raft, Input::BlockLeadership(true)), Action::Role { role: Role::Follower, .. });
+    find!(run(raft, Input::BlockLeadership(false)), Action::Role { role: Role::Leader, .. });
+    let applied =
+        find!(run(raft, propose()), Action::Apply(it) if it.data == command() => it.clone());
+    let last = raft.commit();
+    find!(run(raft, Input::Read { id: 1 }), Action::ReadReady { id: 1, index } if *index == last);
+    find!(run(raft, Input::RewriteState), Action::Persist { write, .. } if write.hard.is_some());
+
+    let loaded = raft.log().bytes();
+    run(raft, Input::Unload { tail: 0, applied: last });
+    assert!(raft.log().bytes() < loaded);
+    run(raft, Input::UnloadedWeights(vec![9_000]));
+    assert_eq!(raft.log().unloaded_weights(LogIndex(0)), [9_000]);
+    run(raft, Input::Page(vec![applied]));
+    run(raft, Input::Release(last));
+    run(raft, Input::LogLimit(0));
+    find!(run(raft, propose()), Action::Refused(Refused::LogFull));
+    run(raft, Input::Compact(last));
+    assert_eq!(raft.log().base().index, last);
+
+    run(raft, Input::Met(vec![seat("b")]));
+    find!(run(raft, Input::Linked { seat: seat("b"), can_vote: true }), Action::Send { to, .. } if *to == seat("b"));
+    for input in [
+        Input::Channel { peer: id("b"), room: 0, rtt: None },
+        Input::Evict(id("b")),
+        Input::Transfer(None),
+    ] {
+        run(raft, input);
+        assert_eq!(raft.role(), Role::Leader, "a learner is neither evicted nor made the leader");
+    }
+}
+
+fn follow() {
+    let base = Snapshot { membership: sole(seat("a")), ..Snapshot::default() };
+    let stored = Stored { base: base.clone(), ..Stored::default() };
+    let raft = &mut RaftCore::new(Config::new(seat("b")), stored, Rng::new([2; 32]), Instant::ZERO);
+    let from_leader = |message| Input::Message { from: seat("a"), message };
+    let append = |term| {
+        let runs = vec![Run::empty(Term(term), LogIndex(1), Kind::Noop)];
+        let append =
+            Append { term: Term(term), prev: at(0, 0), runs, commit: LogIndex(0), round: 1 };
+        from_leader(Message::Append(append))
+    };
+    run(raft, Input::Linked { seat: seat("a"), can_vote: true });
+    run(raft, Input::Heartbeat(seat("a"), Duration::from_secs(5)));
+    find!(run(raft, append(1)), Action::Role { leader: Some(_), .. });
+    run(raft, Input::Receiving(seat("a")));
+    assert!(
+        raft.deadline() > Some(Instant::from_millis(10_000)),
+        "it allows for the slow heartbeat"
+    );
+    find!(run(raft, append(2)), Action::Truncated(LogIndex(1)));
+    find!(run(raft, Input::Committed(at(2, 1))), Action::Apply(_));
+    find!(run(raft, append(3)), Action::Faulty { fault: Fault::ContradictsCommit, .. });
+    find!(run(raft, Input::Throttle(true)), Action::Send { message: Message::Ack(_), .. });
+    find!(
+        run(raft, from_leader(Message::Behind { term: Term(3), round: 2, base: at(3, 9) })),
+        Action::Fetch { .. }
+    );
+    run(raft, Input::Install { term: Term(3), snapshot: Snapshot { last: at(3, 9), ..base } });
+    assert_eq!(raft.commit(), LogIndex(9));
+
+    find!(run(raft, Input::SuspectLeader), Action::Role { leader: None, .. });
+    run(raft, Input::VoteFloor(at(5, 20)));
+    let vote = from_leader(Message::Vote { term: Term(4), last: at(3, 9), transfer: true });
+    find!(run(raft, vote), Action::Send { message: Message::VoteReply { granted: false, .. }, .. });
+    for input in [Input::CanVote(false), Input::Unlinked(seat("a")), Input::Campaign] {
+        run(raft, input);
+        assert_eq!(raft.role(), Role::Follower, "a learner does not campaign");
+    }
+}
+
+#[test]
+fn raft_leads_and_follows() {
+    lead();
+    follow();
+    assert_reached_all(include_str!("../../src/raft/events.rs"), ["Input", "Action"]);
+}
