@@ -1,0 +1,238 @@
+//! The state machine of a bounded event log. See `docs/spec/log.md`.
+
+#[cfg(test)]
+mod tests;
+
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Blob, Decoder, Encoder, RestoreError,
+    btree::{BulkLoader, Tree, drain::Drain},
+    checksum::{Checksum, hash},
+};
+use crate::{groups::Index, wire};
+
+// These values decide what a command removes, so they are part of the format and not limits.
+const INITIAL_MAX_BYTES: u64 = 256 * 1024 * 1024;
+/// The bytes that an entry counts in addition to its value.
+const ENTRY_OVERHEAD: u64 = 48;
+/// The entries that one command removes, besides those that make room for its own.
+const REMOVALS: usize = 4_096;
+
+/// A command for a [`Log`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Command {
+    /// Marks the log as existing, as every command does.
+    Open,
+    /// Appends values under consecutive offsets.
+    Append(Vec<Blob>),
+    /// Removes the entries up to and including this offset.
+    Trim(u64),
+    /// Sets the size beyond which the oldest entries are removed.
+    SetMaxBytes(u64),
+}
+
+/// Values in the order of their offsets, of which the oldest are removed. Clones share their data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Log {
+    header: Header,
+    entries: Tree<u64, Blob>,
+    bytes: u64,
+    checksum: Checksum,
+}
+
+/// The state that outlives the entries, and the first value of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Header {
+    exists: bool,
+    /// The highest offset that was assigned, and the highest that was removed. Zero is no offset.
+    last: u64,
+    trimmed: u64,
+    max_bytes: u64,
+}
+
+impl Default for Header {
+    fn default() -> Self {
+        Self { exists: false, last: 0, trimmed: 0, max_bytes: INITIAL_MAX_BYTES }
+    }
+}
+
+impl Log {
+    /// Applies the command with index `at`.
+    ///
+    /// An append returns the offset of its last value. Another command returns an offset if it has
+    /// left entries that are due for removal; a [`Command::Trim`] of that offset continues.
+    pub fn apply(&mut self, command: Command, at: Index) -> Option<u64> {
+        self.header.exists = true;
+        match command {
+            Command::Open => None,
+            Command::Append(values) => {
+                self.append(values, at);
+                self.trim(0);
+                Some(self.header.last)
+            }
+            Command::Trim(through) => self.trim(through.min(self.header.last)),
+            Command::SetMaxBytes(bytes) => {
+                self.header.max_bytes = bytes;
+                self.trim(0)
+            }
+        }
+    }
+
+    /// Returns true once a command was applied.
+    #[must_use]
+    pub const fn exists(&self) -> bool {
+        self.header.exists
+    }
+
+    /// Returns the highest offset that was assigned, or zero.
+    #[must_use]
+    pub const fn last_offset(&self) -> u64 {
+        self.header.last
+    }
+
+    /// Returns the highest offset that was removed, or zero.
+    #[must_use]
+    pub const fn trimmed(&self) -> u64 {
+        self.header.trimmed
+    }
+
+    /// Returns the size beyond which the oldest entries are removed.
+    #[must_use]
+    pub const fn max_bytes(&self) -> u64 {
+        self.header.max_bytes
+    }
+
+    /// Returns the size of the entries, with a fixed overhead for each.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Estimates the size of a snapshot, in constant time.
+    #[must_use]
+    pub const fn snapshot_bytes(&self) -> u64 {
+        self.checksum.bytes()
+    }
+
+    /// Returns the number of entries.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns true if the log has no entries.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns true if an entry has this offset.
+    #[must_use]
+    pub fn contains(&self, offset: u64) -> bool {
+        self.entries.contains_key(&offset)
+    }
+
+    /// Returns the entries after an offset, in order.
+    pub fn after(&self, offset: u64) -> impl Iterator<Item = (u64, &Blob)> {
+        let entries = self.entries.range(Bound::Excluded(&offset), Bound::Unbounded);
+        entries.map(|(offset, value)| (*offset, value))
+    }
+
+    /// Returns a checksum of the whole state in constant time. It is 0 until the log exists.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let Header { exists, last, trimmed, max_bytes } = self.header;
+        let header = hash([&last.to_le_bytes(), &trimmed.to_le_bytes(), &max_bytes.to_le_bytes()]);
+        if exists { self.checksum.get().wrapping_add(header).max(1) } else { 0 }
+    }
+
+    /// Returns the bytes of a snapshot, in pieces.
+    #[must_use]
+    pub fn into_encoder(self) -> Encoder {
+        let mut header = Some(self.header);
+        let mut entries = Drain::new(self.entries);
+        Encoder::new(move |sink| match header.take() {
+            Some(header) => {
+                sink.put(&header);
+                true
+            }
+            None => entries.advance().map(|entry| sink.put(entry)).is_some(),
+        })
+    }
+
+    /// Decodes a log from a snapshot.
+    ///
+    /// # Errors
+    /// [`RestoreError`] if the bytes were not produced by [`into_encoder`](Self::into_encoder).
+    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let mut log = Self { header: from.decode()?, ..Self::default() };
+        let mut entries = BulkLoader::default();
+        let mut previous = log.header.trimmed;
+        while from.has_more() {
+            let (offset, value) = from.decode::<(u64, Blob)>()?;
+            log.count(offset, &value);
+            if offset <= previous || !entries.push(offset, value) {
+                return Err(RestoreError::Order);
+            }
+            previous = offset;
+        }
+        // Only the oldest entries are removed, so a snapshot that ends earlier is truncated.
+        if previous != log.header.last {
+            return Err(wire::DecodeError.into());
+        }
+        Ok(Self { entries: entries.finish(), ..log })
+    }
+
+    fn append(&mut self, values: Vec<Blob>, at: Index) {
+        // A log that is above a lowered limit must not grow either.
+        let limit = self.header.max_bytes.max(self.bytes);
+        for value in values {
+            let offset = (self.header.last + 1).max(at.0);
+            self.header.last = offset;
+            self.count(offset, &value);
+            self.entries.insert(offset, value);
+            while self.exceeds(limit) {
+                self.remove_oldest();
+            }
+        }
+    }
+
+    fn count(&mut self, offset: u64, value: &Blob) {
+        self.bytes += value.len() as u64 + ENTRY_OVERHEAD;
+        self.checksum.add([&offset.to_le_bytes(), value]);
+    }
+
+    /// Removes entries up to `through` or beyond the limit. Returns `through` if some are left.
+    fn trim(&mut self, through: u64) -> Option<u64> {
+        let is_due = |log: &Self| {
+            log.exceeds(log.header.max_bytes)
+                || log.entries.first().is_some_and(|(offset, _)| *offset <= through)
+        };
+        for _ in 0..REMOVALS {
+            if !is_due(self) {
+                return None;
+            }
+            self.remove_oldest();
+        }
+        is_due(self).then_some(through)
+    }
+
+    /// The newest entry stays whatever its size.
+    const fn exceeds(&self, limit: u64) -> bool {
+        self.bytes > limit && self.entries.len() > 1
+    }
+
+    fn remove_oldest(&mut self) {
+        let Some((&offset, _)) = self.entries.first() else { return };
+        if let Some(value) = self.entries.remove(&offset) {
+            self.header.trimmed = offset;
+            self.bytes -= value.len() as u64 + ENTRY_OVERHEAD;
+            self.checksum.take([&offset.to_le_bytes(), &value]);
+        }
+    }
+}
