@@ -1,0 +1,96 @@
+//! The replicated state of an event log.
+
+use std::{any::type_name, marker::PhantomData};
+
+use mosaik_driver::groups::Index;
+use mosaik_proto::collections::{
+    Blob, Decoder, Encoder, RestoreError,
+    log::{Command, Log},
+};
+
+use super::{Content, Kind, RawChange, SessionNumber};
+use crate::{
+    Value,
+    types::{Parameter, Types},
+    undecodable::{Entry, Undecodable},
+};
+
+/// The encoded entries of a log. Readers follow the entries themselves, so it records no changes.
+#[derive(Debug)]
+pub(crate) struct LogContent<T> {
+    pub(crate) log: Log,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: Value> Content for LogContent<T> {
+    type Command = Command;
+    type Answer = Option<u64>;
+    type At = u64;
+    type Key = u64;
+    type Raw = Blob;
+    type Value = T;
+    type State = Log;
+
+    const KIND: Kind = Kind::Log;
+
+    fn types() -> Types {
+        Types::new(&Self::type_name(), "mosaik.collections.log", [Parameter::of::<T>("value")])
+    }
+
+    fn type_name() -> String {
+        format!("Log<{}>", type_name::<T>())
+    }
+
+    fn empty(_: SessionNumber) -> Self {
+        Self { log: Log::default(), value: PhantomData }
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        at: Index,
+        _: impl FnMut(RawChange<Self>),
+    ) -> Option<Option<u64>> {
+        Some(self.log.apply(command, at))
+    }
+
+    fn state(&self) -> Log {
+        self.log.clone()
+    }
+
+    fn with_state(&self, log: Log) -> Self {
+        Self { log, value: PhantomData }
+    }
+
+    fn freeze(&self) -> Encoder {
+        self.state().into_encoder()
+    }
+
+    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        Ok(self.with_state(Log::decode(from)?))
+    }
+
+    fn bytes(&self) -> u64 {
+        self.log.snapshot_bytes()
+    }
+
+    fn adds_data(command: &Command) -> bool {
+        matches!(command, Command::Append(_))
+    }
+
+    fn digest(&self) -> u64 {
+        self.log.digest()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (u64, Blob)> + Send + use<T> {
+        std::iter::empty()
+    }
+
+    fn decode(offset: &u64, value: &Blob) -> Result<(u64, T), Undecodable> {
+        Ok((*offset, Entry::of(value).value()?))
+    }
+
+    fn size(raw: &Blob) -> usize {
+        raw.len()
+    }
+}

@@ -1,0 +1,177 @@
+//! The replicated event log.
+
+mod entries;
+
+use std::{future::ready, ops::Range, vec::Vec};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::log::Command,
+    ids::{GroupId, StoreId},
+};
+
+pub use self::entries::{LogEntries, LogError};
+use crate::{
+    CollectionConfig, CollectionFromDef, Error, Value, Version, When,
+    common_methods::collection,
+    content::log::LogContent,
+    handle::Handle,
+    key::{EncodeError, encode_value},
+    write::WriteFuture,
+};
+
+/// A bounded, replicated log of events, which any number of consumers read at their own pace.
+///
+/// Each entry has an *offset*. Offsets increase, but are not consecutive. When the log exceeds its
+/// [limit](Self::set_max_bytes), the oldest entries are removed, and a reader that had not reached
+/// them gets [`LogError::Trimmed`]. Every member keeps all entries in memory.
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik::collections::Log;
+///
+/// let events = Log::<String>::new(&network, "events");
+/// events.append("order 7 was placed".into()).await?;
+///
+/// let mut entries = events.read_after(None);
+/// while let Some(entry) = entries.next().await {
+///     let (offset, event) = entry?;
+///     println!("{offset}: {event}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
+pub struct Log<T: Value, const IS_WRITER: bool = true>(pub(crate) Handle<LogContent<T>>);
+
+/// A [`Log`] with read and write access.
+pub type LogWriter<T> = Log<T, true>;
+/// A read-only [`Log`].
+pub type LogReader<T> = Log<T, false>;
+
+collection!(Log [T: Value] [], LogReader<T>, LogWriter<T>);
+
+impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
+    /// Reads the entries after `offset` from the local replica, and then follows new ones.
+    ///
+    /// Pass the offset of the last entry that you have processed, or `None` to start at the oldest
+    /// entry. To read only new entries, pass [`last_offset`](Self::last_offset) after a
+    /// [`sync`](Self::sync).
+    pub fn read_after(&self, offset: Option<u64>) -> LogEntries<T> {
+        LogEntries::new(self.0.clone(), offset)
+    }
+
+    /// Returns the offset of the oldest entry in the local replica.
+    #[must_use]
+    pub fn first_offset(&self) -> Option<u64> {
+        self.0.read(|content| content.log.after(0).next().map(|(offset, _)| offset))
+    }
+
+    /// Returns the offset of the last append that the local replica has applied, even if its entry
+    /// was trimmed.
+    #[must_use]
+    pub fn last_offset(&self) -> Option<u64> {
+        Some(self.0.read(|content| content.log.last_offset())).filter(|offset| *offset > 0)
+    }
+
+    /// Returns the number of entries in the local replica.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.0.read(|content| content.log.len())
+    }
+
+    /// Returns true if the local replica has no entries.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the size of the local replica: the encoded values, and 48 bytes per entry.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.read(|content| content.log.bytes())
+    }
+
+    /// Returns the limit of [`bytes`](Self::bytes), according to the local replica.
+    #[must_use]
+    pub fn max_bytes(&self) -> u64 {
+        self.0.read(|content| content.log.max_bytes())
+    }
+}
+
+impl<T: Value> Log<T, true> {
+    /// Appends a value and returns its offset.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
+    ///
+    /// # Errors
+    /// [`Error`] if the write fails, for example for lack of a quorum. After [`Error::Unknown`] the
+    /// entry may be present. To retry without a duplicate, append in a
+    /// [transaction](crate::Store::transact) that has a condition.
+    pub fn append(&self, value: T) -> WriteFuture<T, u64> {
+        let command = append_command([&value]);
+        self.0.call(value, command, |version, last, _| last.ok_or(Error::Unheard(Some(version))))
+    }
+
+    /// Appends all values atomically, and returns their consecutive offsets. Without values, it
+    /// writes nothing and returns an empty range.
+    ///
+    /// # Errors
+    /// As [`append`](Self::append).
+    pub fn extend(&self, values: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>, Range<u64>> {
+        let values: Vec<_> = values.into_iter().collect();
+        if values.is_empty() {
+            return Box::pin(ready(Ok(0..0)));
+        }
+        let command = append_command(&values);
+        self.0.call(values, command, |version, last, values| match last {
+            Some(last) => Ok(last + 1 - values.len() as u64..last + 1),
+            None => Err(Error::Unheard(Some(version))),
+        })
+    }
+
+    /// Removes the entries up to and including the offset `through`.
+    ///
+    /// # Cancel safety
+    /// Large removals take several writes. If the future is dropped, some entries may stay.
+    ///
+    /// # Errors
+    /// [`Error`] if a write fails. Some entries may have been removed; it is safe to retry.
+    pub fn trim(&self, through: u64) -> WriteFuture<u64> {
+        self.shrink(through, Command::Trim(through))
+    }
+
+    /// Sets the size beyond which the oldest entries are removed, and removes them. The newest entry
+    /// stays whatever its size. The limit is replicated, and is 256 MiB at first.
+    ///
+    /// # Cancel safety
+    /// Large removals take several writes. If the future is dropped, later appends complete them.
+    ///
+    /// # Errors
+    /// As [`trim`](Self::trim).
+    pub fn set_max_bytes(&self, bytes: u64) -> WriteFuture<u64> {
+        self.shrink(bytes, Command::SetMaxBytes(bytes))
+    }
+
+    /// LOG-03: sends `command`, and continues until no entry is due for removal.
+    fn shrink(&self, input: u64, command: Command) -> WriteFuture<u64> {
+        let log = self.0.clone();
+        let send = move |command| log.call(input, Ok(command), |at, rest, _| Ok((at, rest)));
+        let mut sent = send(command);
+        Box::pin(async move {
+            loop {
+                match sent.await? {
+                    (version, None) => return Ok(version),
+                    (_, Some(through)) => sent = send(Command::Trim(through)),
+                }
+            }
+        })
+    }
+}
+
+pub(crate) fn append_command<'a, T: Value>(
+    values: impl IntoIterator<Item = &'a T>,
+) -> Result<Command, EncodeError> {
+    values.into_iter().map(encode_value).collect::<Result<_, _>>().map(Command::Append)
+}
