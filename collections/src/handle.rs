@@ -236,6 +236,18 @@ impl<C: Content> Handle<C> {
         }
     }
 
+    /// Queues a command whose failure is not reported to the application.
+    pub(crate) fn write_in_background(&self, command: &C::Command) {
+        match &self.location {
+            Location::Standalone(group) => group.execute_in_background(command),
+            Location::Store(group, part, _) => {
+                if let Ok(command) = part.write(command) {
+                    group.execute_in_background(&command);
+                }
+            }
+        }
+    }
+
     /// Like [`write`](Self::write), for several elements. Empty input writes nothing and returns
     /// the current version.
     pub(crate) fn write_many<T: Send + Sync + 'static>(

@@ -1,0 +1,118 @@
+//! The distributed lock.
+
+mod claim;
+mod guard;
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    PeerId,
+    collections::Lease,
+    ids::{GroupId, StoreId},
+};
+
+use self::claim::Claim;
+pub use self::guard::LockGuard;
+use crate::{
+    CollectionConfig, CollectionFromDef, Error, Version, When, common_methods::collection,
+    content::lock::LockContent, handle::Handle,
+};
+
+/// A distributed lock. All nodes that open a lock with the same name share it.
+///
+/// Callers get the lock in the order in which their requests were committed, also within one
+/// process. It is not reentrant. The lock is released when its [guard](LockGuard) is dropped, and
+/// about 3 s after its holder has crashed or become unreachable.
+///
+/// A standalone lock is a Raft group, in which every writer votes unless it is
+/// [non-voting](CollectionConfig::non_voting), so keep the handle for as long as the program runs. For
+/// many locks, or to fence transactions, use [`Store::lock`](crate::Store::lock).
+///
+/// # Examples
+/// ```
+/// # async fn reindex(_: u64) {}
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik::collections::Lock;
+///
+/// let lock = Lock::new(&network, "reindex");
+/// let guard = lock.lock().await?;
+/// tokio::select! {
+///     () = reindex(guard.token()) => {}
+///     () = guard.lost() => eprintln!("stopped: another node may hold the lock"),
+/// }
+/// guard.unlock().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias = "mutex")]
+pub struct Lock<const IS_WRITER: bool = true>(pub(crate) Handle<LockContent>);
+
+/// A [`Lock`] that can be acquired.
+pub type LockWriter = Lock<true>;
+/// A [`Lock`] that can only be observed.
+pub type LockReader = Lock<false>;
+
+collection!(Lock [] [], LockReader, LockWriter);
+
+impl<const IS_WRITER: bool> Lock<IS_WRITER> {
+    /// Returns true if the lock is held according to the local replica, which may be stale.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.holder().is_some()
+    }
+
+    /// Returns the node that holds the lock according to the local replica.
+    #[must_use]
+    pub fn holder(&self) -> Option<PeerId> {
+        self.0.read(|content| match content.first.as_ref()?.1.lease {
+            Lease::While(session) => Some(session.peer),
+            Lease::For(_) => None,
+        })
+    }
+
+    /// Returns the number of callers that wait for the lock according to the local replica.
+    #[must_use]
+    pub fn waiters(&self) -> usize {
+        self.0.read(|content| content.table.len().saturating_sub(1))
+    }
+}
+
+impl Lock<true> {
+    /// Waits for the lock. A waiter whose node is unreachable for 3 s loses its place, and queues again.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the caller holds nothing and loses its place in the queue. That is
+    /// also so if its request was in flight, or there is no quorum.
+    ///
+    /// # Errors
+    /// [`Error`] if the request cannot be committed, for example for lack of a quorum, or if the lock is
+    /// deleted or the node shuts down. The caller holds nothing then.
+    pub async fn lock(&self) -> Result<LockGuard, Error<()>> {
+        loop {
+            let mut claim = Claim::submit(&self.0).await?;
+            if let Some(token) = claim.wait_for_turn().await? {
+                return Ok(LockGuard::new(claim, token));
+            }
+        }
+    }
+
+    /// Takes the lock, or returns `None` if another caller holds it or has asked for it first. Needs a
+    /// quorum either way.
+    ///
+    /// # Cancel safety
+    /// As [`lock`](Self::lock).
+    ///
+    /// # Errors
+    /// As [`lock`](Self::lock).
+    pub async fn try_lock(&self) -> Result<Option<LockGuard>, Error<()>> {
+        loop {
+            let mut claim = Claim::submit(&self.0).await?;
+            if claim.is_waiting() {
+                // The next caller must not find this claim ahead of its own.
+                return claim.release().await.map(|()| None);
+            }
+            if let Some(token) = claim.wait_for_turn().await? {
+                return Ok(Some(LockGuard::new(claim, token)));
+            }
+        }
+    }
+}
