@@ -286,6 +286,8 @@ impl GroupsCore {
             | Fact::CheckRedundancy { group, .. }
             | Fact::BarrierReached { group, .. }
             | Fact::RequireUpgraded { group, .. }
+            | Fact::CheckAbilities { group, .. }
+            | Fact::RequireAbilities { group, .. }
             | Fact::Deletion { group, .. }
             | Fact::SetAside { group, .. }
             | Fact::Copied { group }

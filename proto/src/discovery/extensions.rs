@@ -101,6 +101,8 @@ abilities! {
     CALL_DENIALS = 20,
     /// Appends a snapshot marker when a member of its group asks for one (GRP-110).
     COMPACTION = 23,
+    /// Applies the job queues and logs of a store (QUE-20).
+    QUEUES = 25,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

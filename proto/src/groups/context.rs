@@ -161,6 +161,11 @@ impl Cx<'_> {
         self.env.catalog.get(peer).is_some_and(|entry| entry.abilities().has(ability))
     }
 
+    /// True if the peer is known to lack one of the abilities. A peer without a record does not count.
+    pub(super) fn lacks(&self, peer: &PeerId, abilities: Abilities) -> bool {
+        self.env.catalog.get(peer).is_some_and(|entry| !entry.abilities().has(abilities))
+    }
+
     /// True unless both this node and the peer advertise [`Abilities::LIFECYCLE`].
     pub(super) fn is_legacy(&self, peer: &PeerId) -> bool {
         let catalog = self.env.catalog;

@@ -38,8 +38,7 @@ use self::{
     redundancy_checks::RedundancyChecks, removals::Removals,
 };
 use super::{
-    DeletionInput, Fact, GroupConfig, Input, Rejection, context::Cx, dirty_flags::Changes,
-    member::LocalMember,
+    Fact, GroupConfig, Input, Rejection, context::Cx, dirty_flags::Changes, member::LocalMember,
 };
 use crate::{
     raft::{self, Run},
@@ -153,18 +152,17 @@ impl Group {
                 member.reply(request, Eligibility::check_upgraded(member, cx), cx);
             }
             Fact::RequireUpgraded { required, .. } => {
-                self.eligibility.require_upgraded(member, required, cx)
+                Eligibility::require_upgraded(member, required, cx)
             }
+            Fact::CheckAbilities { request, abilities, .. } => {
+                member.reply(request, Eligibility::check(member, abilities, cx), cx);
+            }
+            Fact::RequireAbilities { abilities, .. } => Eligibility::require(member, abilities, cx),
             Fact::CheckRedundancy { request, .. } => {
                 self.checks.check_redundancy(member, request, cx)
             }
             Fact::BarrierReached { barrier, .. } => Readiness::on_barrier(member, barrier, cx),
-            Fact::Deletion { input, .. } => {
-                self.deletion.on_input(member, input, cx);
-                if input == DeletionInput::Require {
-                    self.eligibility.warn_about_outdated(member, cx);
-                }
-            }
+            Fact::Deletion { input, .. } => self.deletion.on_input(member, input, cx),
             Fact::LogOnDisk { tail, weights, .. } => {
                 self.log_on_disk.on_log_on_disk(member, tail, weights)
             }

@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     core::{Core as _, Outbox},
+    discovery::Abilities,
     ids::{PeerId, RequestId},
     raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, Role, Seat},
     rng::Rng,
@@ -62,8 +63,8 @@ pub(super) struct LocalMember {
     pub(super) leaving: Leaving,
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
     pub(super) withdrawn: bool,
-    /// COL-15: true if only members that support deletion can apply this replica's log.
-    pub(super) needs_deletion: bool,
+    /// The abilities that a member needs to apply this replica's log (COL-12, COL-15, QUE-21).
+    pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
     pub(super) changes: Changes,
     operator: Operator,
@@ -88,7 +89,7 @@ impl LocalMember {
             faults: Faults::new(),
             leaving: Leaving::No,
             withdrawn: false,
-            needs_deletion: false,
+            required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
             operator: Operator::default(),
             commit_reports: CommitReports::default(),

@@ -8,6 +8,7 @@ use core::time::Duration;
 use super::{DeletionClaim, Index, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
+    discovery::Abilities,
     ids::{GroupId, PeerId, RequestId},
     raft::{Lineage, LogIndex, Position, Run},
     trace::Spans,
@@ -98,8 +99,25 @@ pub enum Fact {
         /// True if the data requires the current version.
         required: bool,
     },
+    /// Asks whether all voters and connected members are known to have these abilities (QUE-20).
+    CheckAbilities {
+        /// The id of the group.
+        group: GroupId,
+        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
+        request: RequestId,
+        /// The abilities that a command will require.
+        abilities: Abilities,
+    },
+    /// Sets the abilities that a member needs to read the log and the snapshots. The log is not
+    /// replicated to members that lack one (COL-12, COL-15, QUE-21).
+    RequireAbilities {
+        /// The id of the group.
+        group: GroupId,
+        /// All required abilities.
+        abilities: Abilities,
+    },
     /// An input about deleting a group or a part of its state. Needs
-    /// [`Abilities::DELETION`](crate::discovery::Abilities::DELETION).
+    /// [`Abilities::DELETION`].
     Deletion {
         /// The id of the group.
         group: GroupId,

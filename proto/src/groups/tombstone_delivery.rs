@@ -38,7 +38,7 @@ impl Cx<'_> {
 
     /// True if the peer is known not to support deletion. A peer without a record does not count.
     pub(super) fn lacks_deletion(&self, peer: &PeerId) -> bool {
-        self.env.catalog.get(peer).is_some_and(|it| !it.abilities().has(Abilities::DELETION))
+        self.lacks(peer, Abilities::DELETION)
     }
 
     /// Keeps tombstones, and sends the new ones to the peers that are connected or name their groups.

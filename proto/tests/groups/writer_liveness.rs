@@ -83,3 +83,34 @@ fn col_12_an_outdated_member_gets_no_entries_until_it_is_upgraded() {
     cluster.start(1);
     cluster.commit(1);
 }
+
+#[test]
+fn que_20_a_member_without_an_ability_is_named() {
+    let (mut cluster, _) = formed(1, 3, |_| durable());
+    let check = |cluster: &mut Cluster| {
+        let abilities = Abilities::QUEUES;
+        cluster.learn(0, Fact::CheckAbilities { group: group(), request: RequestId(1), abilities });
+        cluster.hosts[0].replies.remove(0).1
+    };
+    assert_eq!(check(&mut cluster), Ok(()));
+    cluster.set_abilities(1, Abilities::OURS.without(Abilities::QUEUES));
+    assert_eq!(check(&mut cluster), Err(OperatorError::Outdated(peer(1))));
+    cluster.crash(1);
+    cluster.run(SECOND);
+    assert!(check(&mut cluster).is_err());
+}
+
+#[test]
+fn que_21_a_member_without_a_required_ability_gets_no_entries() {
+    let mut cluster = Cluster::without(1, 2, &[1], |_| durable());
+    cluster.commit(0);
+    cluster.learn(0, Fact::RequireAbilities { group: group(), abilities: Abilities::QUEUES });
+    cluster.set_abilities(1, Abilities::OURS.without(Abilities::QUEUES));
+    cluster.start(1);
+    cluster.run(30 * SECOND);
+    assert!(cluster.hosts[1].status().log.index().is_zero());
+    cluster.crash(1);
+    cluster.set_abilities(1, Abilities::OURS);
+    cluster.start(1);
+    cluster.commit(1);
+}

@@ -3,12 +3,12 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use mosaik_proto::{groups::Fact, limits, time::Instant};
+use mosaik_proto::{discovery::Abilities, groups::Fact, limits, time::Instant};
 
 use super::{
     environment::Environment,
@@ -25,6 +25,7 @@ use crate::{
         maintenance::{Here, Upkeep},
         state_machine::StateMachine,
     },
+    sync::watch::lock,
 };
 
 /// The minimum time between two log lines about the upkeep failures of one state machine.
@@ -41,8 +42,8 @@ pub(crate) struct UpkeepTimers {
     /// Failures since the last log line, and when the next line is allowed.
     failures: u64,
     next_log: Instant,
-    /// True once the state machine has called [`Here::require_upgraded`].
-    upgraded_only: AtomicBool,
+    /// The abilities that the state machine has passed to [`Here::require`].
+    required: Mutex<Abilities>,
 }
 
 impl UpkeepTimers {
@@ -50,7 +51,7 @@ impl UpkeepTimers {
     /// timer. Must not be called after the state machine has failed.
     pub(crate) fn run_upkeep<M: StateMachine>(&mut self, machine: &mut M, env: &Environment) {
         self.collect_outcomes(env);
-        let wanted = guarded(|| machine.upkeep(&Here(env, &self.upgraded_only)));
+        let wanted = guarded(|| machine.upkeep(&Here(env, &self.required)));
         let Upkeep { commands, again } = wanted.unwrap_or_else(|why| {
             self.on_failure(&format_args!("`upkeep` {why}"), env);
             Upkeep::default()
@@ -68,8 +69,9 @@ impl UpkeepTimers {
     /// Forgets that the state machine required upgraded members, after it was replaced by an empty
     /// one.
     pub(crate) fn reset(&mut self, env: &Environment) {
-        if std::mem::take(self.upgraded_only.get_mut()) {
-            env.out.fact(Fact::RequireUpgraded { group: env.out.group, required: false });
+        if std::mem::take(&mut *lock(&self.required)) != Abilities::NONE {
+            let abilities = Abilities::NONE;
+            env.out.fact(Fact::RequireAbilities { group: env.out.group, abilities });
         }
     }
 

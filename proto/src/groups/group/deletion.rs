@@ -2,14 +2,15 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
+use super::eligibility::Eligibility;
 use crate::{
+    discovery::Abilities,
     groups::{
         DeletionClaim, DeletionInput, Notice, OperatorError, Rejection, Report,
         bonds::frames::{Announcement, Signal},
         cluster::{Leaving, Replica, Vote},
         commands::control::Control,
         context::Cx,
-        dirty_flags::Changes,
         member::LocalMember,
     },
     ids::{PeerId, RequestId},
@@ -66,8 +67,7 @@ impl Deletion {
                 member.reply(request, result, cx);
             }
             DeletionInput::Require => {
-                member.needs_deletion = true;
-                member.changes |= Changes::BONDS;
+                Eligibility::require(member, member.required.and(Abilities::DELETION), cx);
             }
             DeletionInput::Claim(peer, claim) => {
                 if self.claims.len() < limits::TOMBSTONES {

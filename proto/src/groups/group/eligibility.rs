@@ -1,6 +1,6 @@
 //! Decides which connected members get the log, and which of them may vote.
 //!
-//! A member that runs an older version gets no log that it cannot read (COL-11, COL-12). A durable
+//! A member that runs an older version gets no log that it cannot read (COL-12, QUE-21). A durable
 //! sole voter promotes no in-memory writer (GRP-62): as the second voter, it would add no durability,
 //! and its crash would cost the quorum.
 
@@ -8,6 +8,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 
 use crate::{
     Short,
+    discovery::Abilities,
     groups::{
         OperatorError, bonds::frames::Signal, context::Cx, dirty_flags::Changes,
         member::LocalMember,
@@ -16,13 +17,18 @@ use crate::{
     raft::Founders,
 };
 
+/// The abilities that a log can require, and the features that require them.
+const FEATURES: [(Abilities, &str); 3] = [
+    (Abilities::LIFECYCLE, "entry versions"),
+    (Abilities::DELETION, "deleting collections"),
+    (Abilities::QUEUES, "queues and logs in a store"),
+];
+
 /// What this member knows about the eligibility of the others.
 #[derive(Debug, Default)]
 pub(super) struct Eligibility {
     /// In-memory writers that have to respond before they are promoted.
     pinged: BTreeSet<PeerId>,
-    /// True if older versions cannot read the log.
-    upgraded_only: bool,
 }
 
 impl Eligibility {
@@ -45,10 +51,8 @@ impl Eligibility {
         let gap = member.cluster.has_gap();
         member.cluster.gap_excludes_member =
             gap && member.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
-        let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer));
-        let admits = |peer: &PeerId| admits(peer) && !(self.upgraded_only && cx.is_outdated(peer));
-        let required = member.needs_deletion;
-        let admits = |peer: &PeerId| admits(peer) && !(required && cx.lacks_deletion(peer));
+        let required = member.required;
+        let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer) || cx.lacks(peer, required));
         let members =
             member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits, reads));
         for event in members.into_iter().flatten() {
@@ -106,48 +110,59 @@ impl Eligibility {
         member.changes |= Changes::BONDS.when(self.pinged.remove(peer));
     }
 
-    pub(super) fn require_upgraded(
-        &mut self,
-        member: &mut LocalMember,
-        required: bool,
-        cx: &Cx<'_>,
-    ) {
-        self.upgraded_only = required;
+    /// Replicates only to members that have all these abilities.
+    pub(super) fn require(member: &mut LocalMember, abilities: Abilities, cx: &Cx<'_>) {
+        member.required = abilities;
         member.changes |= Changes::BONDS;
-        self.warn_about_outdated(member, cx);
-    }
-
-    pub(super) fn warn_about_outdated(&self, member: &LocalMember, cx: &Cx<'_>) {
         for (peer, _) in member.bonds.peers() {
-            self.warn_if_outdated(member, &peer, cx);
+            Self::warn_if_outdated(member, &peer, cx);
         }
     }
 
-    pub(super) fn warn_if_outdated(&self, member: &LocalMember, peer: &PeerId, cx: &Cx<'_>) {
-        let feature = if self.upgraded_only && cx.is_outdated(peer) {
-            "entry versions"
-        } else if member.needs_deletion && cx.lacks_deletion(peer) {
-            "deleting collections"
-        } else {
-            return;
-        };
-        tracing::warn!(
-            %peer,
-            group = %Short(member.config.id),
-            "not replicating to this peer until it is upgraded: it does not support {feature}"
-        );
+    pub(super) fn require_upgraded(member: &mut LocalMember, required: bool, cx: &Cx<'_>) {
+        let others = member.required.without(Abilities::LIFECYCLE);
+        Self::require(member, if required { others.and(Abilities::LIFECYCLE) } else { others }, cx);
     }
 
-    /// Checks that every voter and every reachable member is known to be upgraded.
+    pub(super) fn warn_if_outdated(member: &LocalMember, peer: &PeerId, cx: &Cx<'_>) {
+        let is_missing = |ability| member.required.has(ability) && cx.lacks(peer, ability);
+        if let Some((_, feature)) = FEATURES.iter().find(|(ability, _)| is_missing(*ability)) {
+            tracing::warn!(
+                %peer,
+                group = %Short(member.config.id),
+                "not replicating to this peer until it is upgraded: it does not support {feature}"
+            );
+        }
+    }
+
+    /// Checks that every voter and every connected member is known to have the abilities.
+    pub(super) fn check(
+        member: &LocalMember,
+        abilities: Abilities,
+        cx: &Cx<'_>,
+    ) -> Result<(), OperatorError> {
+        let connected = member.bonds.peers().map(|(peer, _)| peer);
+        let others: Vec<_> = connected.chain(Self::other_voters(member, cx)?).collect();
+        if let Some(peer) = others.iter().find(|peer| cx.lacks(peer, abilities)) {
+            return Err(OperatorError::Outdated(*peer));
+        }
+        if cx.env.catalog.local().is_some_and(|ours| !ours.abilities().has(abilities)) {
+            return Err(OperatorError::Outdated(cx.me));
+        }
+        let unknown = others.into_iter().find(|peer| !cx.has_ability(peer, abilities));
+        unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
+    }
+
+    /// COL-11: checks that no member runs release R2 or older, and that every voter is connected.
     pub(super) fn check_upgraded(member: &LocalMember, cx: &Cx<'_>) -> Result<(), OperatorError> {
-        if let Some((peer, _)) = member.bonds.peers().find(|(peer, _)| cx.is_legacy(peer)) {
-            return Err(OperatorError::Outdated(peer));
-        }
+        Self::check(member, Abilities::LIFECYCLE, cx)?;
+        let mut voters = Self::other_voters(member, cx)?.into_iter();
+        let unreachable = voters.find(|peer| member.bonds.get(peer).is_none());
+        unreachable.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
+    }
+
+    fn other_voters(member: &LocalMember, cx: &Cx<'_>) -> Result<Vec<PeerId>, OperatorError> {
         let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
-        let mut others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me);
-        match others.find(|peer| member.bonds.get(peer).is_none()) {
-            Some(peer) => Err(OperatorError::VersionUnknown(peer)),
-            None => Ok(()),
-        }
+        Ok(voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect())
     }
 }

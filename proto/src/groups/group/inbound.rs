@@ -1,6 +1,8 @@
 //! Routes what arrives from other members to the part of the group that it concerns.
 
-use super::{Group, readiness::Readiness, redundancy_checks::RedundancyChecks};
+use super::{
+    Group, eligibility::Eligibility, readiness::Readiness, redundancy_checks::RedundancyChecks,
+};
 use crate::{
     groups::{
         Report,
@@ -26,7 +28,7 @@ impl Group {
                 self.member.bonds.on_usable(&peer, !cx.reports_health(&peer));
                 self.member.declare_writes(&peer, cx);
                 self.eligibility.ping_in_memory_writers(&mut self.member, peer, cx);
-                self.eligibility.warn_if_outdated(&self.member, &peer, cx);
+                Eligibility::warn_if_outdated(&self.member, &peer, cx);
                 self.member.on_announcement(peer, cx);
             }
             BondEvent::Changed(peer) => self.member.on_announcement(peer, cx),

@@ -2,6 +2,7 @@
 
 use super::LocalMember;
 use crate::{
+    discovery::Abilities,
     groups::{
         Index, Notice, Output,
         cluster::{Deferral, Replica, Verdict},
@@ -178,7 +179,7 @@ impl LocalMember {
     pub(in crate::groups) fn reset_replica(&mut self, cx: &mut Cx<'_>) {
         self.cluster.keep_loss();
         self.commit_reports = CommitReports::default();
-        self.needs_deletion = false;
+        self.required = Abilities::NONE;
         if !self.commands.index().is_zero() {
             self.output(Output::Reset, cx);
             if !self.config.restartable {
