@@ -16,6 +16,8 @@ mod encoder;
 pub mod expiry;
 pub mod journal;
 pub mod lease;
+pub mod log;
+pub mod queue;
 pub mod ranking;
 pub mod register;
 pub mod sequence;

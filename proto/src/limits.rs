@@ -20,7 +20,7 @@ mod windows;
 
 // The limits that the documentation of a public item refers to.
 pub use self::{
-    collections::{JOURNAL_BYTES, LEASE_AGAIN, MEMBER_PROBE, SNAPSHOT_PIECE},
+    collections::{JOURNAL_BYTES, LEASE_AGAIN, LOCK_UNCONFIRMED, MEMBER_PROBE, SNAPSHOT_PIECE},
     discovery::{
         DRIFT_MAX, ENTRY_BYTES, ENTRY_LIST, ENTRY_TICKETS, LONELY_AFTER, SILENCE_MAX,
         TOMBSTONE_LIFE,

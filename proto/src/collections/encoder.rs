@@ -27,6 +27,12 @@ impl Encoder {
         Self::new(move |sink| value.take().map(|value| sink.put(&value)).is_some())
     }
 
+    /// Creates the snapshot that consists of this one and then `next`.
+    pub(super) fn followed_by(self, next: Self) -> Self {
+        let mut parts = [self, next];
+        Self::new(move |sink| parts.iter_mut().any(|part| part.0.write_next(sink)))
+    }
+
     /// Counts the bytes that are left. This visits every element, but copies none.
     #[must_use]
     pub fn count_bytes(&self) -> u64 {

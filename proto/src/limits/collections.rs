@@ -13,6 +13,9 @@ pub const SNAPSHOT_PIECE: usize = 32 * 1024;
 pub const LEASE_AGAIN: Duration = Duration::from_secs(1);
 /// Time without data from a member after which the leader removes its ephemeral entries.
 pub const MEMBER_AWAY: Duration = Duration::from_secs(3);
+/// Time without a confirmation by a quorum after which the holder of a lock regards it as lost. It is
+/// shorter than the time after which the leader passes the lock on.
+pub const LOCK_UNCONFIRMED: Duration = MEMBER_AWAY.saturating_sub(MEMBER_PROBE);
 /// Time between the leader's probes of a member that has ephemeral entries.
 pub const MEMBER_PROBE: Duration = Duration::from_millis(250);
 /// A longer time between two probes means that the leader stalled, and the silence is reset.
@@ -33,3 +36,9 @@ pub const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
 pub const TTL_SAMPLES: usize = 1_024;
 /// The maximum background commands, such as TTL removals, that one state machine has in flight.
 pub const UPKEEP_COMMANDS: usize = 16 * 1024;
+/// The default for the size beyond which a job queue refuses pushes.
+pub const QUEUE_BYTES: u64 = 256 * 1024 * 1024;
+/// The default for how long a job queue remembers a deduplication key.
+pub const QUEUE_DEDUP_WINDOW: Duration = Duration::from_secs(600);
+/// The longest reason that a rejected job keeps.
+pub const QUEUE_REASON_BYTES: usize = 1_024;

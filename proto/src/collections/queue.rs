@@ -1,0 +1,411 @@
+//! The state machine of a durable job queue. See `docs/spec/queue.md`.
+//!
+//! The state machine itself assigns jobs to workers, at the end of each command. All timing is left
+//! to an [`Expiry`], which ends the entries of a table of leases.
+
+mod command;
+mod jobs;
+mod leases;
+#[cfg(test)]
+mod tests;
+mod workers;
+
+use alloc::vec::Vec;
+
+use self::{
+    jobs::{Job, Jobs, State},
+    leases::{Ended, Leases},
+    workers::{Worker, Workers},
+};
+use super::{
+    Blob, Decoder, Encoder, Expiry, Lease, RestoreError, Session, Table, checksum::hash, table::v2,
+};
+use crate::{groups::Index, time::UnixMillis};
+
+pub use self::command::{
+    Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
+};
+
+// These constants decide what a command does, so they are part of the format and not in `limits`.
+
+/// The most jobs that one worker holds, or that one [`Command::Take`] returns.
+pub const SLOTS: u32 = 1_024;
+/// The memory that a job is assumed to need besides its payload and its order key.
+pub const JOB_OVERHEAD: u64 = 192;
+/// The size that the leases may always reach, however small the limit for jobs is.
+const LEASE_BYTES: u64 = 256 << 20;
+
+/// A queue of jobs, with its workers.
+#[derive(Clone, Debug, Default)]
+pub struct Queue {
+    /// The name from the first [`Command::Open`], for reports.
+    name: Option<Blob>,
+    last_id: u64,
+    last_token: u64,
+    jobs: Jobs,
+    workers: Workers,
+    leases: Leases,
+}
+
+/// The command that is being applied.
+struct Step<'a> {
+    at: Index,
+    expiry: &'a mut Expiry,
+}
+
+impl Queue {
+    /// Checks the commands of one write. The caller applies either all of them or none (QUE-03,
+    /// QUE-07).
+    ///
+    /// # Errors
+    /// [`Refusal`] if the jobs do not fit, or a receipt is no longer valid.
+    pub fn admits(&self, commands: &[Command]) -> Result<(), Refusal> {
+        let mut confirms = false;
+        for command in commands {
+            match command {
+                Command::Confirm(receipt)
+                | Command::Check(receipt)
+                | Command::Release { receipt, cause: Failure::Rejected(_), .. } => {
+                    self.job(*receipt)?;
+                }
+                // A job that waits for its retry has been charged for this delivery already.
+                Command::Release { receipt, .. } | Command::Extend { receipt, .. }
+                    if !self.is_running(*receipt) =>
+                {
+                    return Err(Refusal::JobLost);
+                }
+                _ => {}
+            }
+            confirms |= matches!(command, Command::Confirm(_));
+        }
+        let mut bytes = self.jobs.bytes();
+        for command in commands {
+            let Command::Push { jobs, max_bytes } = command else { continue };
+            // Otherwise a full queue whose jobs push further jobs could never drain.
+            let limit = if confirms { max_bytes.saturating_mul(2) } else { *max_bytes };
+            for job in jobs.iter().filter(|job| self.leases.first_push(job).is_none()) {
+                bytes += jobs::size(&job.payload, job.order_key.as_ref());
+                let remembers = self.leases.table.bytes() < limit.max(LEASE_BYTES);
+                if bytes > limit || job.once.is_some() && !remembers {
+                    return Err(Refusal::Full);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the command with index `at`, which was [admitted](Self::admits), and tells this
+    /// member's `expiry` of the leases that it changes.
+    pub fn apply(&mut self, command: Command, at: Index, expiry: &mut Expiry) -> Answer {
+        let step = &mut Step { at, expiry };
+        let mut answer = Answer::Done;
+        match command {
+            Command::Open(name) => _ = self.name.get_or_insert(name),
+            Command::Push { jobs, .. } => {
+                answer = Answer::Ids(jobs.into_iter().map(|job| self.push(job, step)).collect());
+            }
+            Command::Join { worker, session, slots, timeout_ms } => {
+                self.join(worker, Worker::new(session, slots.clamp(1, SLOTS), timeout_ms), step);
+            }
+            Command::Leave { worker, started } => self.leave(worker, started, step),
+            Command::Take { count, timeout_ms } => {
+                let next = |_| Some(self.deliver(self.jobs.next()?, None, Some(timeout_ms), step));
+                answer = Answer::Taken((0..count.min(SLOTS)).map_while(next).collect());
+            }
+            // The receipt is not checked again: an earlier step of the same transaction may have freed
+            // a slot, and so have assigned this job.
+            Command::Confirm(receipt) => _ = self.remove(receipt.id, step),
+            Command::Check(_) => {}
+            Command::Release { receipt, cause, delay_ms } => {
+                self.fail(receipt.id, cause, delay_ms, step);
+            }
+            Command::Extend { receipt, time_ms } => self.leases.extend(receipt.id, time_ms, step),
+            Command::Revive { ids, now } => {
+                let revived = ids.into_iter().filter_map(|id| self.revive(id, now, step));
+                answer = Answer::Ids(revived.collect());
+            }
+            Command::Remove(mut ids) => {
+                ids.retain(|id| self.remove(*id, step).is_some());
+                answer = Answer::Ids(ids);
+            }
+            Command::Expire(keys) => self.expire(keys, step),
+        }
+        self.assign(step);
+        answer
+    }
+
+    /// Returns the name from the first [`Command::Open`].
+    #[must_use]
+    pub fn name(&self) -> &[u8] {
+        self.name.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the leases, for [`Expiry::poll`]. The keys that it ends go into [`Command::Expire`].
+    #[must_use]
+    pub const fn leases(&self) -> &Table {
+        &self.leases.table
+    }
+
+    /// Returns the worker's first delivery with a token above `after`.
+    #[must_use]
+    pub fn next_delivery(&self, worker: WorkerId, after: u64) -> Option<Delivery> {
+        let (_, id) = self.jobs.held_by(worker, after).next()?;
+        Some(self.jobs.get(id)?.delivery(id))
+    }
+
+    /// True if this delivery is in progress.
+    #[must_use]
+    pub fn is_running(&self, receipt: Receipt) -> bool {
+        self.job(receipt).is_ok_and(|job| matches!(job.state, State::Running(_)))
+    }
+
+    /// True if the worker is registered, is not leaving, and has missed no deadline since it joined.
+    #[must_use]
+    pub fn is_active(&self, worker: WorkerId) -> bool {
+        self.workers.get(worker).is_some_and(|it| it.phase == workers::Phase::Active)
+    }
+
+    /// Returns the workers that are not leaving, each with its session.
+    pub fn workers(&self) -> impl Iterator<Item = (WorkerId, Session)> {
+        let staying = self.workers.iter().filter(|(_, it)| it.phase != workers::Phase::Leaving);
+        staying.map(|(id, worker)| (id, worker.session))
+    }
+
+    /// Returns the dead letters by ascending id, each with its last delivery.
+    pub fn dead_letters(&self) -> impl Iterator<Item = (Delivery, &Failure)> {
+        self.jobs.dead().filter_map(|(id, job)| match &job.state {
+            State::Dead(cause) => Some((job.delivery(id), cause)),
+            _ => None,
+        })
+    }
+
+    /// Counts the jobs in each state. The time does not depend on their number.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        self.jobs.counts()
+    }
+
+    /// Returns an upper estimate of the size of a snapshot, in constant time.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.jobs.encoded_bytes() + self.leases.table.bytes()
+    }
+
+    /// Returns a checksum of the state, in constant time. It is 0 for a queue that was never used,
+    /// but not for one that was drained (QUE-08).
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let head = hash([self.name(), &self.last_id.to_le_bytes(), &self.last_token.to_le_bytes()]);
+        let head = if self.name.is_some() || self.last_id > 0 { head } else { 0 };
+        let parts = [self.jobs.digest(), self.workers.digest(), self.leases.table.digest()];
+        parts.into_iter().fold(head, u64::wrapping_add)
+    }
+
+    /// Returns a snapshot in pieces. This copies the workers, but no jobs.
+    #[must_use]
+    pub fn encoder(&self) -> Encoder {
+        let workers: Vec<_> = self.workers.iter().map(|(id, worker)| (id, *worker)).collect();
+        let head = (self.name.clone(), self.last_id, self.last_token, workers);
+        let leases = self.leases.table.clone().into_encoder();
+        Encoder::of(head).followed_by(self.jobs.encoder()).followed_by(leases)
+    }
+
+    /// Decodes a snapshot, and rebuilds the indexes.
+    ///
+    /// # Errors
+    /// [`RestoreError`] if the bytes were not produced by [`encoder`](Self::encoder).
+    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let (name, last_id, last_token, listed) = from.decode::<(_, _, _, Vec<(_, Worker)>)>()?;
+        let jobs = Jobs::decode(from)?;
+        let leases = Leases { table: Table::decode(from)? };
+        let mut workers = Workers::default();
+        for (id, worker) in listed {
+            workers.insert(id, worker);
+        }
+        Ok(Self { name, last_id, last_token, jobs, workers, leases })
+    }
+
+    fn job(&self, Receipt { id, token }: Receipt) -> Result<&Job, Refusal> {
+        self.jobs.get(id).filter(|job| job.token == token && token != 0).ok_or(Refusal::JobLost)
+    }
+
+    fn next_id(&mut self, at: Index) -> JobId {
+        self.last_id = self.last_id.saturating_add(1).max(at.0);
+        JobId(self.last_id)
+    }
+
+    fn push(&mut self, new: NewJob, step: &mut Step<'_>) -> JobId {
+        if let Some(first) = self.leases.first_push(&new) {
+            return first;
+        }
+        let id = self.next_id(step.at);
+        if let Some((key, window_ms)) = &new.once {
+            self.leases.remember(key, id, *window_ms, step);
+        }
+        let state = self.wait(id, new.delay_ms, step);
+        let due = UnixMillis(new.pushed.0.saturating_add(new.delay_ms));
+        self.jobs.insert(id, Job::new(new.payload, new.order_key, new.retries, due, state));
+        id
+    }
+
+    /// Starts the delay of a job, if it has one, and returns its state.
+    fn wait(&mut self, id: JobId, delay_ms: u64, step: &mut Step<'_>) -> State {
+        if delay_ms == 0 {
+            return State::Waiting;
+        }
+        self.leases.start_job(id, delay_ms, step);
+        State::Delayed
+    }
+
+    fn join(&mut self, id: WorkerId, new: Worker, step: &mut Step<'_>) {
+        if self.workers.get(id).is_none() {
+            self.leases.start_worker(id, Lease::While(new.session), step);
+            self.workers.insert(id, new);
+        }
+        self.workers.update(id, Worker::resume);
+    }
+
+    fn leave(&mut self, worker: WorkerId, started: u64, step: &mut Step<'_>) {
+        self.workers.update(worker, |it| it.phase = workers::Phase::Leaving);
+        for (_, id) in self.jobs.held_by(worker, started).collect::<Vec<_>>() {
+            self.stop(id, step);
+            self.jobs.update(id, |job| {
+                job.state = State::Waiting;
+                job.deliveries = job.deliveries.saturating_sub(1);
+            });
+        }
+        self.remove_if_left(worker, step);
+    }
+
+    /// QUE-06: ends a delivery without success. The job is retried or becomes a dead letter.
+    fn fail(&mut self, id: JobId, cause: Failure, delay_ms: Option<u64>, step: &mut Step<'_>) {
+        self.stop(id, step);
+        let Some(&Job { deliveries, retries, .. }) = self.jobs.get(id) else { return };
+        let lost_worker = cause == Failure::WorkerLost;
+        let state = if matches!(cause, Failure::Rejected(_)) || deliveries >= retries.deliveries {
+            State::Dead(cause)
+        } else {
+            self.wait(id, delay_ms.unwrap_or_else(|| retries.delay_ms(deliveries)), step)
+        };
+        self.jobs.update(id, |job| {
+            job.state = state;
+            job.lost_workers = job.lost_workers.saturating_add(lost_worker.into());
+        });
+    }
+
+    fn revive(&mut self, id: JobId, now: UnixMillis, step: &mut Step<'_>) -> Option<JobId> {
+        self.jobs.get(id).filter(|job| matches!(job.state, State::Dead(_)))?;
+        let Job { payload, order_key, retries, .. } = self.jobs.remove(id)?;
+        let id = self.next_id(step.at);
+        self.jobs.insert(id, Job::new(payload, order_key, retries, now, State::Waiting));
+        Some(id)
+    }
+
+    fn remove(&mut self, id: JobId, step: &mut Step<'_>) -> Option<Job> {
+        self.stop(id, step);
+        self.jobs.remove(id)
+    }
+
+    /// Cancels the delay or the deadline of a job, and frees its slot. The caller changes its state.
+    fn stop(&mut self, id: JobId, step: &mut Step<'_>) {
+        self.leases.cancel_job(id, step);
+        let Some(job) = self.jobs.get(id) else { return };
+        if let State::Running(Some(worker)) = job.state {
+            self.workers.update(worker, |it| it.on_stop(job.is_suspect()));
+            self.remove_if_left(worker, step);
+        }
+    }
+
+    fn remove_if_left(&mut self, id: WorkerId, step: &mut Step<'_>) {
+        if self.workers.get(id).is_some_and(Worker::has_left) {
+            self.workers.remove(id);
+            self.leases.cancel_worker(id, step);
+        }
+    }
+
+    fn expire(&mut self, keys: Vec<(Blob, Index)>, step: &mut Step<'_>) {
+        step.expiry.on_command(&v2::Command::End(keys.clone()));
+        // One key at a time, because handling one may replace the lease of the next.
+        for (key, since) in keys {
+            match self.leases.end(key, since, step.at) {
+                Some(Ended::Job(id)) => self.on_job_timer(id, step),
+                Some(Ended::Worker(worker)) => {
+                    self.workers.remove(worker);
+                    for (_, id) in self.jobs.held_by(worker, 0).collect::<Vec<_>>() {
+                        self.fail(id, Failure::WorkerLost, None, step);
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn on_job_timer(&mut self, id: JobId, step: &mut Step<'_>) {
+        match self.jobs.get(id).map(|job| &job.state) {
+            Some(State::Delayed) => self.jobs.update(id, |job| job.state = State::Waiting),
+            Some(&State::Running(worker)) => {
+                // QUE-10: a hung worker would otherwise use up the deliveries of one job after another.
+                if let Some(worker) = worker {
+                    self.workers.update(worker, Worker::stall);
+                }
+                self.fail(id, Failure::Deadline, None, step);
+            }
+            _ => {}
+        }
+    }
+
+    /// QUE-04: assigns ready jobs by ascending id, until no job or no free slot is left.
+    fn assign(&mut self, step: &mut Step<'_>) {
+        while let Some(least_busy) = self.workers.least_busy() {
+            let regular = self.jobs.next_regular().map(|id| (id, least_busy));
+            let suspect = self.jobs.next_suspect();
+            let suspect = suspect.and_then(|id| Some((id, self.workers.for_suspect()?)));
+            let Some((id, worker)) = regular.into_iter().chain(suspect).min() else { return };
+            let timeout_ms = self.workers.get(worker).and_then(|it| it.timeout_ms);
+            let token = self.deliver(id, Some(worker), timeout_ms, step).receipt.token;
+            self.workers.update(worker, |it| it.on_start(token, suspect == Some((id, worker))));
+        }
+    }
+
+    fn deliver(
+        &mut self,
+        id: JobId,
+        worker: Option<WorkerId>,
+        timeout_ms: Option<u64>,
+        step: &mut Step<'_>,
+    ) -> Delivery {
+        self.last_token = self.last_token.saturating_add(1).max(step.at.0);
+        if let Some(timeout_ms) = timeout_ms {
+            self.leases.start_job(id, timeout_ms, step);
+        }
+        let receipt = Receipt { id, token: self.last_token };
+        let mut delivery = Delivery { receipt, deliveries: 0, payload: Blob::new() };
+        self.jobs.update(id, |job| {
+            job.state = State::Running(worker);
+            job.token = receipt.token;
+            job.deliveries = job.deliveries.saturating_add(1);
+            delivery = job.delivery(id);
+        });
+        delivery
+    }
+}
+
+/// The number of jobs in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// Jobs that wait only for a free worker.
+    pub ready: u64,
+    /// Jobs that wait for the end of a delay or a backoff.
+    pub delayed: u64,
+    /// Jobs that wait for an earlier job with their order key.
+    pub blocked: u64,
+    /// Jobs that are assigned.
+    pub running: u64,
+    /// Dead letters.
+    pub dead: u64,
+    /// The size of all jobs, to which the limit of a push applies.
+    pub bytes: u64,
+    /// The earliest time at which a job that is not dead was first due, by its producer's clock.
+    pub oldest: Option<UnixMillis>,
+}

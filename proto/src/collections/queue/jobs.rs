@@ -1,0 +1,294 @@
+//! The jobs of a queue, and the indexes that are derived from them.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Counts, Delivery, Failure, JOB_OVERHEAD, JobId, Receipt, Retries, WorkerId};
+use crate::{
+    collections::{
+        Blob, Decoder, Encoder, RestoreError,
+        btree::{BulkLoader, Tree, drain::Drain},
+        checksum::Checksum,
+    },
+    time::UnixMillis,
+};
+
+/// The jobs of a queue. Every change costs O(log n).
+#[derive(Clone, Debug, Default)]
+pub(super) struct Jobs {
+    all: Tree<JobId, Job>,
+    index: Indexes,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Indexes {
+    /// The waiting jobs that no earlier job blocks, apart from the suspects.
+    ready: BTreeSet<JobId>,
+    ready_suspects: BTreeSet<JobId>,
+    /// The jobs of each worker, by token.
+    held: BTreeMap<(WorkerId, u64), JobId>,
+    dead: BTreeSet<JobId>,
+    /// The jobs that are not dead, by order key and by age.
+    ordered: BTreeSet<(Blob, JobId)>,
+    by_age: BTreeSet<(UnixMillis, JobId)>,
+    delayed: u64,
+    running: u64,
+    bytes: u64,
+    checksum: Checksum,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Job {
+    pub(super) payload: Blob,
+    pub(super) order_key: Option<Blob>,
+    pub(super) retries: Retries,
+    due: UnixMillis,
+    pub(super) state: State,
+    /// The token of the last delivery, or zero.
+    pub(super) token: u64,
+    pub(super) deliveries: u32,
+    pub(super) lost_workers: u8,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum State {
+    Delayed,
+    /// Ready, or blocked by an earlier job with its order key.
+    Waiting,
+    /// Assigned to a worker, or taken by a client without a session.
+    Running(Option<WorkerId>),
+    Dead(Failure),
+}
+
+impl Jobs {
+    pub(super) fn get(&self, id: JobId) -> Option<&Job> {
+        self.all.get(&id)
+    }
+
+    /// Adds a job whose id is higher than all others.
+    pub(super) fn insert(&mut self, id: JobId, job: Job) {
+        self.index.add(id, &job);
+        self.all.insert(id, job);
+    }
+
+    pub(super) fn remove(&mut self, id: JobId) -> Option<Job> {
+        let job = self.all.remove(&id)?;
+        self.index.leave_state(id, &job);
+        self.index.bytes -= size(&job.payload, job.order_key.as_ref());
+        self.index.checksum.take([&job.settings(id), &job.payload, job.key()]);
+        self.release_key(id, &job);
+        Some(job)
+    }
+
+    /// Changes the state and the counters of a job. A dead letter stays one.
+    pub(super) fn update(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
+        let Some(mut job) = self.all.get(&id).cloned() else { return };
+        self.index.leave_state(id, &job);
+        change(&mut job);
+        self.index.enter_state(id, &job);
+        if matches!(job.state, State::Dead(_)) {
+            self.release_key(id, &job);
+        }
+        self.all.insert(id, job);
+    }
+
+    /// Unblocks the next job with the order key of one that is dead or removed.
+    fn release_key(&mut self, id: JobId, job: &Job) {
+        self.index.by_age.remove(&(job.due, id));
+        let Some(key) = &job.order_key else { return };
+        self.index.ordered.remove(&(key.clone(), id));
+        if let Some(first) = self.index.first_with(key)
+            && let Some(job) = self.all.get(&first).filter(|job| job.state == State::Waiting)
+        {
+            self.index.ready_set(job).insert(first);
+        }
+    }
+
+    /// Returns the ready job with the lowest id.
+    pub(super) fn next(&self) -> Option<JobId> {
+        self.next_regular().into_iter().chain(self.next_suspect()).min()
+    }
+
+    pub(super) fn next_regular(&self) -> Option<JobId> {
+        self.index.ready.first().copied()
+    }
+
+    pub(super) fn next_suspect(&self) -> Option<JobId> {
+        self.index.ready_suspects.first().copied()
+    }
+
+    /// Returns the tokens above `after` that a worker holds, in order, each with its job.
+    pub(super) fn held_by(
+        &self,
+        worker: WorkerId,
+        after: u64,
+    ) -> impl Iterator<Item = (u64, JobId)> {
+        let range = (Bound::Excluded((worker, after)), Bound::Included((worker, u64::MAX)));
+        self.index.held.range(range).map(|((_, token), id)| (*token, *id))
+    }
+
+    pub(super) fn dead(&self) -> impl Iterator<Item = (JobId, &Job)> {
+        self.index.dead.iter().filter_map(|id| Some((*id, self.get(*id)?)))
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        let Indexes { delayed, running, bytes, .. } = self.index;
+        let ready = (self.index.ready.len() + self.index.ready_suspects.len()) as u64;
+        let dead = self.index.dead.len() as u64;
+        let blocked = self.all.len() as u64 - ready - delayed - running - dead;
+        let oldest = self.index.by_age.first().map(|(due, _)| *due);
+        Counts { ready, delayed, blocked, running, dead, bytes, oldest }
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.index.bytes
+    }
+
+    /// Estimates the size of the jobs in a snapshot.
+    pub(super) const fn encoded_bytes(&self) -> u64 {
+        const FIELDS: u64 = 32;
+        self.index.bytes - self.all.len() as u64 * (JOB_OVERHEAD - FIELDS)
+    }
+
+    pub(super) const fn digest(&self) -> u64 {
+        self.index.checksum.get()
+    }
+
+    pub(super) fn encoder(&self) -> Encoder {
+        let mut jobs = Drain::new(self.all.clone());
+        let jobs = Encoder::new(move |sink| jobs.advance().map(|job| sink.put(job)).is_some());
+        Encoder::of(self.all.len() as u64).followed_by(jobs)
+    }
+
+    pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let mut all = BulkLoader::default();
+        let mut index = Indexes::default();
+        for _ in 0..from.decode::<u64>()? {
+            let (id, job) = from.decode()?;
+            index.add(id, &job);
+            if !all.push(id, job) {
+                return Err(RestoreError::Order);
+            }
+        }
+        Ok(Self { all: all.finish(), index })
+    }
+}
+
+impl Indexes {
+    fn add(&mut self, id: JobId, job: &Job) {
+        self.bytes += size(&job.payload, job.order_key.as_ref());
+        self.checksum.add([&job.settings(id), &job.payload, job.key()]);
+        if !matches!(job.state, State::Dead(_)) {
+            self.by_age.insert((job.due, id));
+            self.ordered.extend(job.order_key.clone().map(|key| (key, id)));
+        }
+        self.enter_state(id, job);
+    }
+
+    fn enter_state(&mut self, id: JobId, job: &Job) {
+        self.checksum.add([&job.progress(id), job.reason()]);
+        match job.state {
+            State::Delayed => self.delayed += 1,
+            State::Waiting => {
+                if job.order_key.as_ref().is_none_or(|key| self.first_with(key) == Some(id)) {
+                    self.ready_set(job).insert(id);
+                }
+            }
+            State::Running(worker) => {
+                self.running += 1;
+                self.held.extend(worker.map(|worker| ((worker, job.token), id)));
+            }
+            State::Dead(_) => _ = self.dead.insert(id),
+        }
+    }
+
+    fn leave_state(&mut self, id: JobId, job: &Job) {
+        self.checksum.take([&job.progress(id), job.reason()]);
+        match job.state {
+            State::Delayed => self.delayed -= 1,
+            State::Waiting => _ = self.ready_set(job).remove(&id),
+            State::Running(worker) => {
+                self.running -= 1;
+                if let Some(worker) = worker {
+                    self.held.remove(&(worker, job.token));
+                }
+            }
+            State::Dead(_) => _ = self.dead.remove(&id),
+        }
+    }
+
+    fn first_with(&self, key: &Blob) -> Option<JobId> {
+        let (found, id) = self.ordered.range((key.clone(), JobId(0))..).next()?;
+        (found == key).then_some(*id)
+    }
+
+    const fn ready_set(&mut self, job: &Job) -> &mut BTreeSet<JobId> {
+        if job.is_suspect() { &mut self.ready_suspects } else { &mut self.ready }
+    }
+}
+
+impl Job {
+    pub(super) const fn new(
+        payload: Blob,
+        order_key: Option<Blob>,
+        retries: Retries,
+        due: UnixMillis,
+        state: State,
+    ) -> Self {
+        Self { payload, order_key, retries, due, state, token: 0, deliveries: 0, lost_workers: 0 }
+    }
+
+    /// QUE-11: true if the job may be what crashes its workers.
+    pub(super) const fn is_suspect(&self) -> bool {
+        self.lost_workers >= 2
+    }
+
+    pub(super) fn delivery(&self, id: JobId) -> Delivery {
+        let receipt = Receipt { id, token: self.token };
+        Delivery { receipt, deliveries: self.deliveries, payload: self.payload.clone() }
+    }
+
+    fn key(&self) -> &[u8] {
+        self.order_key.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the numbers that never change, for the checksum.
+    fn settings(&self, id: JobId) -> [u8; 40] {
+        let Retries { deliveries, backoff_ms, backoff_ms_max } = self.retries;
+        words([id.0, self.due.0, deliveries.into(), backoff_ms.into(), backoff_ms_max.into()])
+    }
+
+    /// Returns the numbers that change with the state, for the checksum.
+    fn progress(&self, id: JobId) -> [u8; 40] {
+        let state = match &self.state {
+            State::Delayed => 0,
+            State::Waiting => 1,
+            State::Dead(Failure::Dropped) => 2,
+            State::Dead(Failure::Retried) => 3,
+            State::Dead(Failure::Deadline) => 4,
+            State::Dead(Failure::WorkerLost) => 5,
+            State::Dead(Failure::Undecodable) => 6,
+            State::Dead(Failure::Rejected(_)) => 7,
+            State::Running(worker) => worker.map_or(0, |it| it.0).wrapping_add(8),
+        };
+        words([id.0, self.token, self.deliveries.into(), self.lost_workers.into(), state])
+    }
+
+    fn reason(&self) -> &[u8] {
+        if let State::Dead(Failure::Rejected(reason)) = &self.state { reason } else { &[] }
+    }
+}
+
+/// Returns what a job counts towards the limit of its queue.
+pub(super) fn size(payload: &Blob, order_key: Option<&Blob>) -> u64 {
+    (payload.len() + order_key.map_or(0, |key| key.len())) as u64 + JOB_OVERHEAD
+}
+
+/// Encodes numbers for a checksum, without allocating.
+pub(super) fn words(numbers: [u64; 5]) -> [u8; 40] {
+    let mut bytes = [0; 40];
+    bytes.copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+    bytes
+}
