@@ -1,9 +1,10 @@
 //! Macros that generate the constructors and methods common to all collection types.
 
 /// Generates the constructors of a collection type and its methods for versions and watches.
+/// Without `key => value` it has no watches. With `; settings` the handle has a second field.
 macro_rules! collection {
-    ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty,
-        $key:ty => $value:ty) => {
+    ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty
+        $(, $key:ty => $value:ty)? $(; $settings:ty)?) => {
         $crate::common_methods::constructors!($name [$($type: $bound),*] [$($constant)?], $reader, $writer);
 
         impl<$($type: $bound,)* $(const $constant: u64)?> $name<$($type,)* $($constant,)? true> {
@@ -79,6 +80,7 @@ macro_rules! collection {
                 self.0.admin()
             }
 
+            $(
             /// Watches the changes that the local replica applies after this call.
             ///
             /// A replica that was just opened first replays its log or catches up, so the stream
@@ -95,6 +97,7 @@ macro_rules! collection {
             pub fn changes_since(&self, version: impl Into<Version>) -> Changes<$key, $value> {
                 $crate::change::watch(self.0.clone(), Some(version.into()))
             }
+            )?
 
             /// Returns the id of the group that replicates the collection.
             #[must_use]
@@ -110,11 +113,11 @@ macro_rules! collection {
             type Writer = $writer;
 
             fn open_reader(network: &Network, id: StoreId, config: CollectionConfig) -> $reader {
-                $name(Handle::open(network, id, config, false))
+                $name(Handle::open(network, id, config, false) $(, <$settings>::default())?)
             }
 
             fn open_writer(network: &Network, id: StoreId, config: CollectionConfig) -> $writer {
-                $name(Handle::open(network, id, config, true))
+                $name(Handle::open(network, id, config, true) $(, <$settings>::default())?)
             }
         }
 
@@ -123,7 +126,7 @@ macro_rules! collection {
             for $name<$($type,)* $($constant,)? IS_WRITER>
         {
             fn clone(&self) -> Self {
-                Self(self.0.clone())
+                Self(self.0.clone() $(, <$settings>::clone(&self.1))?)
             }
         }
 

@@ -3,8 +3,12 @@
 pub(crate) mod cell;
 pub(crate) mod counter;
 mod leases;
+pub(crate) mod local_workers;
+pub(crate) mod lock;
+pub(crate) mod log;
 pub(crate) mod map;
 pub(crate) mod priority_queue;
+pub(crate) mod queue;
 pub(crate) mod vector;
 
 use std::any::Any;
@@ -13,8 +17,11 @@ use mosaik_driver::{
     Datum,
     groups::{Command, Here, Index, Upkeep},
 };
-use mosaik_proto::collections::{
-    Change, Decoder, Encoder, Expiry, RestoreError, table::v2::Condition,
+use mosaik_proto::{
+    collections::{
+        Change, Decoder, Encoder, Expiry, RestoreError, queue::Refusal, table::v2::Condition,
+    },
+    inspect::JobQueue,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +53,16 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
 
     /// Creates an empty collection for the member with this session.
     fn empty(session: SessionNumber) -> Self;
+
+    /// Checks the commands of one write, of which none is applied if this fails.
+    fn admits(&self, _: &[Self::Command]) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// Returns the response to a command that was not [admitted](Self::admits).
+    fn refused(_: Refusal) -> Option<Self::Answer> {
+        None
+    }
 
     /// Applies the command at log index `at`, and calls `on_change` for each changed entry. Returns
     /// the response, if this kind of command has one.
@@ -114,6 +131,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         Upkeep::default()
     }
 
+    /// Returns the status for inspection reports, if this is a job queue.
+    fn job_queue(&self) -> Option<JobQueue> {
+        None
+    }
+
     /// This member's timers for TTL and ephemeral entries, which are not part of a snapshot.
     fn expiry(&mut self) -> Option<&mut Expiry> {
         None
@@ -137,4 +159,13 @@ pub(crate) enum Kind {
     Once,
     Sum,
     Ranks,
+    Queue,
+    Log,
+}
+
+impl Kind {
+    /// QUE-20: true if members without the ability `QUEUES` cannot decode this kind.
+    pub(crate) const fn is_gated(self) -> bool {
+        matches!(self, Self::Queue | Self::Log)
+    }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mosaik_driver::Datum;
 use mosaik_driver::groups::{CallError, CommandError, StateMachine};
-use mosaik_proto::{groups::Rejection, limits};
+use mosaik_proto::{collections::queue::Refusal, groups::Rejection, limits};
 
 use crate::{Undecodable, Version, key::EncodeError};
 
@@ -38,13 +38,15 @@ pub enum Error<T> {
     /// **The item was removed** at this version, but cannot be decoded. The error contains its
     /// bytes.
     Undecodable(Version, Undecodable),
-    /// An [eventual](crate::eventual) collection has reached the limit that the text names.
+    /// A [queue](crate::Queue) or an [eventual](crate::eventual) collection has reached the limit that the text names.
     Full(T, String),
     /// The item to replace is not in the [eventual vector](crate::eventual::Vec).
     NotFound(T),
     /// The collection was deleted after this handle was opened. A write that was in flight has no
     /// lasting effect. Open the name again to start an empty collection.
     Deleted(T),
+    /// This delivery of a [job](crate::Job) has ended: the job was delivered again, confirmed or removed.
+    JobLost(T),
 }
 
 impl<T> Error<T> {
@@ -61,6 +63,7 @@ impl<T> Error<T> {
             | Self::Full(input, _)
             | Self::NotFound(input)
             | Self::Deleted(input)
+            | Self::JobLost(input)
             | Self::Unknown(input) => Some(input),
             Self::Unheard(_) | Self::NetworkDown | Self::Undecodable(..) => None,
         }
@@ -89,6 +92,12 @@ impl<T> Error<T> {
         }
     }
 
+    pub(crate) fn of_refusal(why: Refusal, input: T) -> Self {
+        let full = "the job queue is full; retry once workers have confirmed jobs, remove dead \
+                    letters, or raise `with_max_bytes`";
+        if why == Refusal::Full { Self::Full(input, full.into()) } else { Self::JobLost(input) }
+    }
+
     fn name(&self) -> &'static str {
         match self {
             Self::Offline(_) => "Offline",
@@ -104,6 +113,7 @@ impl<T> Error<T> {
             Self::Full(..) => "Full",
             Self::NotFound(_) => "NotFound",
             Self::Deleted(_) => "Deleted",
+            Self::JobLost(_) => "JobLost",
         }
     }
 }
@@ -144,6 +154,10 @@ impl<T> fmt::Display for Error<T> {
             ),
             Self::Deleted(_) => f.write_str(
                 "the collection was deleted, so the write has no effect; open it again to start an empty one",
+            ),
+            Self::JobLost(_) => f.write_str(
+                "this worker no longer holds the job: it missed its deadline, lost contact, or the job \
+                 was confirmed or removed; nothing changed. Go on with the next job",
             ),
             Self::Undecodable(_, why) => {
                 write!(f, "{why}. The entry was removed from the collection; this error contains its bytes")

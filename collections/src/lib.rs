@@ -1,5 +1,5 @@
-//! Replicated collections: maps, sets, vectors, queues, cells and counters that have the same
-//! content on every node that opens them under the same name.
+//! Replicated collections: maps, sets, vectors, cells, counters, queues, logs and locks that have
+//! the same content on every node that opens them under the same name.
 //!
 //! Each collection is a Raft group (see [`mosaik_driver::groups`]). A write that returned `Ok` is
 //! committed, and all members apply all writes in the same order. Reads use the local replica and
@@ -27,11 +27,15 @@ mod error;
 pub mod eventual;
 mod handle;
 mod key;
+mod lock;
+mod log;
 mod map;
 mod once;
+mod open;
 mod outcome;
 mod part_id;
 mod priority_queue;
+mod queue;
 mod replica;
 mod set;
 mod store;
@@ -62,12 +66,19 @@ pub use self::{
     delete::DeleteError,
     error::Error,
     key::{Key, OrderedKey, Value},
+    lock::{Lock, LockGuard, LockReader, LockWriter},
+    log::{Log, LogEntries, LogError, LogReader, LogWriter},
     map::{Map, MapReader, MapWriter},
     once::{Once, OnceReader, OnceWriter},
+    open::OpenError,
     outcome::{Exchange, Taken, Version},
     priority_queue::{
         BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
         UnboundedPriorityQueue,
+    },
+    queue::{
+        DeadLetter, Job, JobFailure, JobId, NewJob, Queue, QueueReader, QueueStats, QueueWriter,
+        Worker,
     },
     set::{Set, SetReader, SetWriter},
     store::{Store, StoreReader, StoreWriter},

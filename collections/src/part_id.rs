@@ -21,14 +21,16 @@ impl Part {
     /// An id that is never written. Among the candidates of a declaration, it says that the sender has
     /// not caught up yet, so that its write is meant for whichever generation exists.
     pub(crate) const ANY_GENERATION: Self = Self::reserved(2);
+    /// The id of an empty log that keeps older versions out of a store whose queues and logs were deleted.
+    pub(crate) const GATE: Self = Self { kind: Kind::Log, id: UniqueId::zero() };
 
     const fn reserved(number: u8) -> Self {
         Self { kind: Kind::Entries, id: UniqueId::from_bytes([number; 32]) }
     }
 
-    /// Returns true if this is one of the store's own maps.
+    /// Returns true if this is one of the store's own collections.
     pub(crate) fn is_reserved(&self) -> bool {
-        [Self::CATALOG, Self::TOMBSTONES].contains(self)
+        [Self::CATALOG, Self::TOMBSTONES, Self::GATE].contains(self)
     }
 
     /// Derives the id of a collection from its name and the signature of the types that first wrote

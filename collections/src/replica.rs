@@ -16,6 +16,7 @@ use mosaik_proto::{
     Digest,
     collections::{Decoder, RestoreError},
     ids::UniqueId,
+    inspect::Topic,
     limits::{JOURNAL_BYTES, SNAPSHOT_CHUNK},
 };
 
@@ -102,8 +103,20 @@ impl<C: Content> Replica<C> {
         }
     }
 
-    /// Applies a command and records its changes in the journal.
+    /// Applies a command, unless the content refuses it.
     pub(crate) fn apply_command(
+        &mut self,
+        command: C::Command,
+        context: &dyn ApplyContext,
+    ) -> Option<C::Answer> {
+        match self.content.admits(std::slice::from_ref(&command)) {
+            Ok(()) => self.apply_admitted(command, context),
+            Err(why) => C::refused(why),
+        }
+    }
+
+    /// Applies a command and records its changes in the journal.
+    pub(crate) fn apply_admitted(
         &mut self,
         command: C::Command,
         context: &dyn ApplyContext,
@@ -193,6 +206,10 @@ impl<C: Content> StateMachine for Replica<C> {
 
     fn collection_type() -> Option<String> {
         Some(C::type_name())
+    }
+
+    fn fill_topic(&self, topic: &mut Topic) {
+        topic.queues.extend(self.content.job_queue());
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

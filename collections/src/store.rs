@@ -14,12 +14,13 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     PeerId,
+    collections::log,
     ids::{GroupId, StoreId},
 };
 
 use crate::{
-    Cell, CollectionConfig, CollectionFromDef, Counter, DeleteError, Key, Map, Once, OrderedKey,
-    PriorityQueue, Set, StoreTransaction, Value, Version, When,
+    Cell, CollectionConfig, CollectionFromDef, Counter, DeleteError, Key, Lock, Log, Map, Once,
+    OpenError, OrderedKey, PriorityQueue, Set, StoreTransaction, Value, Version, When,
     content::Content,
     delete::{delete_for_cli, delete_named},
     handle::{Handle, join, session, sync},
@@ -226,6 +227,24 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         PriorityQueue(self.part(name))
     }
 
+    /// Opens the lock `name` in this store. A name that was locked keeps a record of a few hundred
+    /// bytes, until the lock is [deleted](Lock::delete).
+    pub fn lock(&self, name: impl Into<StoreId>) -> Lock<IS_WRITER> {
+        Lock(self.part(name))
+    }
+
+    /// Opens the event log `name` in this store. A writer creates it if necessary, which needs a
+    /// quorum. From then on, nodes that run a version of mosaik without logs cannot join the store.
+    ///
+    /// # Errors
+    /// [`OpenError`] if the log cannot be created, for example while such a node is a member.
+    pub async fn log<T: Value>(
+        &self,
+        name: impl Into<StoreId>,
+    ) -> Result<Log<T, IS_WRITER>, OpenError> {
+        self.gated_part(name, |_| log::Command::Open).await.map(Log)
+    }
+
     fn part<C: Content>(&self, name: impl Into<StoreId>) -> Handle<C> {
         let name = StoreId::named(name);
         let mut bindings = self.bindings.lock().unwrap_or_else(PoisonError::into_inner);
@@ -242,6 +261,20 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         });
         drop(bindings);
         Handle::in_store(self.peer, self.group.clone(), binding)
+    }
+
+    /// Opens a collection of a kind that older versions lack. If the store does not have it yet, a
+    /// writer creates it with the command that `open` returns for its name.
+    pub(crate) async fn gated_part<C: Content>(
+        &self,
+        name: impl Into<StoreId>,
+        open: impl FnOnce(&str) -> C::Command,
+    ) -> Result<Handle<C>, OpenError> {
+        let handle = self.part(name);
+        if IS_WRITER {
+            handle.create(open).await?;
+        }
+        Ok(handle)
     }
 
     #[cfg(test)]

@@ -14,7 +14,7 @@ use mosaik_driver::{
     Datum,
     groups::{Group, Index, Versioned},
 };
-use mosaik_proto::{collections::Blob, ids::StoreId, inspect::Collection};
+use mosaik_proto::{Short, collections::Blob, ids::StoreId, inspect::Collection};
 
 use crate::{
     catalog::{Declaration, Lookup},
@@ -120,6 +120,12 @@ impl Binding {
 
     pub(crate) fn has_data(&self) -> bool {
         self.group.read(|machine| machine.has_data(&self.part(machine)))
+    }
+
+    /// Returns the name to show in inspection reports.
+    pub(crate) fn reported_name(&self) -> String {
+        let name = self.generation.description.get().and_then(|it| it.name.clone());
+        name.unwrap_or_else(|| Short(self.name).to_string())
     }
 
     /// The collection's prefix in the catalog.

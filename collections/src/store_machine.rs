@@ -3,6 +3,7 @@
 //! A member does not have to know every collection of the store. It keeps unopened collections as
 //! raw bytes, and converts one to its types when the application opens it.
 
+mod admission;
 mod deletion;
 mod inspect;
 mod snapshot;
@@ -28,9 +29,12 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table, table::v2::Condition,
+        Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table, queue::Refusal,
+        table::v2::Condition,
     },
+    discovery::Abilities,
     ids::UniqueId,
+    inspect::JobQueue,
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -39,8 +43,8 @@ use self::deletion::Stale;
 use crate::{
     catalog::{Declaration, Lookup},
     content::{
-        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent, map::Entries,
-        priority_queue::QueueContent, vector::VecContent,
+        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent, log::LogContent,
+        map::Entries, priority_queue::QueueContent, queue::Jobs, vector::VecContent,
     },
     key::Raw,
     part_id::Part,
@@ -65,6 +69,8 @@ impl Kind {
             Self::Ranks => Box::new(Replica::<QueueContent<Raw, Raw, Raw, { u64::MAX }>>::new(
                 true, generation, session,
             )),
+            Self::Queue => Box::new(Replica::<Jobs<Raw>>::new(true, generation, session)),
+            Self::Log => Box::new(Replica::<LogContent<Raw>>::new(true, generation, session)),
         }
     }
 }
@@ -109,10 +115,21 @@ impl Command {
     }
 }
 
+/// How a command reaches a collection.
+#[derive(Clone, Copy)]
+enum Form {
+    /// A write by itself, which the collection may refuse.
+    Single,
+    /// A step of a transaction, which was admitted as a whole.
+    Step,
+}
+
 /// A type-erased [`Replica`] of one collection in a store.
 trait AnyReplica: Any + Send + Sync {
     /// Applies an encoded command and returns the encoded response.
-    fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes>;
+    fn apply(&mut self, command: &[u8], form: Form, context: &dyn ApplyContext) -> Option<Bytes>;
+    fn admits(&self, commands: &[&[u8]]) -> Result<(), Refusal>;
+    fn job_queue(&self) -> Option<JobQueue>;
     fn holds(&self, condition: &Condition) -> bool;
     fn digest(&self) -> u64;
     fn bytes(&self) -> u64;
@@ -131,15 +148,27 @@ trait AnyReplica: Any + Send + Sync {
 }
 
 impl<C: Content> AnyReplica for Replica<C> {
-    fn apply(&mut self, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
+    fn apply(&mut self, command: &[u8], form: Form, context: &dyn ApplyContext) -> Option<Bytes> {
         match C::Command::decode(command) {
-            Ok(command) => encoded(&self.apply_command(command, context)?),
+            Ok(command) => encoded(&match form {
+                Form::Single => self.apply_command(command, context)?,
+                Form::Step => self.apply_admitted(command, context)?,
+            }),
             // Skipping is deterministic, because every member decodes the same bytes.
             Err(error) => {
                 tracing::error!(%error, "skipping a store command that cannot be decoded");
                 None
             }
         }
+    }
+
+    fn admits(&self, commands: &[&[u8]]) -> Result<(), Refusal> {
+        let commands = commands.iter().filter_map(|command| C::Command::decode(command).ok());
+        self.content().admits(&commands.collect::<Vec<_>>())
+    }
+
+    fn job_queue(&self) -> Option<JobQueue> {
+        self.content().job_queue()
     }
 
     fn holds(&self, condition: &Condition) -> bool {
@@ -221,9 +250,8 @@ pub(crate) struct StoreMachine {
     /// How many snapshots were installed, and how many of them the handles were told of.
     restores: u64,
     restores_finished: u64,
-    /// The index of the last deletion, and whether the core knows that there is one.
+    /// The index of the last deletion.
     last_deletion: Index,
-    requires_deletion: bool,
     /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
@@ -240,7 +268,6 @@ impl StoreMachine {
             restores: 0,
             restores_finished: 0,
             last_deletion: Index::ZERO,
-            requires_deletion: false,
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
         }
@@ -302,11 +329,6 @@ impl StoreMachine {
         self.read::<Entries<Raw, Raw>, R>(&Part::CATALOG, |it| f(&it.content().table))
     }
 
-    /// Returns the reason, if `response` rejects a type declaration.
-    pub(crate) fn refusal(response: &[u8]) -> Option<String> {
-        response.strip_prefix(&[REFUSED]).map(|why| String::from_utf8_lossy(why).into())
-    }
-
     /// Calls `f` with the replica of a collection, converting it to type `C` first if necessary.
     pub(crate) fn read<C: Content, R>(&self, part: &Part, f: impl FnOnce(&Replica<C>) -> R) -> R {
         loop {
@@ -343,6 +365,16 @@ impl StoreMachine {
     }
 
     fn write(&mut self, part: Part, command: &[u8], context: &dyn ApplyContext) -> Option<Bytes> {
+        self.write_as(Form::Single, part, command, context)
+    }
+
+    fn write_as(
+        &mut self,
+        form: Form,
+        part: Part,
+        command: &[u8],
+        context: &dyn ApplyContext,
+    ) -> Option<Bytes> {
         let (generation, session, from) = (self.generation, self.session, self.journal_start());
         let parts = self.parts.get_mut().unwrap_or_else(PoisonError::into_inner);
         let replica = parts.entry(part).or_insert_with(|| {
@@ -350,7 +382,7 @@ impl StoreMachine {
             from.inspect(|from| replica.start_journal(*from, &self.histories));
             replica
         });
-        let response = replica.apply(command, context);
+        let response = replica.apply(command, form, context);
         if part.is_reserved() {
             // Nobody watches the store's own maps.
             replica.take_recent();
@@ -402,9 +434,12 @@ impl StoreMachine {
             None => part.kind.untyped(0, session).holds(condition),
         });
         let steps = if holds { then } else { or_else };
+        if let Err(refusal) = self.admit(steps.iter().map(|(part, it)| (actual(part), &it[..]))) {
+            return Some(refusal);
+        }
         let mut last = None;
         for (part, command) in steps.iter().filter(|(part, _)| *part != Part::CATALOG) {
-            last = self.write(actual(part), command, context);
+            last = self.write_as(Form::Step, actual(part), command, context);
         }
         if matches!(or_else, [(Part::CATALOG, step)] if step.is_empty()) {
             return Some([&[DECLARED], &last.unwrap_or_default()[..]].concat().into());
@@ -470,10 +505,13 @@ impl StateMachine for StoreMachine {
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         self.finish_restore();
         let (mut all, since) = (Upkeep::default(), self.last_deletion);
-        if !since.is_zero() && !std::mem::replace(&mut self.requires_deletion, true) {
+        if !since.is_zero() {
             here.require_deletion();
         }
         for (part, replica) in self.parts() {
+            if part.kind.is_gated() && replica.digest() != 0 {
+                here.require(Abilities::QUEUES);
+            }
             let Upkeep { commands, again } = replica.upkeep(here);
             let write = |command| Command::Write(*part, command).since(since);
             all.commands.extend(commands.into_iter().map(write));
@@ -522,9 +560,8 @@ impl StateMachine for StoreMachine {
         // The driver calls `fresh` on each state machine when it starts to use it.
         self.handles.reset(self.generation);
         let (generation, unchanged_since) = (self.generation + 1, Some(Index::ZERO));
-        let (last_deletion, requires_deletion) = (Index::ZERO, false);
         let machine = self.with_parts(parts);
-        Some(Self { generation, unchanged_since, last_deletion, requires_deletion, ..machine })
+        Some(Self { generation, unchanged_since, last_deletion: Index::ZERO, ..machine })
     }
 
     fn collection_type() -> Option<String> {

@@ -10,7 +10,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Cell, Condition, Counter, Error, Exchange, Key, Map, Set, Step, Value, Version,
+    Cell, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step, Value, Version,
     content::{Content, map::Entries},
     handle::Handle,
     key::EncodeError,
@@ -22,8 +22,8 @@ use crate::{
 
 /// A collection that a [`StoreTransaction`] can change.
 pub trait Transactional {
-    /// One write: a [`Step`] for a map or set, the value to append to a vector, the amount to add
-    /// to a counter, or the new content of a cell (`None` clears it).
+    /// One write: a [`Step`] for a map or set, the value to append to a vector or log, the amount to add
+    /// to a counter, a [`NewJob`](crate::NewJob) for a queue, or the new content of a cell (`None` clears it).
     type Step;
 
     /// Encodes a step for the store's log.
@@ -84,7 +84,10 @@ fn address_to<C: Content, T>(handle: &Handle<C>, it: Result<T, EncodeError>) -> 
     }))
 }
 
-fn encoded<C: Content>(handle: &Handle<C>, command: Result<C::Command, EncodeError>) -> Encoded {
+pub(crate) fn encoded<C: Content>(
+    handle: &Handle<C>,
+    command: Result<C::Command, EncodeError>,
+) -> Encoded {
     address_to(handle, command.and_then(|command| Ok(command.encode()?)))
 }
 
@@ -114,6 +117,14 @@ impl<T: Value> Transactional for crate::Vec<T, true> {
             &self.0,
             crate::key::encode_value(&value).map(|value| sequence::Command::Extend(vec![value])),
         )
+    }
+}
+
+impl<T: Value> Transactional for Log<T, true> {
+    type Step = T;
+
+    fn step(&self, value: T) -> Encoded {
+        encoded(&self.0, crate::log::append_command([&value]))
     }
 }
 
@@ -227,6 +238,13 @@ impl StoreTransaction {
         self.when_encoded(address_to(&map.0, map.0.version_is(&key, expected)))
     }
 
+    /// Adds the condition that `guard` still holds its lock, which must belong to this store. A holder
+    /// that has lost the lock, even without noticing, cannot pass it.
+    pub fn when_held(self, guard: &LockGuard) -> Self {
+        let (lock, condition) = guard.condition();
+        self.when_encoded(address_to(lock, Ok(condition)))
+    }
+
     fn when_encoded(mut self, Encoded(condition): Encoded<table::Condition>) -> Self {
         match condition {
             Ok((group, part, condition)) if group == *self.0.group.id() => {
@@ -252,6 +270,15 @@ impl StoreTransaction {
         self
     }
 
+    /// Appends a step to each branch.
+    pub(crate) fn in_branches(mut self, then: Encoded, or_else: Encoded) -> Self {
+        let then = self.0.step(then);
+        self.0.then.extend(then);
+        let or_else = self.0.step(or_else);
+        self.0.or_else.extend(or_else);
+        self
+    }
+
     /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
     /// held.
     ///
@@ -260,7 +287,8 @@ impl StoreTransaction {
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a
-    /// collection does not belong to this store. The error contains the transaction, so that it can
+    /// collection does not belong to this store. [`Error::Full`] if a queue has no room for a job,
+    /// and [`Error::JobLost`] if a job to confirm was lost. The error contains the transaction, so that it can
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let sent = match self.0.command() {
@@ -270,9 +298,7 @@ impl StoreTransaction {
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));
         Box::pin(store_result(self, sent, deleted, |version, answer: Bytes, this| {
-            if let Some(why) = StoreMachine::refusal(&answer) {
-                return Err(Error::Unavailable(this, why));
-            }
+            drop(StoreMachine::check_response(&answer, this)?);
             match Exchanged::decode(&answer) {
                 Ok(exchanged) => Ok(Exchange { version, exchanged }),
                 Err(_) => Err(Error::Unheard(Some(version))),

@@ -98,10 +98,9 @@ impl Binding {
         let deleted = move |version| generation.ended_before(version);
         Box::pin(store_result(input, sent, deleted, move |version, answer: Bytes, input| {
             let Some(binding) = declares else { return result(version, Some(&answer), input) };
-            if let Some(why) = StoreMachine::refusal(&answer) {
+            let input = StoreMachine::check_response(&answer, input).inspect_err(|_| {
                 binding.upgrade().inspect(|binding| binding.review());
-                return Err(Error::Unavailable(input, why));
-            }
+            })?;
             // A snapshot from release R2 has another response for this command.
             result(version, answer.strip_prefix(&[DECLARED]), input)
         }))

@@ -99,3 +99,5 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{client::command_queue::UnsentWrite, persist::schema::Versioned};
 pub use crate::storage::{InMemoryLogStore, LogStore, Wal};
+#[doc(hidden)]
+pub use crate::telemetry::job_queues::QueueMetrics;

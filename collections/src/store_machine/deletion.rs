@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
 
 use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
-    collections::{Blob, Table, table::v2},
+    collections::{Blob, Table, log, table::v2},
     limits, wire,
 };
 
@@ -47,6 +47,12 @@ impl StoreMachine {
         let at = context.index();
         for (part, _) in &deleted {
             self.parts().remove(part);
+        }
+        // QUE-21: older versions cannot decode these tombstones, and would ignore them silently.
+        if deleted.iter().any(|(part, _)| part.kind.is_gated())
+            && let Some(open) = encoded(&log::Command::Open)
+        {
+            self.write(Part::GATE, &open, context);
         }
         self.handles.on_dropped(at);
         let key = |part| Blob::from([&at.0.to_be_bytes()[..], &wire::encode(&part)].concat());

@@ -1,6 +1,6 @@
 //! Lists the collections of a store for inspection reports.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::PoisonError};
 
 use mosaik_proto::inspect::{Collection, Topic};
 
@@ -20,5 +20,8 @@ pub(super) fn fill_topic(machine: &StoreMachine, topic: &mut Topic) {
             all.entry(family).or_insert_with(|| Collection::new(id, None, &type_name));
         }
     });
+    let parts = machine.parts.read().unwrap_or_else(PoisonError::into_inner);
+    let in_use = parts.values().filter(|replica| replica.digest() != 0);
+    topic.queues = in_use.filter_map(|replica| replica.job_queue()).take(REPORTED).collect();
     topic.collections = all.into_values().collect();
 }

@@ -149,3 +149,22 @@ fn opening_a_collection_does_not_copy_its_values() {
     let typed = store.read::<VecContent<Bytes>, _>(&part, |it| it.content().values.clone());
     assert!(std::ptr::eq(&raw.get(0).unwrap()[..], &typed.get(0).unwrap()[..]));
 }
+
+/// An older member would not decode the queue's tombstone, and apply the writes that the others skip.
+#[tokio::test]
+async fn que_21_the_snapshot_of_a_store_keeps_a_new_kind_after_its_deletion() {
+    let node = Network::new(NetworkId::random()).await.expect("a node");
+    let store = <Store>::new(&node, "store");
+    let has_new_kind = || {
+        let mut parts = store
+            .group()
+            .read(|machine| machine.parts.read().unwrap().keys().copied().collect::<Vec<_>>());
+        parts.retain(|part| store.group().read(|machine| machine.has_data(part)));
+        parts.iter().any(|part| part.kind.is_gated())
+    };
+    soon(store.counter("sent").add(1)).await.expect("added");
+    assert!(!has_new_kind());
+    let queue = soon(store.queue::<u8>("jobs")).await.expect("opened");
+    soon(queue.delete()).await.expect("deleted");
+    assert!(has_new_kind());
+}

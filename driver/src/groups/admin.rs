@@ -4,9 +4,12 @@ use std::{fmt, sync::Arc};
 
 use mosaik_proto::{
     PeerId,
+    discovery::Abilities,
     groups::{DeletionInput, Fact, Index, Input, Notice, OperatorError, Status},
     ids::{GroupId, RequestId},
+    limits,
     raft::Lineage,
+    time::UnixMillis,
 };
 
 use super::{
@@ -52,6 +55,20 @@ impl Admin {
         self.member.published.view.read(|view| view.is_online())
     }
 
+    /// Returns the node's monotonic time, for the holders of locks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now(&self) -> mosaik_proto::time::Instant {
+        self.member.background.now()
+    }
+
+    /// Returns a number that this member has not returned before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_serial(&self) -> u64 {
+        self.member.serials.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Subscribes to events such as a split brain or discarded writes. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
@@ -76,6 +93,40 @@ impl Admin {
     pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
+    }
+
+    /// Checks that all voters and connected members are known to have the abilities. Waits up to
+    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
+    #[doc(hidden)]
+    pub fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+        const ATTEMPTS: u32 = 30;
+        let this = self.clone();
+        Box::pin(async move {
+            let group = *this.id();
+            let ask =
+                move |request| Message::Fact(Fact::CheckAbilities { group, request, abilities });
+            for _ in 0..ATTEMPTS {
+                match this.request(ask).await {
+                    Err(OperatorError::VersionUnknown(_)) => {}
+                    result => return result,
+                }
+                this.member.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
+            }
+            this.request(ask).await
+        })
+    }
+
+    /// Makes this member call the state machine's `upkeep` soon.
+    #[doc(hidden)]
+    pub fn request_upkeep(&self) {
+        self.member.request_upkeep();
+    }
+
+    /// Returns this node's wall time, for reports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wall_time(&self) -> UnixMillis {
+        self.member.clock.now().wall
     }
 
     /// Waits until this member has applied every write that was committed before the call, and

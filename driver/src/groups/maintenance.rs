@@ -1,24 +1,22 @@
 //! The argument and result of [`StateMachine::upkeep`](super::StateMachine::upkeep).
 
-use std::{
-    fmt,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::{fmt, sync::Mutex, time::Duration};
 
 use mosaik_proto::{
-    PeerId,
-    groups::{DeletionInput, Fact},
-    time::Instant,
+    PeerId, Short,
+    discovery::Abilities,
+    groups::Fact,
+    time::{Instant, UnixMillis},
 };
 
 use super::{apply::environment::Environment, member::view::View};
+use crate::{sync::watch::lock, telemetry::job_queues::QueueMetrics};
 
 /// The local member's clock and role, passed to [`upkeep`](super::StateMachine::upkeep). Unlike the
 /// apply context, it differs between members.
 #[derive(Clone, Copy)]
 #[doc(alias = "UpkeepContext")]
-pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a AtomicBool);
+pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Mutex<Abilities>);
 
 impl Here<'_> {
     /// Returns this node's monotonic time.
@@ -49,19 +47,41 @@ impl Here<'_> {
         published.probes.probe(peer, self.now(), send)
     }
 
+    /// Declares that only members with these abilities can read this state machine's log or snapshots.
+    #[doc(hidden)]
+    pub fn require(&self, abilities: Abilities) {
+        let required = &mut *lock(self.1);
+        if !required.has(abilities) {
+            *required = required.and(abilities);
+            let group = self.0.out.group;
+            self.0.out.fact(Fact::RequireAbilities { group, abilities: *required });
+        }
+    }
+
     /// Declares that releases R1 and R2 cannot read this state machine's log or snapshots.
     #[doc(hidden)]
     pub fn require_upgraded(&self) {
-        if !self.1.swap(true, Ordering::Relaxed) {
-            self.0.out.fact(Fact::RequireUpgraded { group: self.0.out.group, required: true });
-        }
+        self.require(Abilities::LIFECYCLE);
     }
 
     /// Declares that only members which support deletion can apply this state machine's log.
     #[doc(hidden)]
     pub fn require_deletion(&self) {
-        let input = DeletionInput::Require;
-        self.0.out.fact(Fact::Deletion { group: self.0.out.group, input });
+        self.require(Abilities::DELETION);
+    }
+
+    /// Returns this node's wall time, for reports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wall_time(&self) -> UnixMillis {
+        self.0.clock.now().wall
+    }
+
+    /// Creates the metrics of a job queue in this group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn queue_metrics(&self) -> QueueMetrics {
+        QueueMetrics::named(Short(&self.0.network).to_string().into(), self.0.name.clone())
     }
 
     /// Returns this node's id, or `None` while the member is still starting.

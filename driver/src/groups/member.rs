@@ -15,7 +15,7 @@ pub(super) mod view;
 use std::{
     any::Any,
     fmt,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicU64},
 };
 
 use mosaik_proto::{
@@ -46,7 +46,7 @@ use super::{
     persist::{snapshots::Snapshots, store::Store, store_reports},
 };
 use crate::{
-    runtime::blocking::Background,
+    runtime::{blocking::Background, clock::Clock},
     shared::Shared,
     storage::{self, LogStore},
     sync::watch::lock,
@@ -95,6 +95,8 @@ pub(crate) struct LocalMember {
     pub(super) delete_collection: OnceLock<DeleteCollection>,
     pub(super) me: PeerId,
     pub(super) background: Background,
+    pub(super) clock: Clock,
+    pub(super) serials: AtomicU64,
 }
 
 impl LocalMember {
@@ -115,7 +117,9 @@ impl LocalMember {
         let callers =
             Client::new((metrics, tracer), Arc::clone(&published), Arc::clone(&out), clock.clone());
         let callers = Arc::new(callers);
+        let [_, (_, name), _] = health_metrics::labels(&shared.metrics, &settings);
         let env = Environment {
+            name,
             network: shared.network,
             clock: clock.clone(),
             background: shared.background.clone(),
@@ -131,6 +135,7 @@ impl LocalMember {
         Self {
             status_log: Arc::new(status_log),
             me: shared.me,
+            clock: clock.clone(),
             background: shared.background.clone(),
             settings,
             config,
@@ -145,11 +150,16 @@ impl LocalMember {
             idle: Mutex::new(Some(Idle { runner, env, store })),
             handles: Mutex::default(),
             delete_collection: OnceLock::new(),
+            serials: AtomicU64::new(0),
         }
     }
 
     pub(crate) fn id(&self) -> &GroupId {
         &self.out.group
+    }
+
+    pub(super) fn request_upkeep(&self) {
+        self.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
     }
 
     // --- called by the event loop ----------------------------------------------------------

@@ -9,7 +9,7 @@ use super::id_names;
 
 /// The series of the job queues of one topic.
 #[derive(Debug)]
-pub(crate) struct QueueMetrics {
+pub struct QueueMetrics {
     network: SharedString,
     name: SharedString,
     queues: BTreeMap<String, Series>,
@@ -18,11 +18,15 @@ pub(crate) struct QueueMetrics {
 impl QueueMetrics {
     pub(crate) fn new(network: SharedString, topic: &Digest) -> Self {
         let name = id_names::of(topic).unwrap_or_else(|| Short(topic).to_string()).into();
+        Self::named(network, name)
+    }
+
+    pub(crate) const fn named(network: SharedString, name: SharedString) -> Self {
         Self { network, name, queues: BTreeMap::new() }
     }
 
     /// Records the status of all queues, and removes the series of those that no longer exist.
-    pub(crate) fn record(&mut self, queues: Vec<JobQueue>) {
+    pub fn record(&mut self, queues: Vec<JobQueue>) {
         let mut before = std::mem::take(&mut self.queues);
         for queue in queues {
             let name = queue.name.clone();

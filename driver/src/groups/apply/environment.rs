@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use metrics::Gauge;
+use metrics::{Gauge, SharedString};
 use mosaik_proto::{
     NetworkId,
     groups::{Cursor, Fact, Input},
@@ -23,6 +23,8 @@ use crate::{
 /// The clock, and the parts of the member to which a running state machine reports its progress.
 pub(crate) struct Environment {
     pub(crate) network: NetworkId,
+    /// The name of the group in metrics.
+    pub(crate) name: SharedString,
     pub(crate) clock: Clock,
     pub(crate) background: Background,
     pub(crate) out: Arc<Outbox>,

@@ -67,7 +67,10 @@ pub(super) fn slow_syncs(node: &NodeMetrics, settings: &GroupConfig) -> Counter 
 }
 
 /// Returns the labels of a group. One without a name, or with a very long one, is named by its id.
-fn labels(node: &NodeMetrics, settings: &GroupConfig) -> [(&'static str, SharedString); 3] {
+pub(super) fn labels(
+    node: &NodeMetrics,
+    settings: &GroupConfig,
+) -> [(&'static str, SharedString); 3] {
     let id = SharedString::from(Short(&settings.id).to_string());
     let name = settings.name.clone().filter(|name| (1..=NAME_BYTES).contains(&name.len()));
     let name = name.map_or_else(|| id.clone(), SharedString::from);

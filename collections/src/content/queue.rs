@@ -1,0 +1,192 @@
+//! The replicated state of a job queue, and its background work.
+
+use std::{any::type_name, marker::PhantomData, sync::Arc, time::Duration};
+
+use mosaik_driver::groups::{Here, Index, QueueMetrics, Upkeep};
+use mosaik_proto::{
+    collections::{
+        Decoder, Encoder, Expiry, RestoreError,
+        queue::{Answer, Command, Queue, Refusal},
+        table::v2,
+    },
+    inspect::JobQueue,
+    time::{Instant, UnixMillis},
+};
+
+use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
+use crate::{
+    Undecodable, Value,
+    types::{Parameter, Types},
+};
+
+/// The time between two samples for the metrics. Jobs age without any command, so this needs a timer.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A job queue on one member.
+pub(crate) struct Jobs<T> {
+    pub(crate) queue: Queue,
+    pub(crate) local: Arc<LocalWorkers>,
+    leases: Leases,
+    sampler: Option<Sampler>,
+    job: PhantomData<fn() -> T>,
+}
+
+/// The metrics of a queue that is in use.
+struct Sampler {
+    metrics: QueueMetrics,
+    /// The wall time of the last sample, and when the next may be taken.
+    sampled: UnixMillis,
+    next: Instant,
+}
+
+impl<T> Jobs<T> {
+    pub(crate) const fn session(&self) -> SessionNumber {
+        self.leases.session()
+    }
+
+    fn report_at(&self, now: UnixMillis) -> JobQueue {
+        let counts = self.queue.counts();
+        let mut report = JobQueue::default();
+        report.name = String::from_utf8_lossy(self.queue.name()).into();
+        report.backlog = counts.ready + counts.blocked;
+        report.unacknowledged = counts.running;
+        report.oldest_ms = counts.oldest.and_then(|due| now.0.checked_sub(due.0));
+        report.workers = self.queue.workers().count() as u64;
+        report.dead_letters = counts.dead;
+        report
+    }
+
+    /// Updates the metrics if that is due. Returns when to call again.
+    fn sample(&mut self, here: &Here<'_>) -> Option<Instant> {
+        let now = here.now();
+        if let Some(sampler) = self.sampler.as_ref().filter(|it| now < it.next) {
+            return Some(sampler.next);
+        }
+        if self.queue.digest() == 0 {
+            return None;
+        }
+        let sampled = here.wall_time();
+        let mut metrics = self.sampler.take().map_or_else(|| here.queue_metrics(), |it| it.metrics);
+        metrics.record(vec![self.report_at(sampled)]);
+        let next = now + SAMPLE_INTERVAL;
+        self.sampler = Some(Sampler { metrics, sampled, next });
+        self.queue.counts().oldest.map(|_| next)
+    }
+}
+
+impl<T: Value> Content for Jobs<T> {
+    type Command = Command;
+    type Answer = Answer;
+    // A queue has no watches.
+    type At = ();
+    type Key = ();
+    type Raw = ();
+    type Value = ();
+    type State = (Queue, Arc<LocalWorkers>);
+
+    const KIND: Kind = Kind::Queue;
+
+    fn types() -> Types {
+        Types::new(
+            &Self::type_name(),
+            "mosaik.collections.job_queue",
+            [Parameter::of::<T>("value")],
+        )
+    }
+
+    fn type_name() -> String {
+        format!("Queue<{}>", type_name::<T>())
+    }
+
+    fn empty(session: SessionNumber) -> Self {
+        Self {
+            queue: Queue::default(),
+            local: Arc::default(),
+            leases: Leases::new(session),
+            sampler: None,
+            job: PhantomData,
+        }
+    }
+
+    fn admits(&self, commands: &[Command]) -> Result<(), Refusal> {
+        self.queue.admits(commands)
+    }
+
+    fn refused(why: Refusal) -> Option<Answer> {
+        Some(Answer::Refused(why))
+    }
+
+    fn apply(
+        &mut self,
+        command: Command,
+        at: Index,
+        _: impl FnMut(RawChange<Self>),
+    ) -> Option<Answer> {
+        Some(self.queue.apply(command, at, &mut self.leases.expiry))
+    }
+
+    fn state(&self) -> Self::State {
+        (self.queue.clone(), Arc::clone(&self.local))
+    }
+
+    fn with_state(&self, (queue, local): Self::State) -> Self {
+        Self { queue, local, leases: self.leases.restored(), sampler: None, job: PhantomData }
+    }
+
+    fn freeze(&self) -> Encoder {
+        self.leases.on_snapshot();
+        self.queue.encoder()
+    }
+
+    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        Ok(self.with_state((Queue::decode(from)?, Arc::clone(&self.local))))
+    }
+
+    fn digest(&self) -> u64 {
+        self.queue.digest()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.queue.bytes()
+    }
+
+    fn adds_data(command: &Command) -> bool {
+        matches!(command, Command::Push { .. })
+    }
+
+    fn entries(&self) -> impl Iterator<Item = ((), ())> + Send + use<T> {
+        std::iter::empty()
+    }
+
+    fn decode((): &(), (): &()) -> Result<((), ()), Undecodable> {
+        Ok(((), ()))
+    }
+
+    fn size((): &()) -> usize {
+        0
+    }
+
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
+        let expired = self.leases.upkeep(self.queue.leases(), here);
+        let mut upkeep = self.local.upkeep(&self.queue, self.session(), here);
+        upkeep.commands.extend(expired.commands.into_iter().filter_map(|command| match command {
+            v2::Command::End(keys) => Some(Command::Expire(keys)),
+            _ => None,
+        }));
+        upkeep.again = [upkeep.again, expired.again, self.sample(here)].into_iter().flatten().min();
+        upkeep
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        Some(&mut self.leases.expiry)
+    }
+
+    fn job_queue(&self) -> Option<JobQueue> {
+        let sampled = self.sampler.as_ref().map(|it| it.sampled).unwrap_or_default();
+        let mut report = self.report_at(sampled);
+        // A job that is younger than the last sample still has an age.
+        let has_due_jobs = report.backlog + report.unacknowledged > 0;
+        report.oldest_ms = report.oldest_ms.or(has_due_jobs.then_some(0));
+        Some(report)
+    }
+}

@@ -1,0 +1,53 @@
+//! Creates a collection of a store whose kind older versions of mosaik cannot apply.
+
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+use mosaik_proto::discovery::Abilities;
+
+use crate::{Error, OperatorError, SyncError, content::Content, handle::Handle};
+
+/// A queue or a log could not be opened in a store. It is safe to open it again.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The store has no quorum, or the types of the collection are incompatible with its data.
+    #[error("the collection was not opened: {0}")]
+    Unavailable(SyncError),
+    /// A member runs a version of mosaik without queues and logs, or a voter's version is unknown.
+    #[error("cannot add a queue or a log to the store: {0}")]
+    Members(OperatorError),
+    /// The write that creates the collection failed.
+    #[error("creating the collection failed: {0}")]
+    Write(Error<()>),
+}
+
+impl<C: Content> Handle<C> {
+    /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
+    /// command must be idempotent, and leave a digest other than zero for good.
+    pub(crate) async fn create(
+        &self,
+        open: impl FnOnce(&str) -> C::Command,
+    ) -> Result<(), OpenError> {
+        let Some((_, binding)) = self.store() else { return Ok(()) };
+        if binding.has_data() {
+            return Ok(());
+        }
+        // A node that restarts from its data directory finds the collection without a quorum.
+        let stored = async {
+            self.when().loaded().await;
+            if !binding.has_data() {
+                std::future::pending::<()>().await;
+            }
+        };
+        if let Either::Right((synced, _)) = select(pin!(stored), self.sync()).await {
+            synced.map_err(OpenError::Unavailable)?;
+        }
+        if binding.has_data() {
+            return Ok(());
+        }
+        self.admin().check_abilities(Abilities::QUEUES).await.map_err(OpenError::Members)?;
+        let command = open(&binding.reported_name());
+        self.write((), Ok(command)).await.map(drop).map_err(OpenError::Write)
+    }
+}

@@ -1,0 +1,263 @@
+//! The durable job queue.
+
+mod job;
+mod new_job;
+mod reports;
+mod worker;
+
+use std::{time::Duration, vec::Vec};
+
+use mosaik_driver::Network;
+use mosaik_proto::{
+    collections::queue::{Answer, Command, Retries},
+    ids::{GroupId, StoreId},
+    limits,
+};
+
+use crate::{
+    CollectionConfig, CollectionFromDef, Encoded, Error, OpenError, Store, Transactional, Value,
+    Version, When, common_methods::collection, content::queue::Jobs, handle::Handle,
+    key::EncodeError, store_transaction::encoded, write::WriteFuture,
+};
+
+pub use mosaik_proto::collections::queue::JobId;
+
+pub use self::{
+    job::Job,
+    new_job::NewJob,
+    reports::{DeadLetter, JobFailure, QueueStats},
+    worker::Worker,
+};
+
+/// A durable job queue. All nodes that open a queue with the same name share it.
+///
+/// A job whose push returned `Ok` is replicated, and stays until a worker confirms it. It goes to
+/// one [`Worker`] at a time, at least once. In a [`Store`], a transaction can push a job together
+/// with other writes, and [confirm](crate::StoreTransaction::confirming) one together with its
+/// effects, which then happen exactly once.
+///
+/// Every member keeps all jobs in memory; see [`with_max_bytes`](Self::with_max_bytes).
+///
+/// # Examples
+/// ```
+/// # async fn example(network: mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
+/// use mosaik::collections::Queue;
+///
+/// let mails = Queue::<String>::new(&network, "mails");
+/// mails.push(String::from("welcome")).await?;
+///
+/// let mut worker = mails.worker(1);
+/// while let Some(job) = worker.next().await {
+///     println!("sending {}", *job);
+///     job.confirm().await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+pub struct Queue<T: Value, const IS_WRITER: bool = true>(Handle<Jobs<T>>, Settings);
+
+/// A [`Queue`] whose jobs can be pushed and processed.
+pub type QueueWriter<T> = Queue<T, true>;
+/// A read-only [`Queue`], for its statistics and dead letters.
+pub type QueueReader<T> = Queue<T, false>;
+
+collection!(Queue [T: Value] [], QueueReader<T>, QueueWriter<T>; Settings);
+
+/// The settings of one handle. They travel with each push, so members need not agree on them.
+#[derive(Clone, Copy, Debug)]
+struct Settings {
+    max_bytes: u64,
+    retries: Retries,
+    dedup_window: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            max_bytes: limits::QUEUE_BYTES,
+            retries: Retries::default(),
+            dedup_window: limits::QUEUE_DEDUP_WINDOW,
+        }
+    }
+}
+
+impl<const IS_WRITER: bool> Store<IS_WRITER> {
+    /// Opens the job queue `name` in this store. A writer creates it if the store does not have it
+    /// yet, which needs a quorum. Later calls return at once.
+    ///
+    /// From then on, nodes that run a version of mosaik without this method cannot join the store.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the queue may or may not be created.
+    ///
+    /// # Errors
+    /// [`OpenError`] without a quorum, or while a member runs such a version.
+    pub async fn queue<T: Value>(
+        &self,
+        name: impl Into<StoreId>,
+    ) -> Result<Queue<T, IS_WRITER>, OpenError> {
+        let handle = self.gated_part(name, |name| Command::Open(name.into())).await?;
+        Ok(Queue(handle, Settings::default()))
+    }
+}
+
+impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
+    /// Counts the jobs and workers in the local replica, which may be stale.
+    #[must_use]
+    pub fn stats(&self) -> QueueStats {
+        let now = self.admin().wall_time();
+        self.0.read(|jobs| QueueStats::new(&jobs.queue, now))
+    }
+
+    /// Returns the number of unconfirmed jobs in the local replica, without dead letters.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        let counts = self.0.read(|jobs| jobs.queue.counts());
+        (counts.ready + counts.delayed + counts.blocked + counts.running) as usize
+    }
+
+    /// Returns true if the local replica has no jobs other than dead letters.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the jobs that were rejected or have used up their deliveries, by ascending id. They
+    /// stay until they are [revived](Queue::revive) or [removed](Queue::remove).
+    #[must_use]
+    pub fn dead_letters(&self) -> Vec<DeadLetter<T>> {
+        let letters: Vec<_> = self.0.read(|jobs| {
+            jobs.queue.dead_letters().map(|(last, cause)| (last, cause.clone())).collect()
+        });
+        letters.iter().map(|(last, cause)| DeadLetter::new(last, cause)).collect()
+    }
+}
+
+impl<T: Value> Queue<T, true> {
+    /// Sets the size beyond which this handle's pushes fail with [`Error::Full`]. The default is
+    /// 256 MiB. It applies to [`QueueStats::bytes`], which includes dead letters.
+    ///
+    /// A transaction that confirms a job of this queue may fill it to twice this size, so that a
+    /// full queue can drain.
+    #[must_use]
+    pub const fn with_max_bytes(mut self, bytes: u64) -> Self {
+        self.1.max_bytes = bytes;
+        self
+    }
+
+    /// Sets how often a job that this handle pushes is retried before it becomes a dead letter. The
+    /// default is 19, which makes 20 deliveries.
+    #[must_use]
+    pub const fn with_retries(mut self, retries: u32) -> Self {
+        self.1.retries.deliveries = retries.saturating_add(1);
+        self
+    }
+
+    /// Sets the delays between the retries of a job that this handle pushes. The first retry is
+    /// immediate, the second waits `first`, and each later one twice as long, up to `longest`. The
+    /// defaults are 1 second and 5 minutes.
+    #[must_use]
+    pub fn with_backoff(mut self, first: Duration, longest: Duration) -> Self {
+        self.1.retries.backoff_ms = millis(first).try_into().unwrap_or(u32::MAX);
+        self.1.retries.backoff_ms_max = millis(longest).try_into().unwrap_or(u32::MAX);
+        self
+    }
+
+    /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
+    /// pushes. The default is 10 minutes.
+    #[must_use]
+    pub const fn with_dedup_window(mut self, window: Duration) -> Self {
+        self.1.dedup_window = window;
+        self
+    }
+
+    /// Adds a job, and returns its id. Pass a [`NewJob`] to set a delay or a key.
+    ///
+    /// Resolves once the write is committed and applied on this node. Dropping the future does not
+    /// cancel the write.
+    ///
+    /// # Errors
+    /// [`Error::Full`] if the job does not fit, or another [`Error`] if the write fails. The error
+    /// contains the job. After [`Error::Unknown`], a retry is safe if it has a
+    /// [`once`](NewJob::once) key.
+    pub fn push(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
+        let job = job.into();
+        let command = self.push_command(std::slice::from_ref(&job));
+        call(&self.0, job, command, |_, ids| ids.first().copied())
+    }
+
+    /// Adds all these jobs or none, and returns their ids. Together they must fit in one command.
+    ///
+    /// # Errors
+    /// As [`push`](Self::push).
+    pub fn push_many(
+        &self,
+        jobs: impl IntoIterator<Item = impl Into<NewJob<T>>>,
+    ) -> WriteFuture<Vec<NewJob<T>>, Vec<JobId>> {
+        let jobs: Vec<_> = jobs.into_iter().map(Into::into).collect();
+        let command = self.push_command(&jobs);
+        call(&self.0, jobs, command, |_, ids| Some(ids))
+    }
+
+    /// Creates a worker that holds up to `slots` jobs at once, at least 1 and at most 1,024. It
+    /// joins the queue at its first [`next`](Worker::next).
+    pub fn worker(&self, slots: usize) -> Worker<T> {
+        Worker::new(self.0.clone(), slots.try_into().unwrap_or(u32::MAX))
+    }
+
+    /// Pushes a dead letter again, with all its retries. Returns its new id, or `None` if there is
+    /// no dead letter with this id.
+    ///
+    /// # Errors
+    /// [`Error`] if the write fails, for example for lack of a quorum.
+    pub fn revive(&self, id: JobId) -> WriteFuture<JobId, Option<JobId>> {
+        let command = Command::Revive { ids: vec![id], now: self.admin().wall_time() };
+        call(&self.0, id, Ok(command), |_, ids| Some(ids.first().copied()))
+    }
+
+    /// Removes a job in any state, and returns true if it existed. A worker that has the job gets
+    /// [`Error::JobLost`] when it confirms.
+    ///
+    /// # Errors
+    /// [`Error`] if the write fails, for example for lack of a quorum.
+    pub fn remove(&self, id: JobId) -> WriteFuture<JobId, bool> {
+        call(&self.0, id, Ok(Command::Remove(vec![id])), |_, ids| Some(!ids.is_empty()))
+    }
+
+    fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
+        let Settings { max_bytes, retries, dedup_window } = self.1;
+        let now = self.admin().wall_time();
+        let jobs = jobs.iter().map(|job| job.encode(retries, dedup_window, now));
+        Ok(Command::Push { jobs: jobs.collect::<Result<_, _>>()?, max_bytes })
+    }
+}
+
+impl<T: Value> Transactional for Queue<T, true> {
+    type Step = NewJob<T>;
+
+    fn step(&self, job: NewJob<T>) -> Encoded {
+        encoded(&self.0, self.push_command(&[job]))
+    }
+}
+
+/// Sends a command, and converts the ids in its response with `result`.
+fn call<T: Value, I: Send + Sync + 'static, R: 'static>(
+    handle: &Handle<Jobs<T>>,
+    input: I,
+    command: Result<Command, EncodeError>,
+    result: fn(Version, Vec<JobId>) -> Option<R>,
+) -> WriteFuture<I, R> {
+    handle.call(input, command, move |version, answer, input| {
+        let ids = match answer {
+            Answer::Refused(why) => return Err(Error::of_refusal(why, input)),
+            Answer::Ids(ids) => ids,
+            _ => Vec::new(),
+        };
+        result(version, ids).ok_or(Error::Unheard(Some(version)))
+    })
+}
+
+/// Rounds up, so that no delay or deadline ends early.
+fn millis(time: Duration) -> u64 {
+    time.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
+}

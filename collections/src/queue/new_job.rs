@@ -1,0 +1,103 @@
+//! A job with the options of its push.
+
+use std::time::Duration;
+
+use mosaik_proto::{
+    collections::{
+        Blob,
+        queue::{self, Retries},
+    },
+    time::UnixMillis,
+    wire,
+};
+use serde::Serialize;
+
+use super::millis;
+use crate::{
+    Value,
+    key::{EncodeError, encode_value},
+};
+
+/// A job to [push](super::Queue::push), with its options. Any value converts into one without options.
+///
+/// # Examples
+/// ```
+/// # use std::time::Duration;
+/// # use mosaik::collections::{NewJob, Queue};
+/// # async fn example(mails: Queue<String>) -> Result<(), Box<dyn std::error::Error>> {
+/// let reminder = NewJob::new(String::from("your basket is waiting"));
+/// let one_day = Duration::from_secs(24 * 60 * 60);
+/// mails.push(reminder.after(one_day).ordered_by("alice").once("remind-7")).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "a job does nothing until it is pushed"]
+pub struct NewJob<T> {
+    value: T,
+    delay: Duration,
+    order_key: Option<Blob>,
+    once_key: Option<Blob>,
+}
+
+impl<T> NewJob<T> {
+    /// Creates a job that is ready at once.
+    pub const fn new(value: T) -> Self {
+        Self { value, delay: Duration::ZERO, order_key: None, once_key: None }
+    }
+
+    /// Delays the first delivery by at least this time. Time during which all writers are down does
+    /// not count.
+    pub const fn after(mut self, delay: Duration) -> Self {
+        self.delay = delay;
+        self
+    }
+
+    /// Delivers the jobs with this key one at a time, in the order of their pushes. A job that is
+    /// delayed or retried blocks the later ones; a dead letter does not. Keys are equal if their
+    /// encodings are.
+    ///
+    /// # Panics
+    /// If the key fails to serialize.
+    pub fn ordered_by(mut self, key: impl Serialize) -> Self {
+        self.order_key = Some(wire::encode(&key).into());
+        self
+    }
+
+    /// Skips the push if a job with this key was pushed within the
+    /// [window](super::Queue::with_dedup_window), even if it has been confirmed since. The push then
+    /// returns the first job's id. In a transaction, the other steps still run.
+    ///
+    /// # Panics
+    /// If the key fails to serialize.
+    pub fn once(mut self, key: impl Serialize) -> Self {
+        self.once_key = Some(wire::encode(&key).into());
+        self
+    }
+
+    /// Returns the value, without the options.
+    pub fn into_inner(self) -> T {
+        self.value
+    }
+}
+
+impl<T: Value> NewJob<T> {
+    pub(super) fn encode(
+        &self,
+        retries: Retries,
+        dedup_window: Duration,
+        now: UnixMillis,
+    ) -> Result<queue::NewJob, EncodeError> {
+        let mut job = queue::NewJob::new(encode_value(&self.value)?, retries, now);
+        job.delay_ms = millis(self.delay);
+        job.order_key.clone_from(&self.order_key);
+        job.once = self.once_key.clone().map(|key| (key, millis(dedup_window)));
+        Ok(job)
+    }
+}
+
+impl<T> From<T> for NewJob<T> {
+    fn from(value: T) -> Self {
+        Self::new(value)
+    }
+}

@@ -1,0 +1,104 @@
+//! What the reads of a job queue return.
+
+use std::{fmt, time::Duration};
+
+use mosaik_proto::{
+    collections::queue::{Counts, Delivery, Failure, JobId, Queue},
+    time::UnixMillis,
+};
+
+use crate::{Undecodable, Value, undecodable::Entry};
+
+/// The numbers of jobs and workers of a [`Queue`](super::Queue).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueStats {
+    /// Jobs that wait only for a free worker.
+    pub ready: u64,
+    /// Jobs that wait for the end of a delay or a backoff.
+    pub delayed: u64,
+    /// Jobs that wait for an earlier job with their order key.
+    pub blocked: u64,
+    /// Jobs that are assigned to a worker.
+    pub running: u64,
+    /// Dead letters.
+    pub dead: u64,
+    /// The size of all jobs and dead letters: their encodings, their order keys and 192 bytes each.
+    pub bytes: u64,
+    /// The workers that have joined, on all nodes.
+    pub workers: u64,
+    /// How long ago the oldest unconfirmed job was first due, without dead letters. This compares the
+    /// wall clocks of two hosts.
+    pub oldest: Option<Duration>,
+}
+
+impl QueueStats {
+    pub(super) fn new(queue: &Queue, now: UnixMillis) -> Self {
+        let Counts { ready, delayed, blocked, running, dead, bytes, oldest, .. } = queue.counts();
+        let age = oldest.and_then(|due| now.0.checked_sub(due.0));
+        // The producer's clock may be ahead of this one.
+        let oldest = age.or((ready + running > 0).then_some(0)).map(Duration::from_millis);
+        let workers = queue.workers().count() as u64;
+        Self { ready, delayed, blocked, running, dead, bytes, workers, oldest }
+    }
+}
+
+/// A job that was rejected or has used up its deliveries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter<T> {
+    /// The id with which the job can be revived or removed.
+    pub id: JobId,
+    /// The job, or its bytes if this program cannot decode it.
+    pub job: Result<T, Undecodable>,
+    /// How often it was delivered.
+    pub deliveries: u32,
+    /// Why the last delivery failed.
+    pub cause: JobFailure,
+}
+
+impl<T: Value> DeadLetter<T> {
+    pub(super) fn new(last: &Delivery, cause: &Failure) -> Self {
+        let cause = match cause {
+            Failure::Retried => JobFailure::Retried,
+            Failure::Deadline => JobFailure::Deadline,
+            Failure::WorkerLost => JobFailure::WorkerLost,
+            Failure::Undecodable => JobFailure::Undecodable,
+            Failure::Rejected(why) => JobFailure::Rejected(String::from_utf8_lossy(why).into()),
+            _ => JobFailure::Dropped,
+        };
+        let job = Entry::of(&last.payload).value();
+        Self { id: last.receipt.id, job, deliveries: last.deliveries, cause }
+    }
+}
+
+/// The reason why the delivery of a job failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobFailure {
+    /// The [`Job`](super::Job) was dropped without being confirmed.
+    Dropped,
+    /// The worker called [`retry_after`](super::Job::retry_after).
+    Retried,
+    /// The worker missed its [deadline](super::Worker::with_ack_timeout).
+    Deadline,
+    /// The worker's process ended or became unreachable.
+    WorkerLost,
+    /// The worker could not decode the job.
+    Undecodable,
+    /// The worker called [`reject`](super::Job::reject) with this reason.
+    Rejected(String),
+}
+
+impl fmt::Display for JobFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Dropped => "the worker dropped the job",
+            Self::Retried => "the worker asked for a retry",
+            Self::Deadline => "the worker missed the deadline",
+            Self::WorkerLost => "the worker stopped or became unreachable",
+            Self::Undecodable => "the worker could not decode the job",
+            Self::Rejected(why) => return write!(f, "the worker rejected the job: {why}"),
+        })
+    }
+}

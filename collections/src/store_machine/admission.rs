@@ -1,0 +1,44 @@
+//! Refuses a transaction as a whole if one of its queues cannot take its steps (QUE-03, QUE-07).
+
+use std::{collections::BTreeMap, sync::PoisonError, vec::Vec};
+
+use bytes::Bytes;
+use mosaik_proto::{collections::queue::Refusal, wire};
+
+use super::{REFUSED, StoreMachine};
+use crate::{Error, content::Kind, part_id::Part};
+
+/// The first byte of the response to a transaction that a queue has refused.
+const NOT_ADMITTED: u8 = 0xfd;
+
+impl StoreMachine {
+    /// Checks the steps of one write. Returns the response if they must not be applied.
+    pub(super) fn admit<'a>(
+        &self,
+        steps: impl Iterator<Item = (Part, &'a [u8])>,
+    ) -> Result<(), Bytes> {
+        let mut by_part = BTreeMap::<_, Vec<_>>::new();
+        for (part, command) in steps.filter(|(part, _)| part.kind == Kind::Queue) {
+            by_part.entry(part).or_default().push(command);
+        }
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let admitted = by_part.iter().try_for_each(|(part, commands)| match parts.get(part) {
+            Some(replica) => replica.admits(commands),
+            None => part.kind.untyped(0, self.session).admits(commands),
+        });
+        admitted.map_err(|why| [&[NOT_ADMITTED], &wire::encode(&why)[..]].concat().into())
+    }
+
+    /// Returns `input` if `response` is that of an applied transaction, and otherwise the error.
+    pub(crate) fn check_response<T>(response: &[u8], input: T) -> Result<T, Error<T>> {
+        match response {
+            [REFUSED, why @ ..] => {
+                Err(Error::Unavailable(input, String::from_utf8_lossy(why).into()))
+            }
+            [NOT_ADMITTED, why @ ..] => {
+                Err(Error::of_refusal(wire::decode(why).unwrap_or(Refusal::JobLost), input))
+            }
+            _ => Ok(input),
+        }
+    }
+}
