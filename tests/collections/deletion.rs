@@ -1,6 +1,6 @@
 //! Deleting standalone collections and the collections of a store.
 
 mod files;
-mod hosts;
+pub(super) mod hosts;
 mod in_store;
 mod standalone;

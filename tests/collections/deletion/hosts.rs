@@ -23,11 +23,11 @@ use mosaik_sim::{
 
 use crate::collections::simulated_nodes::Nodes;
 
-pub(super) type Numbers = Map<u32, u32>;
+pub(crate) type Numbers = Map<u32, u32>;
 
-pub(super) struct Hosts {
+pub(crate) struct Hosts {
     running: Arc<Mutex<BTreeMap<HostId, Network>>>,
-    pub(super) nodes: Nodes,
+    pub(crate) nodes: Nodes,
 }
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Stores for Disks {
 }
 
 impl Hosts {
-    pub(super) fn new(seed: u64, count: usize, durable: bool) -> Self {
+    pub(crate) fn new(seed: u64, count: usize, durable: bool) -> Self {
         let mut hosts = Self { running: Arc::default(), nodes: Nodes::new(seed) };
         for number in 0..count {
             let running = Arc::clone(&hosts.running);
@@ -67,39 +67,39 @@ impl Hosts {
         hosts
     }
 
-    pub(super) fn node(&self, at: usize) -> Network {
+    pub(crate) fn node(&self, at: usize) -> Network {
         self.running.lock().expect("no panic")[&HostId(at)].clone()
     }
 
-    pub(super) fn run(&mut self, time: Duration) {
+    pub(crate) fn run(&mut self, time: Duration) {
         self.nodes.0.run_for(time).expect("no violation");
     }
 
-    pub(super) fn crash(&mut self, at: usize) {
+    pub(crate) fn crash(&mut self, at: usize) {
         self.nodes.0.inject(Fault::Crash(HostId(at)));
         let network = self.running.lock().expect("no panic").remove(&HostId(at));
         drop(network);
     }
 
-    pub(super) fn restart(&mut self, at: usize) -> Network {
+    pub(crate) fn restart(&mut self, at: usize) -> Network {
         self.nodes.0.inject(Fault::Start(HostId(at)));
         let running = Arc::clone(&self.running);
         self.nodes.until(|| running.lock().expect("no panic").contains_key(&HostId(at)));
         self.node(at)
     }
 
-    pub(super) fn isolate(&mut self, at: usize) {
+    pub(crate) fn isolate(&mut self, at: usize) {
         let others = self.nodes.0.hosts().filter(|host| host.0 != at);
         let paths = others.flat_map(|other| [(HostId(at), other), (other, HostId(at))]).collect();
         self.nodes.0.inject(Fault::Cut(paths));
     }
 
-    pub(super) fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.nodes.0.inject(Fault::Calm);
     }
 
     /// Writes `1 => 1`, and waits until all three maps have it and vote.
-    pub(super) fn fill(&mut self, maps: &[Numbers; 3]) {
+    pub(crate) fn fill(&mut self, maps: &[Numbers; 3]) {
         self.nodes.wait(maps[0].insert(1, 1)).expect("committed");
         for map in maps {
             self.nodes.wait(map.admin().redundant());
@@ -108,7 +108,7 @@ impl Hosts {
     }
 
     /// Returns the keys after a linearizable read.
-    pub(super) fn keys(&mut self, map: &Numbers) -> Vec<u32> {
+    pub(crate) fn keys(&mut self, map: &Numbers) -> Vec<u32> {
         self.nodes.wait(map.when().online());
         while let Err(error) = self.nodes.wait(map.sync()) {
             assert_ne!(error, SyncError::Unavailable(Blocked::Deleted));
@@ -117,13 +117,13 @@ impl Hosts {
     }
 
     #[track_caller]
-    pub(super) fn delete(&mut self, map: &Numbers) {
+    pub(crate) fn delete(&mut self, map: &Numbers) {
         self.nodes.wait(map.delete()).expect("deleted");
     }
 
     /// Waits for a handle to learn of the deletion, and checks everything that it reports then.
     #[track_caller]
-    pub(super) fn assert_deleted(&mut self, map: &Numbers) {
+    pub(crate) fn assert_deleted(&mut self, map: &Numbers) {
         self.nodes.wait(map.when().deleted());
         self.nodes.wait(map.when().offline());
         assert!(map.is_empty() && !map.is_online());
@@ -137,7 +137,7 @@ impl Hosts {
 
     /// Checks that a watch ends with an empty reset and an error.
     #[track_caller]
-    pub(super) fn assert_ends(&mut self, mut changes: Changes<u32, u32>) {
+    pub(crate) fn assert_ends(&mut self, mut changes: Changes<u32, u32>) {
         let (all, error) = self
             .nodes
             .wait(async move { ((&mut changes).collect::<Vec<_>>().await, changes.error()) });
