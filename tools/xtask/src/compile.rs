@@ -10,13 +10,14 @@ use crate::{
 /// Targets without an operating system: a microcontroller, and a browser or a plugin.
 const BARE: [&str; 2] = ["thumbv7m-none-eabi", "wasm32-unknown-unknown"];
 /// The examples that exit by themselves, each with text that its output must contain.
-const EXAMPLES: [(&str, &str); 7] = [
+const EXAMPLES: [(&str, &str); 8] = [
     ("quickstart", "21.5"),
     ("orderbook", "10 orders, 7 trades, the same on 3 matchers"),
     ("quickstart_smol", "21.5"),
     ("custom_driver", "200000 of 200000 items arrived"),
     ("simulate", "seed 20: passed"),
     ("leaderboard", "1. player 77  255 points"),
+    ("order-pipeline", "20 orders shipped for 5000 cents"),
     ("rate-limiter", "with a budget of 500 a second"),
 ];
 /// Arguments for everything that is built: with all features, and always the same set, so that
