@@ -31,7 +31,7 @@
 //! - [`Network`] is a running node on tokio. [Its methods](#the-methods-of-network) are listed below.
 //! - [`streams`]: pub/sub and job queues.
 //! - [`functions`]: remote procedure calls (RPC).
-//! - [`collections`]: replicated maps, sets, queues and counters.
+//! - [`collections`]: replicated maps, sets, counters, job queues, event logs and locks.
 //! - [`groups`]: Raft for your own state machine.
 //! - [`discovery`] finds peers, and [`tickets`] authorize them.
 //! - [`declare`]: macros that declare a stream, function or collection once for all nodes.

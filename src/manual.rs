@@ -20,6 +20,7 @@ macro_rules! guide {
 guide!(tutorial, "tutorial.md", "prometheus");
 guide!(streams, "streams.md");
 guide!(job_queues, "job-queues.md");
+guide!(event_logs, "event-logs.md");
 guide!(functions, "functions.md");
 guide!(collections, "collections.md");
 guide!(eventual_collections, "eventual-collections.md");
