@@ -15,6 +15,7 @@ mod functions;
 mod hostwatch;
 mod nat_traversal;
 mod offline;
+mod orders;
 mod readme;
 mod restart;
 mod soak;
