@@ -56,13 +56,15 @@ fn upgrade(network: &str, old: &Path, new: &Path) -> Result<(), Failure> {
     for upgraded in 0..=MEMBERS {
         println!("{upgraded} of {MEMBERS} members are upgraded");
         (1..).zip(&mut members).try_for_each(|(by, member)| member.add(by, &mut sum))?;
+        let first_upgraded = usize::from(MEMBERS - upgraded);
         if cfg!(feature = "services") {
+            Member::all(&mut members[first_upgraded..], &format!("queues {upgraded}"))?;
+            // This round shows that the released members of the store are still online.
             Member::all(&mut members, &format!("services {upgraded}"))?;
         }
         if cfg!(feature = "replicas") {
             Member::all(&mut members, &format!("replicas {upgraded}"))?;
         }
-        let first_upgraded = usize::from(MEMBERS - upgraded);
         Member::all(&mut members[first_upgraded..], &format!("upgraded {upgraded}"))?;
         Member::all(&mut members, "stream")?;
         Member::all(&mut members, "redundant")?;

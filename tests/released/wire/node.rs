@@ -138,6 +138,10 @@ impl Node {
             ("services", round) => {
                 self.services.as_ref().ok_or("no services")?.round(network, round.parse()?).await?;
             }
+            #[cfg(all(feature = "services", feature = "queues"))]
+            ("queues", upgraded) => {
+                self.services.as_ref().ok_or("no services")?.queues(upgraded.parse()?).await?;
+            }
             #[cfg(feature = "replicas")]
             ("replicas", round) => {
                 self.replicas.as_ref().ok_or("no replicas")?.round(round.parse()?).await?;

@@ -46,6 +46,37 @@ impl Services {
         })
     }
 
+    /// Checks that the store gets a queue and a log once all members are upgraded, and not before.
+    #[cfg(feature = "queues")]
+    pub async fn queues(&self, upgraded: u8) -> Result<(), Failure> {
+        use mosaik::{collections::OpenError, groups::OperatorError};
+
+        let Self { number, store, .. } = self;
+        let opened = loop {
+            store.when().online().await;
+            match (store.queue::<u8>("queue").await, store.log::<u8>("log").await) {
+                (Ok(queue), Ok(log)) => break Some((queue, log)),
+                (Err(OpenError::Members(OperatorError::Outdated { .. })), Err(_))
+                    if upgraded < MEMBERS =>
+                {
+                    break None;
+                }
+                // A member that has just restarted is not known yet.
+                _ => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        };
+        assert_eq!(opened.is_some(), upgraded == MEMBERS);
+        if let Some((queue, log)) = opened {
+            queue.push(*number).await?;
+            let mut worker = queue.worker(1);
+            let job = worker.next().await.ok_or("the worker ended")?;
+            store.transact().then(&log, *job).confirming(&job).await?;
+            drop(worker);
+            until(|| log.len() == usize::from(MEMBERS)).await;
+        }
+        Ok(())
+    }
+
     /// Writes once, waits for the writes of all members in all rounds, and calls the others.
     pub async fn round(&self, network: &Network, round: u64) -> Result<(), Failure> {
         let Self { number, store, own, others, .. } = self;

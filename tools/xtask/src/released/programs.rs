@@ -56,7 +56,7 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
         add_examples(root, &new, &["backups.rs"])?;
         build.push_str(" --features replicas");
     }
-    let mut built = new.cargo(&format!("{build} --features eventual"));
+    let mut built = new.cargo(&format!("{build} --features eventual,queues"));
     built.extend(old.cargo(&build));
     if !built.is_empty() {
         return Ok(built);
