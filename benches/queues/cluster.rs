@@ -1,0 +1,104 @@
+//! Three durable members, each in a process of its own.
+
+use std::{
+    env,
+    io::{BufRead, BufReader, Write},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{
+    member::{Request, Response},
+    usage::{Process, status_bytes},
+};
+
+/// The running members, which are killed on drop.
+pub(crate) struct Cluster {
+    dir: PathBuf,
+    members: Vec<Member>,
+}
+
+struct Member {
+    number: u8,
+    process: Process,
+    addr: String,
+}
+
+impl Cluster {
+    /// The position of the leader after [`settle`](Self::settle).
+    pub(crate) const LEADER: usize = 0;
+    /// The position of a follower after [`settle`](Self::settle).
+    pub(crate) const FOLLOWER: usize = 1;
+
+    /// Starts the members, or restarts them if `dir` has their data. Does not wait for a quorum.
+    pub(crate) fn start(dir: &Path) -> Result<Self> {
+        let mut cluster = Self { dir: dir.to_owned(), members: Vec::new() };
+        cluster.start_missing()?;
+        Ok(cluster)
+    }
+
+    /// Restarts killed members, waits until all three vote, and moves the leader to the front.
+    pub(crate) fn settle(&mut self) -> Result<()> {
+        self.start_missing()?;
+        for member in 0..self.members.len() {
+            if self.ask(member, Request::Settle)?.count == 1 {
+                self.members.swap(Self::LEADER, member);
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills a member. Those behind it move up.
+    pub(crate) fn kill(&mut self, member: usize) {
+        self.members.remove(member);
+    }
+
+    /// Returns the highest peak of resident memory among the members.
+    pub(crate) fn peak_memory(&self) -> Result<u64> {
+        let mut peaks = self.members.iter().map(|it| status_bytes(it.process.0.id(), "VmHWM:"));
+        peaks.try_fold(0, |highest, peak| Ok(peak?.max(highest)))
+    }
+
+    pub(crate) fn time(&mut self, member: usize, request: Request) -> Result<Duration> {
+        Ok(self.ask(member, request)?.times[0])
+    }
+
+    pub(crate) fn ask(&mut self, member: usize, request: Request) -> Result<Response> {
+        let member = &mut self.members[member];
+        let input = member.process.0.stdin.as_mut().context("no stdin")?;
+        writeln!(input, "{}", serde_json::to_string(&request)?)?;
+        let line = member.read_line().with_context(|| format!("{request:?}"))?;
+        Ok(serde_json::from_str(&line)?)
+    }
+
+    fn start_missing(&mut self) -> Result<()> {
+        for number in 0..3 {
+            if self.members.iter().any(|member| member.number == number) {
+                continue;
+            }
+            let dir = self.dir.join(format!("member{number}"));
+            let mut command = Command::new(env::current_exe()?);
+            command.arg("member").arg(&dir).args(self.members.iter().map(|seed| &seed.addr));
+            command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
+            command.env("MOSAIK_RUNTIME_DIR", dir.with_extension("run"));
+            let process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+            let mut member = Member { number, process, addr: String::new() };
+            member.addr = member.read_line()?;
+            self.members.push(member);
+        }
+        Ok(())
+    }
+}
+
+impl Member {
+    fn read_line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        let output = self.process.0.stdout.as_mut().context("no stdout")?;
+        BufReader::new(output).read_line(&mut line)?;
+        ensure!(!line.is_empty(), "the member exited");
+        Ok(line.trim().to_owned())
+    }
+}
