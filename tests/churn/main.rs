@@ -11,6 +11,7 @@ mod cluster;
 mod collections;
 mod functions;
 mod keys;
+mod queues;
 mod row;
 mod streams;
 mod usage;
@@ -45,6 +46,10 @@ const ROWS: &[Row] = &[
     Row::new("deleted collections", collections::deleted).operations(24).history(2 * RESULTS),
     Row::new("one collection, reopened", collections::reopened).operations(24),
     Row::new("singletons", collections::singletons).operations(24).settle(15),
+    Row::new("durable jobs", queues::jobs).history(3 * RESULTS),
+    Row::new("durable jobs that are removed", queues::removed_jobs).history(3 * RESULTS),
+    Row::new("durable log entries", queues::log_entries).history(RESULTS),
+    Row::new("locks", queues::locks).history(RESULTS),
     Row::new("streams", streams::streams).warm_up(NAMES).settle(15),
     Row::new("consumers", streams::consumers).warm_up(300),
     Row::new("producers", streams::producers).warm_up(300),
