@@ -10,12 +10,16 @@ mod deletion;
 mod deployment_helpers;
 mod error_causes;
 mod eventual;
+mod incidents;
 mod leases;
+mod locks;
+mod logs;
 #[cfg(unix)]
 mod lost_directory;
 mod map_transactions;
 mod map_versions;
 mod membership;
+mod queues;
 mod readiness;
 mod recovery;
 mod replication;

@@ -1,7 +1,7 @@
 //! The metrics of job queues. Needs the feature `prometheus`.
 #![cfg(feature = "prometheus")]
 
-use mosaik::*;
+use mosaik::{collections::Store, *};
 
 use crate::{
     common::{discover_all, eventually, soon},
@@ -47,5 +47,33 @@ async fn the_metrics_follow_the_jobs_of_a_consumer_group() -> anyhow::Result<()>
     // The jobs grow older although nothing happens.
     let age = value("oldest_seconds");
     eventually(|| value("oldest_seconds") > age).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metrics_follow_the_jobs_of_a_durable_queue() -> anyhow::Result<()> {
+    if !in_own_process(module_path!(), "the_metrics_follow_the_jobs_of_a_durable_queue") {
+        return Ok(());
+    }
+    let addr = free_addr();
+    let node = Network::builder(NetworkId::random()).with_prometheus_addr(addr).build().await?;
+    let value = |metric: &str| {
+        let series = format!("mosaik_queues_{metric}{{name=\"shop\",queue=\"mails\"");
+        let page = scrape(addr, "/metrics");
+        page.lines().find(|line| line.starts_with(&series))?.rsplit(' ').next()?.parse::<f64>().ok()
+    };
+    let counts = || ["backlog", "unacknowledged", "workers", "dead_letters"].map(value);
+    let shop = <Store>::new(&node, "shop");
+    let mails = soon(shop.queue::<u8>("mails")).await?;
+    soon(mails.push_many(0..5_u8)).await?;
+    let mut worker = mails.worker(1);
+    soon(soon(worker.next()).await.expect("a job").reject("no")).await?;
+    eventually(|| counts() == [3.0, 1.0, 1.0, 1.0].map(Some)).await;
+    drop(worker);
+    eventually(|| counts() == [4.0, 0.0, 0.0, 1.0].map(Some)).await;
+    let age = value("oldest_seconds");
+    eventually(|| value("oldest_seconds") > age).await;
+    soon(mails.delete()).await?;
+    eventually(|| value("backlog").is_none_or(|jobs| jobs == 0.0)).await;
     Ok(())
 }

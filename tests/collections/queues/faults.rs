@@ -1,0 +1,142 @@
+//! The job queue on simulated hosts, with deadlines, crashes and partitions.
+
+use std::{array, time::Duration};
+
+use futures::FutureExt;
+use mosaik::collections::{Error, Job, JobFailure, NewJob, Queue, Store, Worker};
+
+use crate::collections::deletion::hosts::Hosts;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Starts three durable voters. The first queue is the leader's.
+fn cluster() -> (Hosts, [(usize, Queue<u32>); 3]) {
+    let mut hosts = Hosts::new(1, 3, true);
+    let stores: [_; 3] = array::from_fn(|at| <Store>::new(&hosts.node(at), "app"));
+    hosts.fill(&stores.each_ref().map(|store| store.map("map")));
+    let mut queues: [_; 3] = array::from_fn(|at| (at, open(&mut hosts, at)));
+    let leader = stores[0].admin().status().leader;
+    queues.sort_by_key(|(at, _)| Some(hosts.node(*at).local().id()) != leader);
+    (hosts, queues)
+}
+
+fn open(hosts: &mut Hosts, at: usize) -> Queue<u32> {
+    let store = <Store>::new(&hosts.node(at), "app");
+    hosts.nodes.wait(async move { store.queue("jobs").await }).expect("opened")
+}
+
+fn poll(worker: &mut Worker<u32>) -> Option<Job<u32>> {
+    worker.next().now_or_never().flatten()
+}
+
+#[track_caller]
+fn next(hosts: &mut Hosts, worker: &mut Worker<u32>) -> Job<u32> {
+    let mut job = None;
+    hosts.nodes.until(|| {
+        job = job.take().or_else(|| poll(worker));
+        job.is_some()
+    });
+    job.expect("a job")
+}
+
+#[test]
+fn que_13_delays_and_backoffs_never_end_early() {
+    let (mut hosts, [_leader, (_, queue), _voter]) = cluster();
+    let mut worker = queue.worker(1);
+    let mut waits = |hosts: &mut Hosts, seconds: u32| {
+        let start = hosts.nodes.0.now();
+        let job = next(hosts, &mut worker);
+        let waited = hosts.nodes.0.now().since(start);
+        assert!(waited >= seconds * SECOND && waited < (seconds + 1) * SECOND, "{waited:?}");
+        job
+    };
+    let queue = queue.with_backoff(2 * SECOND, 3 * SECOND);
+    drop(queue.push(NewJob::new(1).after(20 * SECOND)));
+    drop(waits(&mut hosts, 20).retry_after(5 * SECOND));
+    drop(waits(&mut hosts, 5));
+    drop(waits(&mut hosts, 2));
+    assert_eq!(waits(&mut hosts, 3).deliveries(), 4);
+}
+
+#[test]
+fn que_10_a_hung_worker_loses_its_job_and_gets_no_other() {
+    let (mut hosts, [(_, queue), (_, remote), _voter]) = cluster();
+    hosts.nodes.wait(queue.push_many([1_u32, 2])).expect("pushed");
+    let mut hung = remote.worker(1).with_ack_timeout(2 * SECOND);
+    let late = next(&mut hosts, &mut hung);
+    hosts.nodes.wait(late.extend_deadline(6 * SECOND)).expect("extended");
+    hosts.run(5 * SECOND);
+    assert_eq!(queue.stats().running, 1);
+    hosts.run(10 * SECOND);
+    assert_eq!(queue.stats().ready, 2);
+    assert!(matches!(hosts.nodes.wait(late.extend_deadline(SECOND)), Err(Error::JobLost(_))));
+
+    let again = next(&mut hosts, &mut queue.worker(1));
+    assert!(again.id() == late.id() && again.deliveries() == 2 && again.token() > late.token());
+    assert!(matches!(hosts.nodes.wait(late.confirm()), Err(Error::JobLost(_))));
+    let other = next(&mut hosts, &mut hung);
+    assert_eq!((*other, other.deliveries()), (2, 1));
+}
+
+#[test]
+fn que_02_an_isolated_worker_loses_its_job_and_joins_again() {
+    let (mut hosts, [(_, queue), (far, remote), _voter]) = cluster();
+    hosts.nodes.wait(queue.clone().with_retries(0).push(1)).expect("pushed");
+    let mut worker = remote.worker(1);
+    let _lost = next(&mut hosts, &mut worker);
+    hosts.nodes.wait(queue.sync()).expect("synced");
+    hosts.isolate(far);
+    let start = hosts.nodes.0.now();
+    hosts.nodes.until(|| queue.stats().running == 0);
+    let waited = hosts.nodes.0.now().since(start);
+    assert!(waited > 2 * SECOND && waited < 4 * SECOND, "{waited:?}");
+    assert_eq!(
+        (queue.stats().workers, &queue.dead_letters()[0].cause),
+        (0, &JobFailure::WorkerLost)
+    );
+    hosts.nodes.wait(queue.push(2)).expect("pushed");
+    hosts.heal();
+    assert_eq!(*next(&mut hosts, &mut worker), 2);
+}
+
+/// As in rabbitmq-server#15473, where no consumer owned the jobs after an election.
+#[test]
+fn que_12_what_is_dropped_or_started_without_a_quorum_takes_effect_later() {
+    let (mut hosts, [(_, queue), (a, first), (b, second)]) = cluster();
+    hosts.nodes.wait(queue.push_many([1_u32, 2, 3])).expect("pushed");
+    let mut leaving = queue.worker(3);
+    let dropped = next(&mut hosts, &mut leaving);
+    hosts.crash(a);
+    hosts.crash(b);
+    drop((first, second));
+    hosts.run(5 * SECOND);
+    drop((dropped, leaving));
+    let mut joining = queue.worker(3);
+    assert!(poll(&mut joining).is_none());
+    hosts.run(60 * SECOND);
+    hosts.restart(a);
+    let _voter = open(&mut hosts, a);
+    hosts.run(20 * SECOND);
+    let jobs: Vec<_> = std::iter::from_fn(|| poll(&mut joining)).collect();
+    let mut jobs: Vec<_> = jobs.iter().map(|job| (**job, job.deliveries())).collect();
+    jobs.sort_unstable();
+    assert_eq!((jobs, queue.stats().workers), (vec![(1, 2), (2, 1), (3, 1)], 1));
+}
+
+#[test]
+fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
+    let (mut hosts, queues) = cluster();
+    hosts.nodes.wait(queues[0].1.push_many([1_u32, 2])).expect("pushed");
+    let mut worker = queues[1].1.worker(1);
+    let held = next(&mut hosts, &mut worker);
+    hosts.run(10 * SECOND);
+    (0..3).for_each(|at| hosts.crash(at));
+    drop((held, worker, queues));
+    let [first, _second] = [0, 1].map(|at| {
+        hosts.restart(at);
+        open(&mut hosts, at)
+    });
+    let mut worker = first.worker(2);
+    let jobs = [next(&mut hosts, &mut worker), next(&mut hosts, &mut worker)];
+    assert_eq!(jobs.map(|job| *job + 10 * job.deliveries()).iter().sum::<u32>(), 21 + 12);
+}
