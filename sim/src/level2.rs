@@ -64,6 +64,7 @@ mod item;
 mod lifecycle;
 mod nat;
 mod observer;
+mod orders;
 mod packets;
 mod ready_queue;
 mod resources;
@@ -90,6 +91,7 @@ pub use self::{
     host::{Host, Network, NetworkBuilder, Sim},
     item::Item,
     lifecycle::{Lifecycle, LifecycleReport, Step},
+    orders::{Orders, OrdersReport},
     packets::{Bottleneck, Paths},
     runtime::{SimRuntime, SimTimer},
     scenario::{Report, Scenario},

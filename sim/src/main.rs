@@ -7,6 +7,7 @@ mod functions_command;
 mod lifecycle_command;
 #[cfg(mosaik_mutants)]
 mod mutants_command;
+mod orders_command;
 mod seeds;
 mod soak_command;
 
@@ -126,6 +127,8 @@ enum Command {
     /// Inject known bugs one at a time, and count the seeds needed to detect each.
     #[cfg(mosaik_mutants)]
     Mutants(mutants_command::Mutants),
+    /// Simulate an order pipeline on queues, logs and a lock under faults, over many seeds.
+    Orders(orders_command::Sweep),
     /// Run durable members as real processes, and kill and partition them under client load.
     Soak(soak_command::Soak),
     /// Simulate streams for one seed, with connection faults and slow consumers.
@@ -184,6 +187,7 @@ fn main() -> ExitCode {
         Some(Command::Eventual(sweep)) => sweep.run(cli.trace),
         Some(Command::Functions(sweep)) => sweep.run(cli.trace),
         Some(Command::Lifecycle(sweep)) => sweep.run(cli.trace),
+        Some(Command::Orders(sweep)) => sweep.run(cli.trace),
         Some(Command::Soak(soak)) => soak.run(),
         #[cfg(mosaik_mutants)]
         Some(Command::Mutants(mutants)) => mutants.run(),

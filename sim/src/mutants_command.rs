@@ -1,7 +1,7 @@
 //! The `mutants` command, which exists only in the build that `cargo xtask mutants` makes.
 
 use mosaik_proto::mutant::{Mutant, select};
-use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_signals};
+use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_orders, hunt_signals};
 
 /// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
@@ -20,7 +20,9 @@ impl Mutants {
         // A panic is one way of detecting a bug, so do not print it.
         std::panic::set_hook(Box::new(|_| {}));
         println!("{:<22} {:<15} {:>8}  complaint", "mutant", "caught by", "seeds");
-        self.run_list(Mutant::NODES, hunt).max(self.run_list(Mutant::SIGNALS, hunt_signals))
+        self.run_list(Mutant::NODES, hunt)
+            .max(self.run_list(Mutant::SIGNALS, hunt_signals))
+            .max(self.run_list(Mutant::ORDERS, hunt_orders))
     }
 
     fn run_list(&self, mutants: &[Mutant], hunt: fn(u64) -> Option<Caught>) -> u8 {

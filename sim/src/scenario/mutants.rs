@@ -15,7 +15,7 @@ use super::{Faults, cuts, groups::Groups, single};
 use crate::{
     checkers::signals::FALSE_SIGNAL,
     failure::{Failure, catch},
-    level2::{Functions, Workers},
+    level2::{Functions, Orders, Workers},
 };
 
 /// A named simulation that takes a seed.
@@ -82,6 +82,15 @@ pub fn hunt_signals(seeds: u64) -> Option<Caught> {
         let failure = catch(|| Groups::new(seed).run()).err()?;
         let is_signal = failure.to_string().contains(FALSE_SIGNAL);
         is_signal.then_some(Caught { seed, program: "groups", failure })
+    })
+}
+
+/// Like [`hunt`], in the order pipeline.
+#[must_use]
+pub fn hunt_orders(seeds: u64) -> Option<Caught> {
+    search(seeds, |seed| {
+        let failure = catch(|| Orders::new(seed).run()).err()?;
+        Some(Caught { seed, program: "orders", failure })
     })
 }
 

@@ -22,6 +22,7 @@ mod lifecycle;
 mod log_on_disk;
 mod mutants;
 mod nat_traversal;
+mod orders;
 mod quic;
 mod restarts;
 mod scale;

@@ -16,6 +16,8 @@ const GROUPS: [&str; 2] = ["groups --seeds 100", "groups --first 30 --seeds 9 --
 const FUNCTIONS: &str = "functions --seeds 60";
 /// Runs seeds of shared collections, each against a sequential model.
 const COLLECTIONS: &str = "collections --seeds 100";
+/// Runs seeds of an order pipeline on queues, logs and a lock.
+const ORDERS: &str = "orders --seeds 40";
 /// Runs seeds of an eventual map, and one with 100 replicas.
 const EVENTUAL: [&str; 2] = ["eventual --seeds 200", "eventual --seeds 1 --replicas 100 --for 8"];
 /// Runs seeds of a cluster's life cycle, and an hour of packet loss at three round trips.
@@ -38,7 +40,7 @@ pub(crate) fn sim(root: &Path, time: Duration) -> Vec<Finding> {
         Err(findings) => return findings,
     };
     let runs = [DRIVERS].into_iter().chain(GROUPS).chain([FUNCTIONS, COLLECTIONS]).chain(LIFECYCLE);
-    for args in runs.chain(EVENTUAL) {
+    for args in runs.chain(EVENTUAL).chain([ORDERS]) {
         if let Some(finding) = build.run(SIMULATOR, &args.split(' ').collect::<Vec<_>>()) {
             return vec![finding];
         }
