@@ -141,15 +141,16 @@ impl Eligibility {
         abilities: Abilities,
         cx: &Cx<'_>,
     ) -> Result<(), OperatorError> {
-        let connected = member.bonds.peers().map(|(peer, _)| peer);
-        let others: Vec<_> = connected.chain(Self::other_voters(member, cx)?).collect();
-        if let Some(peer) = others.iter().find(|peer| cx.lacks(peer, abilities)) {
-            return Err(OperatorError::Outdated(*peer));
+        let connected = || member.bonds.peers().map(|(peer, _)| peer);
+        if let Some(peer) = connected().find(|peer| cx.lacks(peer, abilities)) {
+            return Err(OperatorError::Outdated(peer));
         }
         if cx.env.catalog.local().is_some_and(|ours| !ours.abilities().has(abilities)) {
             return Err(OperatorError::Outdated(cx.me));
         }
-        let unknown = others.into_iter().find(|peer| !cx.has_ability(peer, abilities));
+        // A voter that is down may have been upgraded since its last record.
+        let mut others = connected().chain(Self::other_voters(member, cx)?);
+        let unknown = others.find(|peer| !cx.has_ability(peer, abilities));
         unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
     }
 
