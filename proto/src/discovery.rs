@@ -374,12 +374,11 @@ impl DiscoveryCore {
                 self.queues.remove(&link);
             }
             Input::Command { request, command } => self.command(request, command, step),
-            Input::Frame { peer, link, kind, payload } => {
-                // The peer is leaving too, so each side closes the connection on the other's leave
-                // message.
-                if Message::decode(kind, &payload).is_ok_and(|m| m.is_leave_of(&peer)) {
-                    step.out.push(Output::Retire(link));
-                }
+            // The peer is leaving too, so each side closes the connection on the other's leave message.
+            Input::Frame { peer, link, kind, payload }
+                if Message::decode(kind, &payload).is_ok_and(|m| m.is_leave_of(&peer)) =>
+            {
+                step.out.push(Output::Retire(link));
             }
             // A peer that connects during shutdown gets the leave message too.
             Input::Connected { peer, link, .. } => {

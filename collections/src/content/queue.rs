@@ -186,7 +186,7 @@ impl<T: Value> Content for Jobs<T> {
         let mut report = self.report_at(sampled);
         // A job that is younger than the last sample still has an age.
         let has_due_jobs = report.backlog + report.unacknowledged > 0;
-        report.oldest_ms = report.oldest_ms.or(has_due_jobs.then_some(0));
+        report.oldest_ms = report.oldest_ms.or_else(|| has_due_jobs.then_some(0));
         Some(report)
     }
 }
