@@ -68,8 +68,8 @@ impl Work {
     }
 }
 
-/// A recorder that, like the Prometheus exporter, drops the series of a stream, function, group or
-/// collection with their last handle, and keeps all others.
+/// A recorder that, like the Prometheus exporter, drops the series of a stream, function, group,
+/// collection or queue with their last handle, and keeps all others.
 #[derive(Default)]
 pub(super) struct Series(Mutex<BTreeMap<Key, Arc<AtomicU64>>>);
 
@@ -85,9 +85,8 @@ impl Series {
     fn sweep(&self) -> usize {
         let mut series = self.0.lock().expect("not poisoned");
         series.retain(|key, value| {
-            let of_topic = key
-                .labels()
-                .any(|it| ["stream", "group", "function", "collection"].contains(&it.key()));
+            let topics = ["stream", "group", "function", "collection", "queue"];
+            let of_topic = key.labels().any(|it| topics.contains(&it.key()));
             !of_topic || Arc::strong_count(value) > 1
         });
         series.len()
