@@ -63,7 +63,9 @@ pub(crate) fn online_constructor(
     let [network, made, online] =
         ["network", "made", "online"].map(|it| Ident::new(it, Span::mixed_site()));
     quote! {
-        fn #name(#network: &#facade::__private::NetworkHandle) -> impl ::core::future::Future<Output = #handle>
+        fn #name(
+            #network: &#facade::__private::NetworkHandle,
+        ) -> impl ::core::future::Future<Output = #handle>
             + ::core::marker::Send + ::core::marker::Sync + 'static
         {
             let #made = #open(#network);
