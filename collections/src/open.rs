@@ -24,7 +24,7 @@ pub enum OpenError {
 
 impl<C: Content> Handle<C> {
     /// QUE-20: commits the command that `open` returns, unless the store has the collection. The
-    /// command must be idempotent, and leave a digest other than zero for good.
+    /// command must be idempotent, and leave the digest permanently nonzero.
     pub(crate) async fn create(
         &self,
         open: impl FnOnce(&str) -> C::Command,

@@ -40,7 +40,7 @@ pub enum LogError {
         through: u64,
     },
     /// The reader's offset may belong to discarded writes: a backup was restored, the replica was
-    /// replaced, or the log was started anew. It continues at the oldest entry, so it can repeat entries.
+    /// replaced, or the log was recreated. It continues at the oldest entry, so it can repeat entries.
     #[error(
         "the log was restored or replaced, so entries that were read may be gone; \
          reading continues at the oldest entry"

@@ -197,7 +197,7 @@ impl Group {
         while self.run_round(cx) && rounds < ROUNDS {
             rounds += 1;
         }
-        // A release build goes on, and handles the remaining flags in its next step.
+        // A release build continues, and handles the remaining flags in its next step.
         debug_assert!(!self.member.changes.has(Changes::BONDS | Changes::CLUSTER), "INV-GRP-4");
         // The rounds have fixed the outcomes and the role, so each is reported once.
         let (commands, _, mut step) = self.member.parts(cx);
