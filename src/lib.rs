@@ -79,6 +79,10 @@ pub use mosaik_driver as driver;
 /// The protocol cores without I/O.
 pub use mosaik_proto as proto;
 
+#[cfg(feature = "json")]
+#[doc(inline)]
+pub use mosaik_json as json;
+
 pub use bytes::{Bytes, BytesMut};
 pub use collection_traits::{CollectionReader, CollectionWriter, ReaderOf, WriterOf};
 pub use function_traits::{CallerOf, FunctionCaller, FunctionHandler, HandlerOf};

@@ -1,11 +1,16 @@
 //! The replicated map.
 
-use std::{borrow::Borrow, hash::Hash, ops::RangeBounds, time::Duration};
+use std::{
+    borrow::Borrow,
+    hash::Hash,
+    ops::{Bound, RangeBounds},
+    time::Duration,
+};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
-        Blob,
+        Blob, Lease,
         table::v2::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
@@ -17,7 +22,7 @@ use crate::{
     common_methods::{collection, impl_into_iterator},
     content::{
         Content as _,
-        map::{Entries, ttl_step},
+        map::{Entries, between, ttl_step},
     },
     handle::Handle,
     key::{EncodeError, decode_key, decode_value, encode_key, encode_value, search_key},
@@ -170,6 +175,23 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0
             .range(&range)
             .filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
+    }
+
+    /// Like [`try_range`](Self::try_range) from `first` on, with the lease of each entry, for
+    /// `mosaik-json`.
+    #[doc(hidden)]
+    pub fn export(
+        &self,
+        first: Option<&K>,
+    ) -> impl Iterator<Item = Result<(K, V, Option<Lease>), ReadError>> + use<K, V, IS_WRITER> {
+        let table = self.0.read(|entries| entries.table.clone());
+        // A key that cannot be encoded matches nothing, as in `range`.
+        let from = first.map_or(Ok(Bound::Unbounded), |key| search_key(key).map(Bound::Included));
+        let entries = from.ok().map(|from| between(table.clone(), (from, Bound::Unbounded)));
+        self.0.try_iter(entries.into_iter().flatten().map(move |(key, value)| {
+            let lease = table.leased(&key).map(|leased| leased.lease);
+            Entries::<K, V>::decode(&key, &value).map(|(key, value)| (key, value, lease))
+        }))
     }
 
     fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {

@@ -224,6 +224,15 @@ impl<T: Value> Queue<T, true> {
         call(&self.0, id, Ok(Command::Remove(vec![id])), |_, ids| Some(!ids.is_empty()))
     }
 
+    /// Sends a command of a client that has no worker, for `mosaik-json`.
+    #[doc(hidden)]
+    pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
+        self.0.call((), Ok(command), |version, answer, ()| match answer {
+            Answer::Refused(why) => Err(Error::of_refusal(why, ())),
+            answer => Ok((version, answer)),
+        })
+    }
+
     fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
         let Settings { max_bytes, retries, dedup_window } = self.1;
         let now = self.admin().wall_time();

@@ -47,6 +47,13 @@ collection!(Set [T: Key] [], SetReader<T>, SetWriter<T>, T => ());
 impl_into_iterator!(Set [T: Key] T);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
+    /// Returns a handle that treats the elements as keys, for `mosaik-json`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_map(&self) -> crate::Map<T, (), IS_WRITER> {
+        crate::Map(self.0.clone())
+    }
+
     /// Returns the number of elements in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -20,6 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-collections", &["mosaik-proto", "mosaik-driver"]),
+    ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections"]),
     ("mosaik-tickets", &["mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
     ("mosaik-sim", &["mosaik-proto", "mosaik-driver", "mosaik-macros", "mosaik-collections"]),
@@ -31,6 +32,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mosaik-driver-*",
             "mosaik-macros",
             "mosaik-collections",
+            "mosaik-json",
             "mosaik-tickets",
             "mosaik-tee",
         ],
@@ -94,8 +96,14 @@ const RUNTIMES: [&str; 10] = [
 /// multicast DNS polls its sockets on its own thread.
 const SHELTERS: [&str; 2] = ["quinn", "mdns-sd"];
 /// Packages that must not depend on any async runtime.
-const NEUTRAL: [&str; 5] =
-    ["mosaik-driver", "mosaik-collections", "mosaik-tickets", "mosaik-tee", "mosaik-sim"];
+const NEUTRAL: [&str; 6] = [
+    "mosaik-driver",
+    "mosaik-collections",
+    "mosaik-json",
+    "mosaik-tickets",
+    "mosaik-tee",
+    "mosaik-sim",
+];
 
 /// The smol adapter. It may use tokio's locks through quinn, but not tokio's runtime or mio.
 const SMOL: &str = "mosaik-driver-smol";

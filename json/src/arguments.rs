@@ -1,0 +1,179 @@
+//! The arguments of a request. Each stays text until the operation asks for it with its type.
+
+use std::{fmt, time::Duration};
+
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeOwned, MapAccess, Visitor},
+};
+use serde_json::value::RawValue;
+
+use crate::{
+    convert::decode,
+    error::{Error, Result},
+};
+
+/// More fields than any operation has. Further ones are not kept, because one of these is refused.
+const FIELDS: usize = 16;
+/// The longest duration, a century. A longer one is shortened, so that no deadline overflows.
+const MILLIS_MAX: u64 = 100 * 365 * 24 * 3_600 * 1_000;
+
+/// A type that can be read from and written as JSON.
+pub(crate) trait Json: Serialize + DeserializeOwned {}
+
+impl<T: Serialize + DeserializeOwned> Json for T {}
+
+/// The fields of a request's object, or of one of its `entries`.
+pub(crate) struct Arguments<'a> {
+    fields: Vec<(String, &'a RawValue)>,
+    /// The index in `entries`.
+    entry: Option<usize>,
+}
+
+impl<'a> Arguments<'a> {
+    pub(crate) fn parse(text: &'a str) -> Result<Self> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = if text.trim_ascii().is_empty() { "{}" } else { text };
+        let Fields(fields) =
+            serde_json::from_str(text).map_err(|why| Error::invalid("arguments", why))?;
+        Ok(Self { fields, entry: None })
+    }
+
+    /// Refuses duplicates, and any field that is not in `known`.
+    pub(crate) fn only(&self, known: &[&str]) -> Result<()> {
+        for (at, (name, _)) in self.fields.iter().enumerate() {
+            if !known.contains(&name.as_str()) {
+                let known = if known.is_empty() { "none".into() } else { known.join(", ") };
+                return Err(self.invalid(name, format_args!("unexpected here (expected: {known})")));
+            }
+            if self.fields[..at].iter().any(|(earlier, _)| earlier == name) {
+                return Err(self.invalid(name, "given twice"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.text(name).is_some()
+    }
+
+    /// Returns `None` only if the field is absent. A `null` is a value, so it never disables a condition.
+    pub(crate) fn optional<T: Json>(&self, name: &str) -> Result<Option<T>> {
+        self.text(name).map(|text| decode(text, || self.path(name))).transpose()
+    }
+
+    pub(crate) fn required<T: Json>(&self, name: &str) -> Result<T> {
+        self.optional(name)?.ok_or_else(|| self.invalid(name, "missing"))
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Result<bool> {
+        Ok(self.optional(name)?.unwrap_or(false))
+    }
+
+    pub(crate) fn limit(&self) -> Result<usize> {
+        let limit = self.optional::<u64>("limit")?;
+        Ok(limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX))
+    }
+
+    pub(crate) fn millis(&self, name: &str) -> Result<Option<Duration>> {
+        Ok(self.optional::<u64>(name)?.map(|ms| Duration::from_millis(ms.min(MILLIS_MAX))))
+    }
+
+    /// Like [`millis`](Self::millis), but refuses zero, which other systems read as "forever".
+    pub(crate) fn lifetime(&self, name: &str) -> Result<Option<Duration>> {
+        match self.millis(name)? {
+            Some(Duration::ZERO) => Err(self.invalid(name, "must be at least 1")),
+            time => Ok(time),
+        }
+    }
+
+    pub(crate) fn key<K: Json>(&self) -> Result<K> {
+        self.key_or_text("key", "key_text")?.ok_or_else(|| self.invalid("key", "missing"))
+    }
+
+    /// Reads a key that is given as JSON, or as the text of a command line (JSON-04).
+    pub(crate) fn key_or_text<K: Json>(&self, name: &str, as_text: &str) -> Result<Option<K>> {
+        let Some(string) = self.text(as_text) else { return self.optional(name) };
+        if self.has(name) {
+            return Err(self.invalid(as_text, format_args!("cannot be combined with `{name}`")));
+        }
+        let text: String = self.required(as_text)?;
+        let key = decode(string, || self.path(name)).or_else(|error| {
+            let is_json = serde_json::from_str::<&RawValue>(&text).is_ok();
+            if is_json { decode(&text, || self.path(name)) } else { Err(error) }
+        });
+        key.map(Some)
+    }
+
+    /// Reads `values`, or `value` as a batch of one.
+    pub(crate) fn values<T: Json>(&self) -> Result<Vec<T>> {
+        let Some(items) = self.items("values")? else { return Ok(vec![self.required("value")?]) };
+        if self.has("value") {
+            return Err(self.invalid("values", "cannot be combined with `value`"));
+        }
+        let items = items.into_iter().enumerate();
+        items.map(|(at, item)| decode(item.get(), || format!("values[{at}]"))).collect()
+    }
+
+    /// Converts each of `entries`, which has the `known` fields. Without `entries`, the arguments
+    /// themselves are the only entry.
+    pub(crate) fn entries<T>(
+        &self,
+        known: &[&str],
+        convert: impl Fn(&Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let Some(items) = self.items("entries")? else { return Ok(vec![convert(self)?]) };
+        self.only(&["entries", "ttl_ms", "dry_run"])?;
+        let entry = |(at, item): (usize, &'a RawValue)| {
+            let Fields(fields) = serde_json::from_str(item.get())
+                .map_err(|_| Error::invalid(&format!("entries[{at}]"), "expected an object"))?;
+            let entry = Self { fields, entry: Some(at) };
+            entry.only(known)?;
+            convert(&entry)
+        };
+        items.into_iter().enumerate().map(entry).collect()
+    }
+
+    pub(crate) fn invalid(&self, name: &str, why: impl fmt::Display) -> Error {
+        Error::invalid(&self.path(name), why)
+    }
+
+    fn items(&self, name: &str) -> Result<Option<Vec<&'a RawValue>>> {
+        let items = self.text(name).map(serde_json::from_str).transpose();
+        items.map_err(|_| self.invalid(name, "expected an array"))
+    }
+
+    fn text(&self, name: &str) -> Option<&'a str> {
+        self.fields.iter().find(|(field, _)| field == name).map(|&(_, value)| value.get())
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.entry.map_or_else(|| name.into(), |at| format!("entries[{at}].{name}"))
+    }
+}
+
+/// The fields of an object in their order, with duplicates.
+struct Fields<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
+        while let Some(field) = fields.next_entry()? {
+            if self.0.len() < FIELDS {
+                self.0.push(field);
+            }
+        }
+        Ok(self)
+    }
+}

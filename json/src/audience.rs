@@ -1,0 +1,80 @@
+//! The peers that may read or write.
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use mosaik_driver::{Datum, OneOrMany, functions::handler::Builder};
+use mosaik_proto::{PeerId, discovery::PeerEntry, tickets::TicketValidator};
+
+/// The peers that may read or write through an [`Api`](crate::Api). The default is nobody.
+#[derive(Clone, Default)]
+pub struct Audience(Rule);
+
+#[derive(Clone, Default)]
+enum Rule {
+    #[default]
+    Nobody,
+    Anybody,
+    Peers(Arc<BTreeSet<PeerId>>),
+    Ticket(Arc<dyn TicketValidator>),
+}
+
+impl Audience {
+    /// No peer.
+    pub const fn nobody() -> Self {
+        Self(Rule::Nobody)
+    }
+
+    /// Every peer that the node admits. On a network without a secret or required tickets, that is
+    /// anyone who can reach the node.
+    pub const fn anybody() -> Self {
+        Self(Rule::Anybody)
+    }
+
+    /// Only these peers.
+    pub fn only<V>(peers: impl OneOrMany<PeerId, V>) -> Self {
+        Self(Rule::Peers(Arc::new(peers.into_items().collect())))
+    }
+
+    /// Peers with a ticket that `validator` accepts. Their open requests end when the ticket expires
+    /// or is revoked.
+    pub fn with_ticket(validator: impl TicketValidator) -> Self {
+        Self(Rule::Ticket(Arc::new(validator)))
+    }
+
+    pub(crate) const fn is_anybody(&self) -> bool {
+        matches!(self.0, Rule::Anybody)
+    }
+
+    /// Decides what a listing shows. Access is checked by the handlers.
+    pub(crate) fn includes(&self, peer: &PeerEntry) -> bool {
+        match &self.0 {
+            Rule::Nobody => false,
+            Rule::Anybody => true,
+            Rule::Peers(peers) => peers.contains(&peer.id()),
+            Rule::Ticket(validator) => peer.validate_ticket(&**validator).is_ok(),
+        }
+    }
+
+    pub(crate) fn restrict<'a, Req: Datum, Res: Datum, E: Datum>(
+        &self,
+        handler: Builder<'a, Req, Res, E>,
+    ) -> Builder<'a, Req, Res, E> {
+        match self.0.clone() {
+            Rule::Nobody => handler.require(|_| false),
+            Rule::Anybody => handler,
+            Rule::Peers(peers) => handler.require(move |peer| peers.contains(&peer.id())),
+            Rule::Ticket(validator) => handler.require_ticket(validator),
+        }
+    }
+}
+
+impl fmt::Debug for Audience {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Rule::Nobody => f.write_str("Nobody"),
+            Rule::Anybody => f.write_str("Anybody"),
+            Rule::Peers(peers) => f.debug_tuple("Only").field(peers).finish(),
+            Rule::Ticket(_) => f.write_str("WithTicket"),
+        }
+    }
+}

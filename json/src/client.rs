@@ -1,0 +1,220 @@
+//! [`Client`], which sends requests to whichever nodes serve a name.
+
+mod lines;
+mod listing;
+mod router;
+
+use std::{
+    fmt,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{
+    StreamExt,
+    future::{self, Either, select},
+    stream,
+};
+use mosaik_driver::Network;
+use mosaik_proto::{PeerId, tickets::Zone};
+use serde::Deserialize;
+
+pub use self::lines::Lines;
+use self::router::{Route, Router};
+use crate::{
+    arguments::Arguments,
+    clock::{before, yield_now},
+    error::{Error, ErrorKind, Result},
+    operations::{Kind, Operation},
+    wire::{self, Description, Frame, KIND, Request, WAIT_MS_MAX},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client of the [`Api`](crate::Api)s of a network. It replicates nothing.
+///
+/// [`request`](Self::request) passes JSON as text, and [`map`](Self::map) and its siblings return
+/// typed handles. A request goes to the fastest node that serves its name, and to another if that
+/// one is offline or lost. Clones share what they know about nodes, and keep the local node running.
+#[derive(Clone)]
+pub struct Client {
+    router: Arc<Router>,
+    timeout: Duration,
+}
+
+impl Client {
+    /// Creates a client. It looks for nodes at its first request.
+    pub fn new(network: &Network) -> Self {
+        Self { router: Arc::new(Router::new(network, None, None)), timeout: TIMEOUT }
+    }
+
+    /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
+    /// stream, it limits the start and each change of node. A `take` has its `wait_ms` in addition.
+    #[must_use]
+    pub const fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sends all requests to this node. With `stale`, that reads the node's own replica.
+    #[must_use]
+    pub fn with_node(mut self, node: PeerId) -> Self {
+        let Router { network, zone, .. } = &*self.router;
+        self.router = Arc::new(Router::new(network, zone.clone(), Some(node)));
+        self
+    }
+
+    /// Uses the `Api`s that are [in this zone](crate::Api::in_zone), and no others.
+    #[must_use]
+    pub fn in_zone(mut self, zone: &Zone) -> Self {
+        let Router { network, node, .. } = &*self.router;
+        self.router = Arc::new(Router::new(network, Some(zone.clone()), *node));
+        self
+    }
+
+    /// Lists the names that this node may use, in order. Cancel safe.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`] if no node serves an `Api`.
+    pub async fn list(&self) -> Result<Vec<Description>> {
+        listing::list(&self.router, self.timeout).await
+    }
+
+    /// Returns what a name stands for. Readers and writers may ask. Cancel safe.
+    ///
+    /// # Errors
+    /// As for [`request`](Self::request).
+    pub async fn kind(&self, name: &str) -> Result<Kind> {
+        #[derive(Deserialize)]
+        struct Response {
+            kind: Kind,
+        }
+        let request = new_request(name, KIND, "")?;
+        let read = pin!(lines::read_one(self, name, &request));
+        let write = pin!(self.write(name, &request));
+        let line = match select(read, write).await {
+            Either::Left((Ok(line), _)) | Either::Right((Ok(line), _)) => line,
+            Either::Left((Err(error), write)) => write.await.map_err(|_| error)?,
+            Either::Right((Err(_), read)) => read.await?,
+        };
+        Ok(parse::<Response>(&line)?.kind)
+    }
+
+    /// Sends a request of `docs/spec/json.md`. `arguments` is a JSON object.
+    ///
+    /// Resolves with the one line of the result, or for an operation that
+    /// [streams](Operation::streams), once a node has accepted it. A watch then has every later write.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, a write may still be applied, at most once.
+    ///
+    /// # Errors
+    /// A write that fails was not applied, unless its [`ErrorKind`] says otherwise.
+    pub async fn request(&self, name: &str, operation: &str, arguments: &str) -> Result<Lines> {
+        if find(operation)?.streams {
+            return Lines::open(self, name, new_request(name, operation, arguments)?).await;
+        }
+        self.request_one(name, operation, arguments).await.map(Lines::one)
+    }
+
+    /// Like [`request`](Self::request), but returns the first line.
+    ///
+    /// # Errors
+    /// As for `request`, and [`ErrorKind::NotFound`] for a stream without lines.
+    pub async fn request_one(
+        &self,
+        name: &str,
+        operation: &str,
+        arguments: &str,
+    ) -> Result<String> {
+        let found = find(operation)?;
+        let request = new_request(name, operation, arguments)?;
+        if found.writes {
+            self.write(name, &request).await
+        } else if found.streams {
+            let first = Lines::open(self, name, request).await?.next().await;
+            first.unwrap_or_else(|| Err(Error::not_found("the response has no lines")))
+        } else {
+            lines::read_one(self, name, &request).await
+        }
+    }
+
+    /// Sends a write until one node may have executed it (JSON-05).
+    async fn write(&self, name: &str, request: &Request) -> Result<String> {
+        // Invalid arguments are left for the service to report.
+        let has_hints = matches!(&*request.operation, "take" | "call");
+        let hints = has_hints.then(|| Arguments::parse(&request.arguments).ok()).flatten();
+        let wait = hints.as_ref().and_then(|it| it.millis("wait_ms").ok()?).unwrap_or_default();
+        let once = hints.and_then(|it| it.optional::<String>("once").ok()?);
+        let is_sent = &AtomicBool::new(false);
+        let limit = async {
+            self.router.clock.sleep(self.timeout).await;
+            if !wait.is_zero() && is_sent.load(Ordering::Relaxed) {
+                self.router.clock.sleep(wait.min(Duration::from_millis(WAIT_MS_MAX))).await;
+            }
+        };
+        let attempt = |route: Arc<Route>| async move {
+            // The pause sends the item, which waits until a node has accepted the call.
+            let end = stream::once(async {
+                yield_now().await;
+                is_sent.store(true, Ordering::Relaxed);
+            });
+            let end = end.filter_map(|()| future::ready(None));
+            let upload = stream::iter([request.clone()]).chain(end);
+            let result = route.caller().upload(upload).await;
+            match result {
+                Ok(Frame::Line(line, _)) => Ok(line),
+                Ok(_) => Err(unknown_outcome("the response is malformed").into()),
+                Err(error) => Err(route.on_error(error, is_sent.swap(false, Ordering::Relaxed))),
+            }
+        };
+        let mut last = None;
+        let attempts = self.router.retry(name, true, once.as_deref(), &mut last, attempt);
+        let result = before(limit, attempts).await;
+        match result {
+            Some(result) => result,
+            None if is_sent.load(Ordering::Relaxed) => {
+                Err(unknown_outcome("the request timed out"))
+            }
+            None => Err(self.router.timed_out(name, true, last)),
+        }
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+fn find(operation: &str) -> Result<&'static Operation> {
+    let unknown =
+        || Error::new(ErrorKind::Invalid, format_args!("there is no operation `{operation}`"));
+    Operation::find(operation).ok_or_else(unknown)
+}
+
+fn new_request(name: &str, operation: &str, arguments: &str) -> Result<Request> {
+    if !wire::is_valid_name(name) {
+        return Err(Error::new(ErrorKind::Invalid, format_args!("`{name}` is not a valid name")));
+    }
+    wire::check_size(arguments)?;
+    Ok(Request { operation: operation.into(), arguments: arguments.into(), cursor: None })
+}
+
+fn unknown_outcome(why: impl fmt::Display) -> Error {
+    let message = format_args!("the write may have been applied: {why}; read before you repeat it");
+    Error::new(ErrorKind::UnknownOutcome, message)
+}
+
+/// Deserializes a line of a response.
+pub(crate) fn parse<'a, T: Deserialize<'a>>(line: &'a str) -> Result<T> {
+    let mut json = serde_json::Deserializer::from_str(line);
+    serde_path_to_error::deserialize(&mut json).map_err(|why| {
+        let message = format_args!("the response does not have this program's types: {why}");
+        Error::new(ErrorKind::Unconvertible, message)
+    })
+}

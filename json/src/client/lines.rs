@@ -1,0 +1,195 @@
+//! Reads a response, and continues it on another node (JSON-08).
+
+use std::{
+    fmt,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream, Fuse},
+};
+use mosaik_driver::functions::Answers;
+use mosaik_proto::PeerId;
+
+use super::{
+    Client,
+    router::{Route, Setback},
+};
+use crate::{
+    clock::{Clock, SECOND, before},
+    error::{Error, Result},
+    wire::{Failure, Frame, Request},
+};
+
+/// The heartbeats that a node may miss before it counts as lost.
+const MISSED_HEARTBEATS: u32 = 3;
+
+/// The lines of a response: compact JSON, without a newline. Dropping it cancels the request.
+///
+/// An error of the kind [`Unconvertible`](crate::ErrorKind::Unconvertible) stands for one entry,
+/// and the others follow. Any other error is the last item, so a response is never cut short silently.
+///
+/// # Cancel safety
+/// Dropping a pending `next()` loses no line.
+#[must_use = "streams do nothing unless polled"]
+pub struct Lines(Fuse<BoxStream<'static, Result<String>>>);
+
+/// The response of one node.
+struct Response {
+    frames: Answers<Frame, Failure>,
+    route: Arc<Route>,
+    clock: Clock,
+    /// The node, once it has accepted the request.
+    node: Option<PeerId>,
+    /// Where another node can continue.
+    cursor: Option<u64>,
+    /// The start of the next line.
+    parts: String,
+}
+
+/// A request whose response may come from several nodes in turn.
+struct Reader {
+    client: Client,
+    name: String,
+    request: Request,
+    response: Response,
+    has_lines: bool,
+}
+
+impl Lines {
+    pub(super) fn one(line: String) -> Self {
+        Self(stream::iter([Ok(line)]).boxed().fuse())
+    }
+
+    pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
+        let response = read(client, name, |route| Response::open(client, route, &request)).await?;
+        let reader = Reader {
+            client: client.clone(),
+            name: name.into(),
+            request,
+            response,
+            has_lines: false,
+        };
+        let lines = stream::unfold(Some(reader), |reader| async move {
+            let mut reader = reader?;
+            match reader.next().await {
+                Ok(line) => Some((into_result(line?), Some(reader))),
+                Err(error) => Some((Err(error), None)),
+            }
+        });
+        Ok(Self(lines.boxed().fuse()))
+    }
+}
+
+impl Stream for Lines {
+    type Item = Result<String>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(cx)
+    }
+}
+
+impl fmt::Debug for Lines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lines").finish_non_exhaustive()
+    }
+}
+
+/// Reads a response of one line.
+pub(super) async fn read_one(client: &Client, name: &str, request: &Request) -> Result<String> {
+    read(client, name, |route| async move {
+        let line = Response::open(client, route, request).await?.line().await?;
+        Ok(line.ok_or_else(|| Error::unavailable("the response is empty"))?)
+    })
+    .await
+}
+
+async fn read<T, F: Future<Output = Result<T, Setback>>>(
+    Client { router, timeout }: &Client,
+    name: &str,
+    attempt: impl Fn(Arc<Route>) -> F,
+) -> Result<T> {
+    let mut last = None;
+    let attempts = router.retry(name, false, None, &mut last, attempt);
+    let result = before(router.clock.sleep(*timeout), attempts).await;
+    result.unwrap_or_else(|| Err(router.timed_out(name, false, last)))
+}
+
+fn into_result(line: String) -> Result<String> {
+    if line.starts_with("{\"error\":") { Err(Error::from_json(&line)) } else { Ok(line) }
+}
+
+impl Reader {
+    async fn next(&mut self) -> Result<Option<String>> {
+        loop {
+            let error = match self.response.line().await {
+                Ok(line) => {
+                    self.has_lines = true;
+                    return Ok(line);
+                }
+                Err(Setback::Final(error)) => return Err(error),
+                Err(Setback::Retry(error, _)) => error,
+                Err(Setback::NoNode) => Error::unavailable("the serving node was lost"),
+            };
+            if self.has_lines && self.response.cursor.is_none() {
+                return Err(Error::unavailable(format_args!(
+                    "the response is incomplete: {error}"
+                )));
+            }
+            self.request.cursor = self.response.cursor;
+            self.client.router.clock.tick().await;
+            let (client, request) = (&self.client, &self.request);
+            let response = read(client, &self.name, |route| Response::open(client, route, request));
+            self.response = response.await?;
+        }
+    }
+}
+
+impl Response {
+    async fn open(client: &Client, route: Arc<Route>, request: &Request) -> Result<Self, Setback> {
+        let frames = route.caller().stream(request.clone());
+        let clock = client.router.clock.clone();
+        let mut this =
+            Self { frames, route, clock, node: None, cursor: None, parts: String::new() };
+        loop {
+            match this.frame().await? {
+                Some(Frame::Open(node, cursor)) => {
+                    this.node = Some(node);
+                    this.cursor = cursor;
+                    return Ok(this);
+                }
+                Some(Frame::Heartbeat) => {}
+                _ => return Err(Error::unavailable("the response is malformed").into()),
+            }
+        }
+    }
+
+    async fn line(&mut self) -> Result<Option<String>, Setback> {
+        loop {
+            match self.frame().await? {
+                Some(Frame::Part(part)) => self.parts += &part,
+                Some(Frame::Line(end, cursor)) => {
+                    self.cursor = cursor.or(self.cursor);
+                    let parts = std::mem::take(&mut self.parts);
+                    return Ok(Some(if parts.is_empty() { end } else { parts + &end }));
+                }
+                Some(Frame::Open(..) | Frame::Heartbeat) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+
+    async fn frame(&mut self) -> Result<Option<Frame>, Setback> {
+        let silence = self.clock.sleep(MISSED_HEARTBEATS * SECOND);
+        match before(silence, self.frames.next()).await {
+            Some(frame) => frame.transpose().map_err(|error| self.route.on_error(error, false)),
+            None => {
+                let error = Error::unavailable("the serving node does not respond");
+                Err(self.route.on_lost(self.node, error))
+            }
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Chooses the node for a request, and decides whether to try another.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use mosaik_driver::{
+    Datum, Network,
+    functions::{CallError, Caller, caller::Builder},
+};
+use mosaik_proto::{
+    Digest, PeerId,
+    ids::FunctionId,
+    tickets::{Refusal, Zone},
+    wire::CloseCode,
+};
+
+use super::unknown_outcome;
+use crate::{
+    clock::{Clock, lock},
+    error::{Error, ErrorKind, Result},
+    wire::{self, Failure, Frame, LISTINGS, Request},
+};
+
+/// The time in which a node must accept a request. It exceeds `CALL_GRACE`, after which a refusal is final.
+const ATTEMPT: Duration = Duration::from_secs(2);
+/// The routes that a client keeps. All are forgotten when there would be more.
+const ROUTES: usize = 2_048;
+/// The requests after the last failure at which a route treats all nodes alike again.
+const FORGIVE_AFTER: u32 = 1_024;
+
+pub(super) struct Router {
+    pub(super) network: Network,
+    pub(super) clock: Clock,
+    pub(super) zone: Option<Zone>,
+    /// The only node to use.
+    pub(super) node: Option<PeerId>,
+    routes: Mutex<BTreeMap<Target, Arc<Route>>>,
+}
+
+/// The name of a function, and the only node to call it on.
+type Target = (String, Option<PeerId>);
+
+/// The way to the reads or the writes of one name.
+pub(super) struct Route {
+    network: Network,
+    zone: Option<Zone>,
+    target: Target,
+    /// True once a node was known to serve the name, so that its absence is an outage.
+    was_served: AtomicBool,
+    state: Mutex<State>,
+}
+
+struct State {
+    caller: Arc<Caller<Request, Frame, Failure>>,
+    /// The nodes that have failed, the latest last. The caller prefers all others, and then the earlier ones.
+    failed: Vec<PeerId>,
+    /// The requests since the last failure.
+    requests: u32,
+}
+
+/// Why an attempt failed.
+pub(super) enum Setback {
+    Final(Error),
+    /// Nothing was applied. The node is known if it has answered.
+    Retry(Error, Option<PeerId>),
+    NoNode,
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Self {
+        Self::Final(error)
+    }
+}
+
+impl Router {
+    pub(super) fn new(network: &Network, zone: Option<Zone>, node: Option<PeerId>) -> Self {
+        let clock = Clock::new(network.local());
+        Self { network: network.clone(), clock, zone, node, routes: Mutex::default() }
+    }
+
+    /// Repeats `attempt` until its result is final. `last` has the reason of the last failure.
+    pub(super) async fn retry<T, F: Future<Output = Result<T, Setback>>>(
+        &self,
+        name: &str,
+        writes: bool,
+        once: Option<&str>,
+        last: &mut Option<Error>,
+        attempt: impl Fn(Arc<Route>) -> F,
+    ) -> Result<T> {
+        let mut tried = Vec::new();
+        loop {
+            let function = wire::function_name(name, writes);
+            // JSON-12: only the node that has seen a key remembers it.
+            let home = once.filter(|_| self.node.is_none()).map(|key| {
+                let weight = |node: &PeerId| Digest::from_parts(&[key, &node.to_string()]);
+                self.nodes(&function).into_iter().max_by_key(weight)
+            });
+            if home == Some(None) {
+                self.clock.tick().await;
+                continue;
+            }
+            let route = self.route((function, home.flatten().or(self.node)));
+            let result = attempt(Arc::clone(&route)).await;
+            if !matches!(result, Err(Setback::NoNode)) {
+                route.was_served.store(true, Ordering::Relaxed);
+            }
+            match result {
+                Ok(value) => return Ok(value),
+                Err(Setback::Final(error)) => return Err(error),
+                Err(Setback::Retry(error, node)) => {
+                    *last = Some(error);
+                    if let Some(node) = node.filter(|node| !tried.contains(node)) {
+                        tried.push(node);
+                        continue;
+                    }
+                }
+                Err(Setback::NoNode) => {
+                    let error = self.timed_out(name, writes, last.clone());
+                    if error.kind() != ErrorKind::Unavailable {
+                        return Err(error);
+                    }
+                }
+            }
+            if !self.clock.tick().await {
+                return Err(Error::unavailable("this node has shut down; nothing changed"));
+            }
+        }
+    }
+
+    /// Explains why no node has served a request.
+    pub(super) fn timed_out(&self, name: &str, writes: bool, last: Option<Error>) -> Error {
+        let target = (wire::function_name(name, writes), self.node);
+        let route = lock(&self.routes).get(&target).cloned();
+        let is_served = |function: String| !self.nodes(&function).is_empty();
+        let place = self.node.map_or_else(String::new, |node| format!(" on the node {node}"));
+        if let Some(error) = last {
+            error
+        } else if route.is_some_and(|it| it.was_served.load(Ordering::Relaxed))
+            || is_served(target.0)
+        {
+            Error::unavailable(format_args!("`{name}` cannot be reached{place}; nothing changed"))
+        } else if is_served(wire::function_name(name, !writes)) {
+            let access = if writes { "reading" } else { "writing" };
+            let why = format_args!("`{name}` is served only for {access}{place}; nothing changed");
+            Error::new(ErrorKind::NotPermitted, why)
+        } else if (0..LISTINGS).map(wire::listing_name).any(is_served) {
+            let why =
+                format_args!("`{name}` is not served{place}; `mosaik ls` lists the names that are");
+            Error::new(ErrorKind::UnknownName, why)
+        } else {
+            self.no_api()
+        }
+    }
+
+    pub(super) fn no_api(&self) -> Error {
+        let who = self.node.map_or_else(
+            || "no node serves".into(),
+            |node| format!("the node {node} is down or does not serve"),
+        );
+        Error::unavailable(format_args!(
+            "{who} JSON access; nothing changed. Check that the service runs, and that it serves a `mosaik::json::Api`"
+        ))
+    }
+
+    /// Returns the usable nodes that advertise a function.
+    pub(super) fn nodes(&self, function: &str) -> Vec<PeerId> {
+        let id = FunctionId::from(function);
+        let id = self.zone.as_ref().map_or(id, |zone| zone.id_of(&id));
+        let catalog = self.network.discovery().catalog();
+        let nodes = catalog.iter().filter(|peer| peer.serves(&id)).map(|peer| peer.id());
+        nodes.filter(|id| self.node.is_none_or(|node| node == *id)).collect()
+    }
+
+    fn route(&self, target: Target) -> Arc<Route> {
+        let mut routes = lock(&self.routes);
+        if let Some(route) = routes.get(&target) {
+            return Arc::clone(route);
+        }
+        if routes.len() >= ROUTES {
+            routes.clear();
+        }
+        let caller = Arc::new(builder(&self.network, self.zone.as_ref(), &target).build());
+        let route = Arc::new(Route {
+            network: self.network.clone(),
+            zone: self.zone.clone(),
+            target: target.clone(),
+            was_served: AtomicBool::new(false),
+            state: Mutex::new(State { caller, failed: Vec::new(), requests: 0 }),
+        });
+        routes.insert(target, Arc::clone(&route));
+        route
+    }
+}
+
+impl Route {
+    pub(super) fn caller(&self) -> Arc<Caller<Request, Frame, Failure>> {
+        let mut state = lock(&self.state);
+        state.requests = state.requests.saturating_add(1);
+        if state.requests > FORGIVE_AFTER && !state.failed.is_empty() {
+            state.failed.clear();
+            self.rank(&mut state);
+        }
+        Arc::clone(&state.caller)
+    }
+
+    /// Classifies the error of an attempt. `is_sent` is true if a node may have a whole write.
+    pub(super) fn on_error(&self, error: CallError<Failure>, is_sent: bool) -> Setback {
+        match error {
+            CallError::Application((node, json)) => match Error::from_json(&json) {
+                error if error.kind() == ErrorKind::Unavailable => self.on_lost(Some(node), error),
+                error => error.into(),
+            },
+            CallError::Rejected(why) if is_sent => unknown_outcome(why).into(),
+            _ if is_sent => unknown_outcome("the serving node was lost before it responded").into(),
+            CallError::Rejected(why) if is_denial(why.error_code) => {
+                let why = format_args!(
+                    "not permitted: {why}; check the `readers` and `writers` of the service"
+                );
+                Error::new(ErrorKind::NotPermitted, why).into()
+            }
+            CallError::Rejected(why) => self.on_lost(None, Error::unavailable(why)),
+            CallError::Unavailable => Setback::NoNode,
+            _ => {
+                self.on_lost(None, Error::unavailable("the serving node was lost; nothing changed"))
+            }
+        }
+    }
+
+    /// Makes later requests prefer other nodes.
+    pub(super) fn on_lost(&self, node: Option<PeerId>, error: Error) -> Setback {
+        let mut state = lock(&self.state);
+        state.requests = 0;
+        if let Some(node) = node.filter(|node| state.failed.last() != Some(node)) {
+            state.failed.retain(|failed| *failed != node);
+            state.failed.push(node);
+            self.rank(&mut state);
+        }
+        Setback::Retry(error, node)
+    }
+
+    /// Replaces the caller, whose ranks are fixed. Its calls continue.
+    fn rank(&self, state: &mut State) {
+        let failed = state.failed.clone();
+        let builder =
+            builder(&self.network, self.zone.as_ref(), &self.target).prefer(move |peer| {
+                (1..).zip(&failed).find(|(_, id)| **id == peer.id()).map_or(0, |(rank, _)| rank)
+            });
+        state.caller = Arc::new(builder.build());
+    }
+}
+
+pub(super) fn builder<'a, Req: Datum, Res: Datum, E: Datum>(
+    network: &'a Network,
+    zone: Option<&Zone>,
+    (function, node): &Target,
+) -> Builder<'a, Req, Res, E> {
+    let builder = network.functions().caller().with_function_id(function.as_str());
+    let builder = zone.into_iter().fold(builder.with_own(true), Builder::in_zone);
+    let builder = builder.with_call_timeout(ATTEMPT);
+    match *node {
+        Some(node) => builder.require(move |peer| peer.id() == node),
+        None => builder,
+    }
+}
+
+fn is_denial(code: CloseCode) -> bool {
+    let codes = [
+        CloseCode::FUNCTION_NOT_ALLOWED,
+        CloseCode::NOT_ADMITTED,
+        CloseCode::SECRET_MISMATCH,
+        CloseCode::SECRET_REQUIRED,
+        CloseCode::SECRET_UNEXPECTED,
+    ];
+    codes.contains(&code) || Refusal::of(code).is_some()
+}

@@ -1,0 +1,176 @@
+//! Converts between JSON text and the service's types, and refuses to lose anything on the way.
+
+use std::{collections::BTreeSet, fmt, ops::Range};
+
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{self, DeserializeOwned, MapAccess, SeqAccess, Visitor},
+};
+use serde_ignored::Path;
+
+use crate::{
+    error::{Error, ErrorKind, Result, escape, is_unsafe},
+    finite::Finite,
+};
+
+/// Deserializes one JSON value (JSON-02). `at` returns its path, for the error.
+pub(crate) fn decode<T: Serialize + DeserializeOwned>(
+    text: &str,
+    at: impl Fn() -> String,
+) -> Result<T> {
+    let invalid = |error| invalid(at(), &error);
+    if text.contains('{') {
+        let mut json = serde_json::Deserializer::from_str(text);
+        serde_path_to_error::deserialize::<_, UniqueKeys>(&mut json).map_err(invalid)?;
+    }
+    let mut unknown = None;
+    let mut on_unknown = |path: Path<'_>| _ = unknown.get_or_insert_with(|| suffix(&path));
+    let mut json = serde_json::Deserializer::from_str(text);
+    let value = serde_path_to_error::deserialize(serde_ignored::Deserializer::new(
+        &mut json,
+        &mut on_unknown,
+    ));
+    // A misspelled field is also a missing one. The misspelling is the better hint.
+    if let Some(path) = unknown {
+        return Err(Error::invalid(&(at() + &path), "unknown field"));
+    }
+    let value: T = value.map_err(invalid)?;
+    json.end().map_err(|why| Error::invalid(&at(), why))?;
+    // A number that is too large for an `f32` has become infinite.
+    serde_path_to_error::serialize(&value, Finite).map_err(invalid)?;
+    Ok(value)
+}
+
+/// Serializes a value on one line (JSON-09, JSON-13).
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<String> {
+    let text = serde_json::to_string(value)?;
+    if text.contains("null") {
+        value.serialize(Finite)?;
+    }
+    Ok(escape(text, is_unsafe))
+}
+
+/// A JSON object that is being written. It keeps the first error until [`finish`](Self::finish).
+#[derive(Default)]
+pub(crate) struct Object {
+    text: String,
+    /// Where the text has the value that identifies the entry.
+    key: Option<Range<usize>>,
+    error: Option<String>,
+}
+
+impl Object {
+    pub(crate) fn of<T: Serialize + ?Sized>(name: &str, value: &T) -> Self {
+        Self::default().with(name, value)
+    }
+
+    pub(crate) fn with<T: Serialize + ?Sized>(mut self, name: &str, value: &T) -> Self {
+        match encode(value) {
+            Ok(json) => return self.with_json(name, &json),
+            Err(why) => {
+                self.error.get_or_insert_with(|| format!("`{name}` has no JSON form: {why}"));
+            }
+        }
+        self
+    }
+
+    pub(crate) fn with_some<T: Serialize>(self, name: &str, value: Option<T>) -> Self {
+        match value {
+            Some(value) => self.with(name, &value),
+            None => self,
+        }
+    }
+
+    pub(crate) fn with_json(mut self, name: &str, json: &str) -> Self {
+        let start = if self.text.is_empty() { "{\"" } else { ",\"" };
+        self.text.extend([start, name, "\":", json]);
+        if matches!(name, "key" | "offset" | "id") {
+            self.key = Some(self.text.len() - json.len()..self.text.len());
+        }
+        self
+    }
+
+    pub(crate) fn finish(mut self) -> Result<String> {
+        if let Some(why) = self.error {
+            let key = self.key.map(|at| self.text[at].to_owned());
+            return Err(Error::new(ErrorKind::Unconvertible, why).with_key(key));
+        }
+        self.text.push_str(if self.text.is_empty() { "{}" } else { "}" });
+        Ok(self.text)
+    }
+}
+
+fn invalid(mut field: String, error: &serde_path_to_error::Error<serde_json::Error>) -> Error {
+    for segment in error.path() {
+        match segment {
+            serde_path_to_error::Segment::Unknown => {}
+            serde_path_to_error::Segment::Seq { .. } => field += &segment.to_string(),
+            _ => field += &format!(".{segment}"),
+        }
+    }
+    // The position counts from the start of this value, not of the request.
+    let text = error.inner().to_string();
+    let why = match text.rsplit_once(" at line ") {
+        Some((why, _)) if error.inner().line() > 0 => why,
+        _ => &text,
+    };
+    let named = why.strip_prefix("missing field `").or_else(|| why.strip_prefix("duplicate key `"));
+    if let Some(name) = named.and_then(|rest| rest.strip_suffix('`')) {
+        field += &format!(".{name}");
+    }
+    Error::invalid(&field, why)
+}
+
+fn suffix(path: &Path<'_>) -> String {
+    match path {
+        Path::Root => String::new(),
+        Path::Seq { parent, index } => format!("{}[{index}]", suffix(parent)),
+        Path::Map { parent, key } => format!("{}.{key}", suffix(parent)),
+        Path::Some { parent }
+        | Path::NewtypeStruct { parent }
+        | Path::NewtypeVariant { parent } => suffix(parent),
+    }
+}
+
+/// Any JSON value whose objects repeat no key. A Rust map would silently keep the last value.
+struct UniqueKeys;
+
+impl<'de> Deserialize<'de> for UniqueKeys {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(Self)
+    }
+}
+
+macro_rules! scalars {
+    ($($method:ident($($ty:ty)?))*) => {$(
+        fn $method<E>(self $(, _: $ty)?) -> Result<Self, E> {
+            Ok(self)
+        }
+    )*};
+}
+
+impl<'de> Visitor<'de> for UniqueKeys {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    scalars! { visit_unit() visit_bool(bool) visit_i64(i64) visit_u64(u64) visit_f64(f64) visit_str(&str) }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
+        while items.next_element::<Self>()?.is_some() {}
+        Ok(self)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
+        let mut keys = BTreeSet::new();
+        while let Some(key) = fields.next_key::<String>()? {
+            if let Some(key) = keys.replace(key) {
+                return Err(de::Error::custom(format_args!("duplicate key `{key}`")));
+            }
+            fields.next_value::<Self>()?;
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,180 @@
+//! The error of a request, and its JSON form.
+
+use std::fmt::{self, Write as _};
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// The characters of a message or a field that are kept. Both can quote the input.
+const TEXT_CHARS: usize = 1_024;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why a request failed. Nothing was changed, unless the [kind](Self::kind) says otherwise.
+#[derive(Clone, Debug)]
+pub struct Error(Box<Details>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Details {
+    kind: ErrorKind,
+    message: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    field: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    key: Option<Box<RawValue>>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    value: Option<Box<RawValue>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<T> {
+    error: T,
+}
+
+/// The kind of an [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// There is no such key, value or job.
+    NotFound,
+    /// A condition does not hold, or a job was delivered again.
+    Conflict,
+    /// The function ran, and returned the error in [`Error::value`].
+    Application,
+    /// The collection has reached its limit.
+    Full,
+    /// A stored value or a response cannot be converted. A `pop` or a `call` has taken effect.
+    Unconvertible,
+    /// The JSON, an argument or the operation is invalid.
+    Invalid,
+    /// The request or its write exceeds a limit.
+    TooLarge,
+    /// This node is not in the audience, or the name is served without such operations.
+    NotPermitted,
+    /// Nodes serve JSON access, but none serves this name.
+    UnknownName,
+    /// No node or no quorum was available in time.
+    Unavailable,
+    /// **The write may have been applied**, or may still be, at most once.
+    #[serde(other)]
+    UnknownOutcome,
+}
+
+impl Error {
+    /// Creates an error. Control characters in the message are escaped.
+    pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
+        let message = printable(&message.to_string());
+        Self(Box::new(Details { kind, message, field: None, key: None, value: None }))
+    }
+
+    pub(crate) fn invalid(field: &str, why: impl fmt::Display) -> Self {
+        let field = printable(field);
+        let mut error = Self::new(ErrorKind::Invalid, format_args!("{field}: {why}"));
+        error.0.message.push_str("; nothing changed");
+        error.0.field = Some(field);
+        error
+    }
+
+    pub(crate) fn unavailable(why: impl fmt::Display) -> Self {
+        Self::new(ErrorKind::Unavailable, why)
+    }
+
+    pub(crate) fn not_found(why: impl fmt::Display) -> Self {
+        Self::new(ErrorKind::NotFound, why)
+    }
+
+    /// Parses the form of [`to_json`](Self::to_json), which a peer has sent.
+    pub(crate) fn from_json(text: &str) -> Self {
+        match serde_json::from_str(text) {
+            Ok(Envelope::<Details> { mut error }) => {
+                error.message = escape(error.message, char::is_control);
+                Self(Box::new(error))
+            }
+            Err(why) => Self::new(ErrorKind::UnknownOutcome, format_args!("bad response: {why}")),
+        }
+    }
+
+    pub(crate) fn with_key(mut self, json: Option<String>) -> Self {
+        self.0.key = json.and_then(|json| RawValue::from_string(json).ok());
+        self
+    }
+
+    pub(crate) fn with_value(mut self, json: String) -> Self {
+        self.0.value = RawValue::from_string(json).ok();
+        self
+    }
+
+    /// Returns the kind of the error.
+    pub const fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// Returns the description, which has no control characters.
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// Returns the path of the invalid input, such as `value.items[2].cents`.
+    pub fn field(&self) -> Option<&str> {
+        self.0.field.as_deref()
+    }
+
+    /// Returns the JSON of the key, offset or job id of an entry that cannot be converted.
+    pub fn key(&self) -> Option<&str> {
+        self.0.key.as_deref().map(RawValue::get)
+    }
+
+    /// Returns the JSON of the error that a function returned.
+    pub fn value(&self) -> Option<&str> {
+        self.0.value.as_deref().map(RawValue::get)
+    }
+
+    /// Returns the error as one line: `{"error":{"kind":…,"message":…}}`.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(&Envelope { error: &self.0 }).expect("strings always serialize")
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message())
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Keeps a `null`, which `Option` would read as absent.
+fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(from).map(Some)
+}
+
+fn printable(text: &str) -> String {
+    let mut kept: String = text.chars().take(TEXT_CHARS).collect();
+    if kept.len() < text.len() {
+        kept.push('…');
+    }
+    escape(kept, is_unsafe)
+}
+
+/// JSON-13: true for characters that a terminal interprets, or that reorder or break a line.
+pub(crate) fn is_unsafe(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces the matching characters with their JSON escapes.
+pub(crate) fn escape(text: String, matches: impl Fn(char) -> bool + Copy) -> String {
+    if !text.contains(matches) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if matches(c) {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}

@@ -1,0 +1,51 @@
+//! JSON access to collections, streams and functions: from a shell, from other languages, and from
+//! Rust tools that should not replicate a collection.
+//!
+//! A service lists in an [`Api`] the handles that outsiders may use. It converts JSON with its own
+//! serde types, and serves the operations as ordinary functions. The `mosaik` CLI, `mosaik http` and
+//! [`Client`] call them. `docs/spec/json.md` lists all operations.
+//!
+//! ```no_run
+//! use mosaik::{
+//!     Network,
+//!     collections::Map,
+//!     json::{Api, Audience, Client},
+//! };
+//!
+//! # async fn example(service: Network, tool: Network) -> Result<(), Box<dyn std::error::Error>> {
+//! let api = Api::new(&service)
+//!     .readers(Audience::anybody())
+//!     .writers(Audience::only(tool.local().id()))
+//!     .with("stock", Map::<String, u32>::new(&service, "stock"));
+//! tokio::spawn(api.serve()?);
+//!
+//! let stock = Client::new(&tool).map::<String, u32>("stock");
+//! stock.put("apples", &3).await?;
+//! assert_eq!(stock.get("apples").await?, Some(3));
+//! # Ok(())
+//! # }
+//! ```
+
+mod api;
+mod arguments;
+mod audience;
+mod client;
+mod clock;
+mod convert;
+mod error;
+mod finite;
+mod operations;
+pub mod remote;
+mod resource;
+mod server;
+mod wire;
+
+pub use self::{
+    api::{Api, ServeError},
+    audience::Audience,
+    client::{Client, Lines},
+    error::{Error, ErrorKind},
+    operations::{Argument, ArgumentType, Kind, Operation},
+    resource::Resource,
+    wire::{Description, MAX_REQUEST_BYTES, is_valid_name},
+};

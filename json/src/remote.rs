@@ -1,0 +1,368 @@
+//! Typed handles to the names of an [`Api`](crate::Api). A [`Client`] creates them.
+//!
+//! Each method is one [request](Client::request), and has its errors and its cancel safety. The types
+//! need not be those of the service, as long as their JSON is the same. [`Client::request_as`]
+//! reaches all other operations and arguments.
+
+use std::{borrow::Borrow, fmt, marker::PhantomData, time::Duration};
+
+use futures::{Stream, StreamExt, future::ready};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use serde_json::value::RawValue;
+
+use crate::{
+    client::{Client, parse},
+    convert::{Object, encode},
+    error::{Error, ErrorKind, Result},
+};
+
+/// Defines a handle, and the method of [`Client`] that creates it.
+macro_rules! handle {
+    ($(#[$doc:meta])* $name:ident $method:ident $($type:ident)*) => {
+        $(#[$doc])*
+        pub struct $name<$($type),*>(Target, PhantomData<fn() -> ($($type,)*)>);
+
+        impl Client {
+            #[doc = concat!("Returns a [`remote::", stringify!($name), "`](", stringify!($name), "). It sends nothing yet.")]
+            pub fn $method<$($type),*>(&self, name: impl Into<String>) -> $name<$($type),*> {
+                $name(Target { client: self.clone(), name: name.into() }, PhantomData)
+            }
+        }
+
+        impl<$($type),*> Clone for $name<$($type),*> {
+            fn clone(&self) -> Self {
+                Self(self.0.clone(), PhantomData)
+            }
+        }
+
+        impl<$($type),*> fmt::Debug for $name<$($type),*> {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_tuple(stringify!($name)).field(&self.0.name).finish()
+            }
+        }
+    };
+}
+
+handle! {
+    /// A `Map` or an `eventual::Map` on other nodes.
+    Map map K V
+}
+handle! {
+    /// A `Cell`, a `Once` or an `eventual::Cell` on other nodes.
+    Cell cell T
+}
+handle! {
+    /// A `Counter` on other nodes.
+    Counter counter
+}
+handle! {
+    /// A job `Queue` on other nodes.
+    Queue queue T
+}
+
+/// What a [watch](Map::watch) reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event<K, V> {
+    /// Keys have changed atomically.
+    #[non_exhaustive]
+    Changed {
+        /// The version to resume from. An eventual map has none.
+        version: Option<u64>,
+        /// Each key and its new value, or `None` if it was removed or has expired.
+        changes: Vec<(K, Option<V>)>,
+    },
+    /// The watch missed changes. Forget all entries: the current ones follow.
+    ResetBegin,
+    /// One entry of a reset.
+    Entry(K, V),
+    /// The reset is complete, at this version.
+    ResetEnd(Option<u64>),
+}
+
+/// One delivery of a job. It is delivered again unless it is [confirmed](Queue::confirm) in time.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Job<T> {
+    /// The id that the push returned.
+    pub id: u64,
+    /// Identifies this delivery.
+    pub receipt: String,
+    /// How often the job was delivered, this time included.
+    pub deliveries: u32,
+    /// The job.
+    pub value: T,
+}
+
+#[derive(Clone)]
+struct Target {
+    client: Client,
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Valued<T> {
+    value: T,
+}
+
+#[derive(Deserialize)]
+struct Entry<K, V> {
+    key: K,
+    value: V,
+}
+
+impl Client {
+    /// Like [`request_one`](Self::request_one), with typed arguments and a typed result.
+    ///
+    /// # Errors
+    /// As for [`request`](Self::request). [`ErrorKind::Unconvertible`] if the request has succeeded,
+    /// but its result is not a `T`.
+    pub async fn request_as<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        operation: &str,
+        arguments: &impl Serialize,
+    ) -> Result<T> {
+        let arguments = encode(arguments).map_err(|why| Error::invalid("arguments", why))?;
+        parse(&self.request_one(name, operation, &arguments).await?)
+    }
+
+    /// Like [`request_as`](Self::request_as), for an operation that streams.
+    ///
+    /// # Errors
+    /// As for `request_as`. The stream's errors are those of [`Lines`](crate::Lines).
+    pub async fn stream_as<T: DeserializeOwned + 'static, A: Serialize>(
+        &self,
+        name: &str,
+        operation: &str,
+        arguments: &A,
+    ) -> Result<impl Stream<Item = Result<T>> + Send + Unpin + use<T, A>> {
+        let arguments = encode(arguments).map_err(|why| Error::invalid("arguments", why))?;
+        Ok(self.request(name, operation, &arguments).await?.map(|line| parse(&line?)))
+    }
+
+    /// Calls a function. As with `Caller::call`, it runs again if its handler is lost.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Application`] if it returns an error, or as for [`request_as`](Self::request_as).
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        request: &impl Serialize,
+    ) -> Result<T> {
+        let line = self.request_one(name, "call", &text(Object::of("value", request))?).await?;
+        Ok(parse::<Valued<T>>(&line)?.value)
+    }
+}
+
+impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned + 'static>
+    Map<K, V>
+{
+    /// Returns the value of a key. For a Raft map, the read is linearizable.
+    pub async fn get<Q: Serialize + ?Sized>(&self, key: &Q) -> Result<Option<V>>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.get(Object::of("key", key)).await
+    }
+
+    /// Inserts or replaces an entry.
+    pub async fn put<Q: Serialize + ?Sized>(&self, key: &Q, value: &V) -> Result<()>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.write("put", Object::of("key", key).with("value", value)).await
+    }
+
+    /// Inserts or replaces an entry that expires after `ttl`.
+    pub async fn put_for<Q: Serialize + ?Sized>(
+        &self,
+        key: &Q,
+        value: &V,
+        ttl: Duration,
+    ) -> Result<()>
+    where
+        K: Borrow<Q>,
+    {
+        let entry = Object::of("key", key).with("value", value);
+        self.0.write("put", entry.with("ttl_ms", &millis(ttl))).await
+    }
+
+    /// Writes an entry if its value is `expected`, or if it is absent for `None`. Returns false if it is not.
+    pub async fn put_if<Q: Serialize + ?Sized>(
+        &self,
+        key: &Q,
+        expected: Option<&V>,
+        value: &V,
+    ) -> Result<bool>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.put_if(Object::of("key", key).with("value", value), expected).await
+    }
+
+    /// Removes a key, if it exists.
+    pub async fn del<Q: Serialize + ?Sized>(&self, key: &Q) -> Result<()>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.write("del", Object::of("key", key)).await
+    }
+
+    /// Streams a snapshot of the entries, in key order.
+    pub async fn list(
+        &self,
+    ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
+        let lines = self.0.client.request(&self.0.name, "list", "").await?;
+        Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
+    }
+
+    /// Streams the changes after a version, or the whole content and then its changes for `None`.
+    pub async fn watch(
+        &self,
+        since: Option<u64>,
+    ) -> Result<impl Stream<Item = Result<Event<K, V>>> + Send + Unpin + use<K, V>>
+    where
+        K: Send,
+        V: Send,
+    {
+        let arguments = Object::of("reset", &since.is_none()).with_some("since", since);
+        let lines = self.0.client.request(&self.0.name, "watch", &text(arguments)?).await?;
+        Ok(lines.filter_map(|line| ready(line.and_then(|line| event(&line)).transpose())))
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Cell<T> {
+    /// Returns the value.
+    pub async fn get(&self) -> Result<Option<T>> {
+        self.0.get(Object::default()).await
+    }
+
+    /// Replaces the value.
+    pub async fn put(&self, value: &T) -> Result<()> {
+        self.0.write("put", Object::of("value", value)).await
+    }
+
+    /// Replaces the value if it is `expected`, or absent for `None`. Returns false if it is not.
+    pub async fn put_if(&self, expected: Option<&T>, value: &T) -> Result<bool> {
+        self.0.put_if(Object::of("value", value), expected).await
+    }
+
+    /// Removes the value.
+    pub async fn del(&self) -> Result<()> {
+        self.0.write("del", Object::default()).await
+    }
+}
+
+impl Counter {
+    /// Returns the value.
+    pub async fn get(&self) -> Result<i64> {
+        Ok(self.0.send::<Valued<i64>>("get", Object::default()).await?.value)
+    }
+
+    /// Adds `delta`, and returns the new value.
+    pub async fn add(&self, delta: i64) -> Result<i64> {
+        Ok(self.0.send::<Valued<i64>>("add", Object::of("value", &delta)).await?.value)
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Queue<T> {
+    /// Adds a job, and returns its id.
+    pub async fn push(&self, job: &T) -> Result<u64> {
+        #[derive(Deserialize)]
+        struct Pushed {
+            id: u64,
+        }
+        Ok(self.0.send::<Pushed>("push", Object::of("value", job)).await?.id)
+    }
+
+    /// Waits up to `wait` for a job, which must be confirmed within `timeout`.
+    pub async fn take(&self, timeout: Duration, wait: Duration) -> Result<Option<Job<T>>> {
+        #[derive(Deserialize)]
+        struct Taken<T> {
+            job: Option<Job<T>>,
+        }
+        let arguments = Object::of("timeout_ms", &millis(timeout)).with("wait_ms", &millis(wait));
+        Ok(self.0.send::<Taken<T>>("take", arguments).await?.job)
+    }
+
+    /// Removes a job that was processed. Fails with [`ErrorKind::Conflict`] if it was delivered again.
+    pub async fn confirm(&self, job: &Job<T>) -> Result<()> {
+        self.0.write("confirm", Object::of("receipt", &job.receipt)).await
+    }
+
+    /// Returns a job for a retry after its backoff. Fails as [`confirm`](Self::confirm) does.
+    pub async fn release(&self, job: &Job<T>) -> Result<()> {
+        self.0.write("release", Object::of("receipt", &job.receipt)).await
+    }
+}
+
+impl Target {
+    async fn send<T: DeserializeOwned>(&self, operation: &str, arguments: Object) -> Result<T> {
+        parse(&self.client.request_one(&self.name, operation, &text(arguments)?).await?)
+    }
+
+    async fn write(&self, operation: &str, arguments: Object) -> Result<()> {
+        self.send::<IgnoredAny>(operation, arguments).await.map(drop)
+    }
+
+    async fn get<T: DeserializeOwned>(&self, arguments: Object) -> Result<Option<T>> {
+        match self.send("get", arguments).await {
+            Ok(Valued { value }) => Ok(Some(value)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn put_if<T: Serialize>(&self, entry: Object, expected: Option<&T>) -> Result<bool> {
+        let arguments = entry.with("if_absent", &expected.is_none()).with_some("if", expected);
+        match self.write("put", arguments).await {
+            Err(error) if error.kind() == ErrorKind::Conflict => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+}
+
+/// Converts a line of a watch. Returns `None` for a marker of a later version of mosaik.
+fn event<K: DeserializeOwned, V: DeserializeOwned>(line: &str) -> Result<Option<Event<K, V>>> {
+    #[derive(Deserialize)]
+    struct Line<'a> {
+        reset: Option<&'a str>,
+        version: Option<u64>,
+        #[serde(borrow)]
+        changes: Option<Vec<Change<'a>>>,
+    }
+    #[derive(Deserialize)]
+    struct Change<'a> {
+        r#type: &'a str,
+        key: &'a RawValue,
+        value: &'a RawValue,
+    }
+    let change = |change: Change<'_>| {
+        let is_present = !matches!(change.r#type, "removed" | "expired");
+        Ok((parse(change.key.get())?, is_present.then(|| parse(change.value.get())).transpose()?))
+    };
+    let Line { reset, version, changes } = parse(line)?;
+    Ok(Some(match (reset, changes) {
+        (Some("begin"), _) => Event::ResetBegin,
+        (Some("end"), _) => Event::ResetEnd(version),
+        (Some(_), _) => return Ok(None),
+        (None, Some(changes)) => Event::Changed {
+            version,
+            changes: changes.into_iter().map(change).collect::<Result<_>>()?,
+        },
+        (None, None) => parse(line).map(|Entry { key, value }| Event::Entry(key, value))?,
+    }))
+}
+
+fn text(arguments: Object) -> Result<String> {
+    arguments.finish().map_err(|why| Error::invalid("arguments", why))
+}
+
+/// Rounds up, so that nothing ends early.
+fn millis(time: Duration) -> u64 {
+    time.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
+}

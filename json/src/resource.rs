@@ -1,0 +1,281 @@
+//! [`Resource`], a typed handle behind the untyped operations of its kind.
+
+mod eventual;
+mod log;
+mod maps;
+mod queue;
+mod sequences;
+mod streams;
+mod values;
+mod watch;
+
+use std::{any::type_name, fmt};
+
+use futures::{
+    FutureExt, Stream, StreamExt,
+    channel::{mpsc, oneshot},
+    future::{BoxFuture, Shared},
+    stream::{self, BoxStream},
+};
+use mosaik_collections::{self as collections, Admin, Exchange, ReadError, Version};
+use mosaik_driver::Datum;
+
+use crate::{
+    arguments::{Arguments, Json},
+    clock::{Clock, before},
+    convert::{Object, encode},
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+};
+
+/// A handle that an [`Api`](crate::Api) can serve.
+///
+/// Every collection converts into one, as a writer or a reader, and so do a `Producer` and a
+/// `Caller`. Their types must implement `Serialize` and `Deserialize`.
+pub struct Resource {
+    pub(crate) kind: Kind,
+    pub(crate) rust_type: String,
+    pub(crate) replica: Replica,
+    pub(crate) read: Option<Operations<Response>>,
+    pub(crate) write: Option<Operations<Write>>,
+}
+
+/// Runs a request whose operation and argument names are in the table of its kind.
+type Operations<T> = Box<dyn Fn(&Request<'_>) -> Result<T> + Send + Sync>;
+
+/// A write whose input is converted. It does nothing until it is polled.
+pub(crate) type Write = BoxFuture<'static, Result<String>>;
+
+pub(crate) struct Request<'a> {
+    pub(crate) operation: &'a str,
+    pub(crate) arguments: Arguments<'a>,
+    /// Where to continue a stream that another node has begun.
+    pub(crate) cursor: Option<u64>,
+    pub(crate) context: &'a Context,
+}
+
+/// What the requests of one `Api` share.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) clock: Clock,
+    /// Resolves when the node begins to shut down, so that no open request delays that.
+    pub(crate) stopping: Shared<oneshot::Receiver<()>>,
+    /// Tasks for the `serve` future to run, at most one for each open stream.
+    pub(crate) tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
+}
+
+/// The response to a read.
+pub(crate) struct Response {
+    pub(crate) lines: BoxStream<'static, Line>,
+    /// Where another node can continue before the first line.
+    pub(crate) cursor: Option<u64>,
+    /// True if the lines have no end, so that any end is a failure.
+    pub(crate) follows: bool,
+}
+
+/// A line of a response, or an error in its place, and the cursor after it if that has changed.
+pub(crate) struct Line(pub(crate) Result<String>, pub(crate) Option<u64>);
+
+/// The state that decides whether this node can serve a request.
+#[derive(Clone)]
+pub(crate) enum Replica {
+    Raft(Admin, collections::When),
+    Eventual(collections::eventual::When),
+    None,
+}
+
+impl Resource {
+    fn new(kind: Kind, rust_type: String, replica: Replica) -> Self {
+        Self { kind, rust_type, replica, read: None, write: None }
+    }
+
+    fn reads(
+        mut self,
+        read: impl Fn(&Request<'_>) -> Result<Response> + Send + Sync + 'static,
+    ) -> Self {
+        self.read = Some(Box::new(read));
+        self
+    }
+
+    fn writes(
+        mut self,
+        write: impl Fn(&Request<'_>) -> Result<Write> + Send + Sync + 'static,
+    ) -> Self {
+        self.write = Some(Box::new(write));
+        self
+    }
+}
+
+impl fmt::Debug for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Resource").field(&self.rust_type).finish()
+    }
+}
+
+impl Response {
+    pub(crate) fn one(line: Object) -> Result<Self> {
+        Ok(Self::all(std::iter::once(Ok(line.finish()?))))
+    }
+
+    fn all(lines: impl Iterator<Item = Result<String>> + Send + 'static) -> Self {
+        let lines = stream::iter(lines.map(|line| Line(line, None))).boxed();
+        Self { lines, cursor: None, follows: false }
+    }
+
+    fn following(cursor: Option<u64>, lines: impl Stream<Item = Line> + Send + 'static) -> Self {
+        Self { lines: lines.boxed(), cursor, follows: true }
+    }
+
+    /// Responds with a value, or with `not_found` and this text.
+    fn value<V: Json>(value: Result<Option<V>, ReadError>, absent: &str) -> Result<Self> {
+        let value = value.map_err(read_error::<()>)?.ok_or_else(|| Error::not_found(absent))?;
+        Self::one(Object::of("value", &value))
+    }
+}
+
+impl Replica {
+    /// Fails unless a write can succeed here.
+    pub(crate) fn check(&self) -> Result<()> {
+        let online = match self {
+            Self::Raft(_, when) => when.online(),
+            Self::Eventual(when) => when.online(),
+            Self::None => return Ok(()),
+        };
+        online.now_or_never().ok_or_else(|| self.why_offline())
+    }
+
+    /// Waits until a read is linearizable, or with `stale` checks that it returns committed data (JSON-06).
+    pub(crate) async fn prepare_read(&self, stale: bool) -> Result<()> {
+        let Self::Raft(_, when) = self else { return self.check() };
+        if stale {
+            return when.loaded().now_or_never().ok_or_else(|| self.why_offline());
+        }
+        self.sync().await.map_err(|error| match error.kind() {
+            ErrorKind::Unavailable => {
+                Error::unavailable(format_args!("{error}. A `stale` read needs no quorum"))
+            }
+            _ => error,
+        })
+    }
+
+    /// Waits until this replica has every committed write.
+    async fn sync(&self) -> Result<()> {
+        let Self::Raft(admin, when) = self else { return Ok(()) };
+        self.check()?;
+        if let Some(synced) = before(when.offline(), admin.sync()).await {
+            synced.map_err(Error::unavailable)?;
+            // The writes that were applied may have deleted the collection.
+            return self.check();
+        }
+        Err(self.why_offline())
+    }
+
+    pub(crate) fn offline(&self) -> BoxFuture<'static, ()> {
+        match self {
+            Self::Raft(_, when) => when.offline(),
+            Self::Eventual(when) => when.offline(),
+            Self::None => std::future::pending().boxed(),
+        }
+    }
+
+    pub(crate) fn why_offline(&self) -> Error {
+        let why = match self {
+            Self::Raft(_, when) if when.deleted().now_or_never().is_some() => {
+                return Error::not_found("the collection was deleted");
+            }
+            Self::Raft(admin, _) => admin.status().blocked.as_ref().map(ToString::to_string),
+            _ => None,
+        };
+        let why = why.as_deref().unwrap_or("it is starting or stopping, or its types do not match");
+        Error::unavailable(format_args!("the serving node is offline: {why}; nothing changed"))
+    }
+}
+
+/// Implements `From` for the reader and the writer of a collection type. `$reads` builds the
+/// resource from either, and `$write` converts a write request.
+macro_rules! collection {
+    ([$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr) => {
+        impl<$($generics)*> From<$reader> for Resource {
+            fn from(handle: $reader) -> Self {
+                $reads(handle)
+            }
+        }
+
+        impl<$($generics)*> From<$writer> for Resource {
+            fn from(handle: $writer) -> Self {
+                $reads(handle.clone()).writes(move |request| $write(handle.clone(), request))
+            }
+        }
+    };
+}
+use collection;
+
+/// Returns `outer<…>` with the type arguments in the tuple `T`, without module paths.
+fn rust_type<T>(outer: &str) -> String {
+    let tuple = type_name::<T>();
+    let arguments = tuple[1..tuple.len() - 1].trim_end_matches(',');
+    let mut short = String::new();
+    for piece in arguments.split_inclusive(|c: char| !c.is_alphanumeric() && !"_:".contains(c)) {
+        short += piece.rsplit("::").next().unwrap_or(piece);
+    }
+    format!("{outer}<{short}>")
+}
+
+/// Converts the error of a read. `K` is the type of the key that an undecodable entry may have.
+fn read_error<K: Datum + Json>(error: ReadError) -> Error {
+    let ReadError::Undecodable(entry) = &error else { return Error::unavailable(error) };
+    let key = entry.key::<K>().and_then(|key| encode(&key).ok());
+    Error::new(ErrorKind::Unconvertible, &error).with_key(key)
+}
+
+/// Converts the error of a write. Only what certainly changed nothing is `Unavailable`, which the client
+/// retries (JSON-05).
+fn write_error<T>(error: collections::Error<T>) -> Error {
+    use collections::Error as Write;
+    let kind = match &error {
+        Write::Offline(_) | Write::Refused(..) | Write::Unavailable(..) => ErrorKind::Unavailable,
+        Write::Encoding(..) | Write::OutOfRange(_) => ErrorKind::Invalid,
+        Write::TooLarge(..) => ErrorKind::TooLarge,
+        Write::Full(..) => ErrorKind::Full,
+        Write::NotFound(_) | Write::Deleted(_) => ErrorKind::NotFound,
+        Write::JobLost(_) => ErrorKind::Conflict,
+        Write::Undecodable(..) => ErrorKind::Unconvertible,
+        Write::Unknown(_) => {
+            let why = "the write may have been applied: the leader, the quorum or the disk was lost; \
+                read before you repeat it";
+            return Error::new(ErrorKind::UnknownOutcome, why);
+        }
+        _ => ErrorKind::UnknownOutcome,
+    };
+    Error::new(kind, error)
+}
+
+/// Returns a write that calls `start` when it is first polled, and responds with `result`.
+fn write<T, R, F>(
+    start: impl FnOnce() -> F + Send + 'static,
+    result: impl FnOnce(R) -> Result<Object> + Send + 'static,
+) -> Result<Write>
+where
+    F: Future<Output = Result<R, collections::Error<T>>> + Send,
+{
+    Ok(async move { result(start().await.map_err(write_error)?)?.finish() }.boxed())
+}
+
+fn versioned(version: Version) -> Result<Object> {
+    Ok(Object::of("version", &version.0.0))
+}
+
+fn matched(exchange: Exchange) -> Result<Object> {
+    if exchange.matched() {
+        return versioned(exchange.version());
+    }
+    Err(Error::new(ErrorKind::Conflict, "the condition does not hold; nothing changed"))
+}
+
+/// Returns the `count` for the result of a `put`, which only a batch has.
+fn count<T>(arguments: &Arguments<'_>, entries: &[T]) -> Option<usize> {
+    arguments.has("entries").then_some(entries.len())
+}
+
+const NO_KEY: &str = "no such key";
+const NO_VALUE: &str = "there is no value";

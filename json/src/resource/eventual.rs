@@ -1,0 +1,162 @@
+//! The operations of the eventual collections.
+
+use std::ops::Bound;
+
+use mosaik_collections::{
+    Key, ReadError, Value,
+    eventual::{self, Cell, Counter, Dot, Map, Set},
+};
+
+use super::{
+    NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
+    sequences::{list_values, new_values},
+    watch, write,
+};
+use crate::{
+    arguments::{Arguments, Json},
+    convert::Object,
+    error::Result,
+    operations::Kind,
+};
+
+collection!([K: Key + Json, V: Value + Json] Map<K, V, false>, Map<K, V>, map_reads, map_write);
+collection!([K: Key + Json] Set<K, false>, Set<K>, set_reads, set_write);
+collection!([T: Value + Json] eventual::Vec<T, false>, eventual::Vec<T>, vec_reads, vec_write);
+collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
+collection!([] Counter<false>, Counter, counter_reads, counter_write);
+
+fn resource(kind: Kind, rust_type: &str, when: &eventual::When) -> Resource {
+    Resource::new(kind, format!("eventual::{rust_type}"), Replica::Eventual(when.clone()))
+}
+
+fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
+    let resource = resource(Kind::EventualMap, &rust_type::<(K, V)>("Map"), map.when());
+    resource.reads(move |request| match request.operation {
+        "get" => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
+        "list" => {
+            let entries = map.try_range(range::<K>(&request.arguments)?);
+            let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
+            Ok(Response::all(lines.take(request.arguments.limit()?)))
+        }
+        _ => watch::eventual(request, || map.changes(), || map.try_iter(), watch::keyed),
+    })
+}
+
+fn map_write<K: Key + Json, V: Value + Json>(
+    map: Map<K, V>,
+    request: &Request<'_>,
+) -> Result<Write> {
+    let arguments = &request.arguments;
+    if request.operation == "del" {
+        let key = arguments.key()?;
+        return write(move || map.remove(&key), done(None));
+    }
+    let entries = arguments.entries(&["key", "key_text", "value"], |entry| {
+        Ok((entry.key()?, entry.required("value")?))
+    })?;
+    let count = count(arguments, &entries);
+    write(move || map.extend(entries), done(count))
+}
+
+fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
+    let resource = resource(Kind::EventualSet, &rust_type::<(K,)>("Set"), set.when());
+    let entry = |key: Result<K, ReadError>| key.map(|key| (key, ()));
+    resource.reads(move |request| match request.operation {
+        "get" => {
+            let is_present = set.contains::<K>(&request.arguments.key()?);
+            Response::value(Ok(is_present.then_some(true)), NO_KEY)
+        }
+        "list" => {
+            let keys = set.try_range(range::<K>(&request.arguments)?);
+            let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
+            Ok(Response::all(lines.take(request.arguments.limit()?)))
+        }
+        _ => watch::eventual(
+            request,
+            || set.changes(),
+            || set.try_iter().map(entry),
+            watch::key_only,
+        ),
+    })
+}
+
+fn set_write<K: Key + Json>(set: Set<K>, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    if request.operation == "del" {
+        let key: K = arguments.key()?;
+        return write(move || set.remove::<K>(&key), done(None));
+    }
+    let keys = arguments.entries(&["key", "key_text"], Arguments::key)?;
+    let count = count(arguments, &keys);
+    write(move || set.extend(keys), done(count))
+}
+
+fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resource {
+    let resource = resource(Kind::EventualVec, &rust_type::<(T,)>("Vec"), vec.when());
+    resource.reads(move |request| match request.operation {
+        "get" => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
+        "list" => list_values(vec.try_iter(), &request.arguments),
+        _ => {
+            let entries = || (0..).zip(vec.try_iter()).map(|(at, it)| it.map(|value| (at, value)));
+            watch::eventual(request, || vec.changes(), entries, watch::keyed)
+        }
+    })
+}
+
+fn vec_write<T: Value + Json>(vec: eventual::Vec<T>, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    if request.operation == "del" {
+        let index = arguments.key()?;
+        return write(move || vec.remove(index), done(None));
+    }
+    let front = arguments.flag("front")?;
+    let mut values = new_values(request)?;
+    let count = count(arguments, &values);
+    match values.pop_if(|_| front) {
+        Some(value) => write(move || vec.push_front(value), done(None)),
+        None => write(move || vec.extend(values), done(count)),
+    }
+}
+
+fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
+    resource(Kind::EventualCell, &rust_type::<(T,)>("Cell"), cell.when()).reads(move |request| {
+        if request.operation == "get" {
+            return Response::value(cell.try_get(), NO_VALUE);
+        }
+        let entries =
+            || cell.try_get().transpose().map(|it| it.map(|value| ((), value))).into_iter();
+        watch::eventual(request, || cell.changes(), entries, watch::value_only)
+    })
+}
+
+fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<Write> {
+    if request.operation == "del" {
+        return write(move || cell.clear(), done(None));
+    }
+    let value = request.arguments.required("value")?;
+    write(move || cell.write(value), done(None))
+}
+
+fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
+    resource(Kind::EventualCounter, "Counter", counter.when()).reads(move |request| {
+        if request.operation == "get" {
+            return Response::one(Object::of("value", &counter.get()));
+        }
+        let entries = || std::iter::once(Ok(((), counter.get())));
+        watch::eventual(request, || counter.changes(), entries, watch::value_only)
+    })
+}
+
+fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
+    let delta = request.arguments.optional("value")?.unwrap_or(1);
+    write(move || counter.add(delta), done(None))
+}
+
+fn range<K: Json>(arguments: &Arguments<'_>) -> Result<(Bound<K>, Bound<K>)> {
+    let from = arguments.key_or_text("from", "from_text")?;
+    Ok((from.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded))
+}
+
+fn done(count: Option<usize>) -> impl FnOnce(Dot) -> Result<Object> {
+    move |_| Ok(Object::default().with_some("count", count))
+}

@@ -1,0 +1,82 @@
+//! The operations of `Log`.
+
+use futures::{StreamExt, stream};
+use mosaik_collections::{Log, LogError, Value};
+
+use super::{Line, Replica, Request, Resource, Response, Write, collection, rust_type, write};
+use crate::{
+    arguments::Json,
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+};
+
+collection!([T: Value + Json] Log<T, false>, Log<T>, reads, append);
+
+fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
+    let replica = Replica::Raft(log.admin(), log.when().clone());
+    Resource::new(Kind::Log, rust_type::<(T,)>("Log"), replica).reads(move |request| {
+        let arguments = &request.arguments;
+        let after = request.cursor.or(arguments.optional("after")?);
+        if !arguments.flag("follow")? {
+            let lines = read_present(&log, after).take(arguments.limit()?).boxed();
+            return Ok(Response { lines, cursor: None, follows: false });
+        }
+        if arguments.has("limit") {
+            return Err(arguments.invalid("limit", "cannot be combined with `follow`"));
+        }
+        Ok(Response::following(after, log.read_after(after).map(line)))
+    })
+}
+
+/// Reads up to the entry that is the last one now.
+fn read_present<T: Value + Json, const W: bool>(
+    log: &Log<T, W>,
+    after: Option<u64>,
+) -> impl futures::Stream<Item = Line> + use<T, W> {
+    let entries = log.read_after(after);
+    let last = log.last_offset().unwrap_or(0);
+    let is_empty = log.is_empty();
+    let is_done = after.map_or(is_empty, |after| after == last);
+    stream::unfold((entries, is_done), move |(mut entries, is_done)| async move {
+        if is_done {
+            return None;
+        }
+        let Some(entry) = entries.next().await else {
+            return Some((
+                Line(Err(Error::unavailable("the node has stopped")), None),
+                (entries, true),
+            ));
+        };
+        let is_reset = matches!(entry, Err(LogError::Reset));
+        let line = line(entry);
+        let is_done = if is_reset { is_empty } else { line.1.is_some_and(|offset| offset >= last) };
+        // Only a read that follows the log is continued elsewhere, so this one has no cursor.
+        Some((Line(line.0, None), (entries, is_done)))
+    })
+}
+
+fn line<T: Json>(entry: Result<(u64, T), LogError>) -> Line {
+    match entry {
+        Ok((offset, value)) => {
+            Line(Object::of("offset", &offset).with("value", &value).finish(), Some(offset))
+        }
+        Err(LogError::Trimmed { through }) => {
+            Line(Object::of("trimmed", &through).finish(), Some(through))
+        }
+        Err(LogError::Reset) => Line(Object::of("reset", &true).finish(), Some(0)),
+        Err(error @ LogError::Undecodable { offset, .. }) => {
+            let error = Error::new(ErrorKind::Unconvertible, error);
+            Line(Err(error.with_key(Some(offset.to_string()))), Some(offset))
+        }
+        Err(error) => Line(Err(Error::unavailable(error)), None),
+    }
+}
+
+fn append<T: Value + Json>(log: Log<T>, request: &Request<'_>) -> Result<Write> {
+    let values: Vec<T> = request.arguments.values()?;
+    write(
+        move || log.extend(values),
+        |mut offsets| Ok(Object::default().with_some("offset", offsets.next_back())),
+    )
+}

@@ -1,0 +1,198 @@
+//! The operations of `Queue`. A job is taken without a worker, under a deadline (JSON-11).
+
+use std::{pin::pin, time::Duration};
+
+use futures::{FutureExt, future::select};
+use mosaik_collections::{JobId, NewJob, Queue, Value};
+use mosaik_proto::{
+    collections::queue::{Answer, Command, Delivery, Failure, Receipt},
+    limits,
+};
+
+use super::{
+    Context, Replica, Request, Resource, Response, Write, collection, rust_type, versioned, write,
+    write_error,
+};
+use crate::{
+    arguments::{Arguments, Json},
+    clock::before,
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+    wire::{MAX_REQUEST_BYTES, WAIT_MS_MAX},
+};
+
+/// The time in which a job must be confirmed, unless `take` says otherwise.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+collection!([T: Value + Json] Queue<T, false>, Queue<T>, reads, any_write);
+
+fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
+    let replica = Replica::Raft(queue.admin(), queue.when().clone());
+    Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica).reads(move |request| {
+        if request.operation == "stats" {
+            let stats = queue.stats();
+            let line = Object::of("ready", &stats.ready)
+                .with("delayed", &stats.delayed)
+                .with("blocked", &stats.blocked)
+                .with("running", &stats.running)
+                .with("dead", &stats.dead)
+                .with("bytes", &stats.bytes)
+                .with("workers", &stats.workers)
+                .with("oldest_ms", &stats.oldest.map(millis));
+            return Response::one(line);
+        }
+        let letters = queue.dead_letters().into_iter().take(request.arguments.limit()?);
+        Ok(Response::all(letters.map(|letter| {
+            let job = letter.job.map_err(|why| {
+                Error::new(ErrorKind::Unconvertible, why).with_key(Some(letter.id.to_string()))
+            })?;
+            let line = Object::of("id", &letter.id).with("deliveries", &letter.deliveries);
+            line.with("cause", &letter.cause.to_string()).with("value", &job).finish()
+        })))
+    })
+}
+
+fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    let command = match request.operation {
+        "push" => return push(queue, arguments),
+        "take" => {
+            let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
+            let wait = arguments.millis("wait_ms")?.unwrap_or_default();
+            if millis(wait) > WAIT_MS_MAX {
+                let why = format_args!("must be at most {WAIT_MS_MAX}");
+                return Err(arguments.invalid("wait_ms", why));
+            }
+            return Ok(take(queue, timeout, wait, request.context.clone()).boxed());
+        }
+        "revive" => {
+            let id = arguments.required("id")?;
+            let result = |id: Option<JobId>| {
+                Ok(Object::of("id", &id.ok_or_else(|| Error::not_found("no such dead letter"))?))
+            };
+            return write(move || queue.revive(id), result);
+        }
+        "remove" => {
+            let id = arguments.required("id")?;
+            let result = |existed: bool| {
+                existed.then(Object::default).ok_or_else(|| Error::not_found("no such job"))
+            };
+            return write(move || queue.remove(id), result);
+        }
+        "confirm" => Command::Confirm(receipt(arguments)?),
+        "extend" => {
+            let time_ms = millis(arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT));
+            Command::Extend { receipt: receipt(arguments)?, time_ms }
+        }
+        "reject" => {
+            let reason: String = arguments.optional("reason")?.unwrap_or_default();
+            let reason = &reason[..reason.floor_char_boundary(limits::QUEUE_REASON_BYTES)];
+            let cause = Failure::Rejected(reason.as_bytes().into());
+            Command::Release { receipt: receipt(arguments)?, cause, delay_ms: None }
+        }
+        _ => {
+            let delay_ms = arguments.millis("delay_ms")?.map(millis);
+            Command::Release { receipt: receipt(arguments)?, cause: Failure::Retried, delay_ms }
+        }
+    };
+    write(move || queue.execute(command), |(version, _)| versioned(version))
+}
+
+fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
+    let delay = arguments.millis("delay_ms")?.unwrap_or_default();
+    let order_key: Option<String> = arguments.optional("order_key")?;
+    let once: Option<String> = arguments.optional("once")?;
+    let is_batch = arguments.has("values");
+    if is_batch && once.is_some() {
+        return Err(arguments.invalid("once", "cannot be combined with `values`"));
+    }
+    let job = |value: T| {
+        let job = NewJob::new(value).after(delay);
+        let job = order_key.iter().fold(job, NewJob::ordered_by);
+        once.iter().fold(job, NewJob::once)
+    };
+    let jobs: Vec<_> = arguments.values()?.into_iter().map(job).collect();
+    write(
+        move || queue.push_many(jobs),
+        move |ids| {
+            Ok(if is_batch { Object::of("ids", &ids) } else { Object::of("id", &ids.first()) })
+        },
+    )
+}
+
+async fn take<T: Value + Json>(
+    queue: Queue<T>,
+    timeout: Duration,
+    wait: Duration,
+    context: Context,
+) -> Result<String> {
+    // A worker that polls an empty queue writes nothing, so the replica must be current.
+    if queue.stats().ready == 0 {
+        Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
+    }
+    let waited = pin!(context.clock.sleep(wait));
+    let mut over = select(waited, context.stopping.clone());
+    loop {
+        let updated = queue.when().updated();
+        if queue.stats().ready > 0 {
+            let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
+            let (_, answer) = queue.execute(command).await.map_err(write_error)?;
+            if let Answer::Taken(deliveries) = answer
+                && let Some(delivery) = deliveries.first()
+            {
+                match job::<T>(delivery) {
+                    Ok(line) => return Ok(line),
+                    Err(error) => return_unconvertible(&queue, delivery.receipt, &error).await,
+                }
+                continue;
+            }
+        }
+        // Another node may serve the client while this one is offline, so that ends the wait.
+        let woken = pin!(context.clock.second());
+        if wait.is_zero()
+            || before(select(updated, woken), &mut over).await.is_some()
+            || !queue.is_online()
+        {
+            return Object::of("job", &()).finish();
+        }
+    }
+}
+
+fn job<T: Value + Json>(delivery: &Delivery) -> Result<String> {
+    let Receipt { id, token, .. } = delivery.receipt;
+    let value =
+        T::decode(&delivery.payload).map_err(|why| Error::new(ErrorKind::Unconvertible, why))?;
+    let job = Object::of("id", &id)
+        .with("receipt", &format!("{id}-{token}"))
+        .with("token", &token)
+        .with("deliveries", &delivery.deliveries)
+        .with("value", &value)
+        .finish()?;
+    if job.len() > MAX_REQUEST_BYTES {
+        return Err(Error::new(ErrorKind::Unconvertible, "the job's JSON is too large"));
+    }
+    Object::default().with_json("job", &job).finish()
+}
+
+/// JSON-09: counts a failed delivery, as a Rust worker does for a job that it cannot decode.
+async fn return_unconvertible<T: Value>(queue: &Queue<T>, receipt: Receipt, error: &Error) {
+    tracing::error!(job = receipt.id.0, %error, "returning a job that has no JSON form");
+    let release = Command::Release { receipt, cause: Failure::Undecodable, delay_ms: None };
+    // If this fails, the job's deadline returns it.
+    let _ = queue.execute(release).await;
+}
+
+fn receipt(arguments: &Arguments<'_>) -> Result<Receipt> {
+    let text: String = arguments.required("receipt")?;
+    let parse = |(id, token): (&str, &str)| {
+        let fields = (id.parse::<u64>().ok()?, token.parse::<u64>().ok()?);
+        mosaik_proto::wire::decode(&mosaik_proto::wire::encode(&fields)).ok()
+    };
+    let receipt = text.split_once('-').and_then(parse);
+    receipt.ok_or_else(|| arguments.invalid("receipt", "expected the receipt that `take` returned"))
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}

@@ -1,0 +1,210 @@
+//! The operations of streams and functions.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    task::{Poll, Waker},
+};
+
+use futures::{FutureExt, channel::oneshot, stream};
+use mosaik_driver::{
+    Datum,
+    functions::{CallError, Caller},
+    streams::{
+        consumer::Consumer,
+        producer::{self, Producer},
+    },
+};
+use mosaik_proto::Digest;
+
+use super::{Line, Replica, Resource, Response, rust_type};
+use crate::{
+    arguments::Json,
+    clock::{Clock, SECOND, before, lock, yield_now},
+    convert::{Object, decode, encode},
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+};
+
+/// The bytes of lines that a `tail` keeps for a slow client.
+const TAIL_BYTES: usize = 1 << 20;
+/// The items that a `tail` converts before it lets other tasks run.
+const TAIL_BURST: usize = 64;
+
+impl<D: Datum + Json> From<Producer<D>> for Resource {
+    fn from(producer: Producer<D>) -> Self {
+        Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None).writes(move |request| {
+            let items = request.arguments.values()?;
+            Ok(publish(producer.clone(), items, request.context.clock.clone()).boxed())
+        })
+    }
+}
+
+impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res, E>> for Resource {
+    fn from(caller: Caller<Req, Res, E>) -> Self {
+        let caller = Arc::new(caller);
+        let rust_type = rust_type::<(Req, Res, E)>("Function");
+        Self::new(Kind::Function, rust_type, Replica::None).writes(move |request| {
+            let arguments = &request.arguments;
+            let value = match arguments.optional("value")? {
+                Some(value) => value,
+                None => decode("null", String::new)
+                    .map_err(|_| arguments.invalid("value", "missing"))?,
+            };
+            let once = arguments.optional("once")?;
+            Ok(call(Arc::clone(&caller), value, once, request.context.clock.clone()).boxed())
+        })
+    }
+}
+
+impl Resource {
+    pub(crate) fn tail<D: Datum + Json>(
+        consumer: impl Fn() -> Consumer<D> + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None).reads(move |request| {
+            let is_resumed = request.cursor.is_some();
+            let buffer =
+                Arc::new(Mutex::new(Buffer { unknown_gap: is_resumed, ..Buffer::default() }));
+            // JSON-10: the response is not polled while its client is slow, so another task reads the consumer.
+            let (open, closed) = oneshot::channel::<()>();
+            let drain = before(closed, drain(consumer(), Arc::clone(&buffer))).map(drop);
+            let _ = request.context.tasks.unbounded_send(drain.boxed());
+            let lines = stream::poll_fn(move |cx| {
+                let _open = &open;
+                lock(&buffer).poll_line(cx.waker()).map(|line| Some(Line(line, None)))
+            });
+            Ok(Response::following(Some(0), lines))
+        })
+    }
+}
+
+async fn publish<D: Datum>(producer: Producer<D>, items: Vec<D>, clock: Clock) -> Result<String> {
+    let none = || Error::unavailable("the stream has no consumer; nothing was sent");
+    if !producer.is_online() {
+        before(clock.sleep(SECOND), producer.when().online()).await.ok_or_else(none)?;
+    }
+    for (sent, item) in items.into_iter().enumerate() {
+        let Err(error) = producer.send(item).await else { continue };
+        let kind = match error {
+            _ if sent > 0 => ErrorKind::UnknownOutcome,
+            producer::Error::Encoding(..) => ErrorKind::Invalid,
+            producer::Error::TooLarge(..) => ErrorKind::TooLarge,
+            _ => ErrorKind::Unavailable,
+        };
+        return Err(Error::new(kind, format_args!("{error}; {sent} earlier items were sent")));
+    }
+    let stopped = "the serving node stopped before the consumers confirmed the items";
+    producer.flush().await.map_err(|_| Error::new(ErrorKind::UnknownOutcome, stopped))?;
+    Object::default().finish()
+}
+
+async fn call<Req: Datum, Res: Datum + Json, E: Datum + Json>(
+    caller: Arc<Caller<Req, Res, E>>,
+    request: Req,
+    once: Option<String>,
+    clock: Clock,
+) -> Result<String> {
+    // Another node may have a handler, and the client should hear of none before it gives up.
+    if before(clock.sleep(SECOND), caller.when().online()).await.is_none() {
+        return Err(Error::unavailable(CallError::<()>::Unavailable));
+    }
+    let result = match once {
+        Some(key) => caller.call_once(Digest::from_parts(&["mosaik.json/", &key]), request).await,
+        None => caller.call(request).await,
+    };
+    let error: CallError<()> = match result {
+        Ok(value) => return Object::of("value", &value).finish(),
+        Err(CallError::Application(error)) => {
+            let json = encode(&error).map_err(|why| Error::new(ErrorKind::Unconvertible, why))?;
+            let message = format!("the function returned an error: {json}");
+            return Err(Error::new(ErrorKind::Application, message).with_value(json));
+        }
+        Err(CallError::Timeout) => CallError::Timeout,
+        Err(CallError::Unavailable) => CallError::Unavailable,
+        Err(CallError::Rejected(why)) => CallError::Rejected(why),
+        Err(CallError::Transport(why)) => CallError::Transport(why),
+        Err(CallError::Encode(why)) => CallError::Encode(why),
+        Err(CallError::Decode(why)) => CallError::Decode(why),
+    };
+    let kind = match error {
+        CallError::Encode(_) => ErrorKind::Invalid,
+        CallError::Decode(_) => ErrorKind::Unconvertible,
+        _ if error.may_have_run() || error.already_executed() => ErrorKind::UnknownOutcome,
+        _ => ErrorKind::Unavailable,
+    };
+    Err(Error::new(kind, error))
+}
+
+/// The lines of a `tail` that its client has not read.
+#[derive(Default)]
+struct Buffer {
+    /// Each line, its size, and the number of items that it stands for.
+    lines: VecDeque<(Result<String>, usize, u64)>,
+    bytes: usize,
+    /// The items that were dropped before the first line.
+    missed: u64,
+    /// True if a gap of unknown size comes before the first line.
+    unknown_gap: bool,
+    reader: Option<Waker>,
+}
+
+impl Buffer {
+    /// Adds a line for this many items. Zero stands for an unknown number.
+    fn push(&mut self, line: Result<String>, items: u64) {
+        let bytes = line.as_ref().map_or_else(|error| error.message().len(), String::len);
+        self.bytes += bytes;
+        while self.bytes > TAIL_BYTES
+            && let Some((_, bytes, items)) = self.lines.pop_front()
+        {
+            self.bytes -= bytes;
+            self.missed += items;
+            self.unknown_gap |= items == 0;
+        }
+        self.lines.push_back((line, bytes, items));
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+
+    fn poll_line(&mut self, reader: &Waker) -> Poll<Result<String>> {
+        if std::mem::take(&mut self.unknown_gap) {
+            return Poll::Ready(missed(None));
+        }
+        if self.missed > 0 {
+            return Poll::Ready(missed(Some(std::mem::take(&mut self.missed))));
+        }
+        let Some((line, bytes, _)) = self.lines.pop_front() else {
+            self.reader = Some(reader.clone());
+            return Poll::Pending;
+        };
+        self.bytes -= bytes;
+        Poll::Ready(line)
+    }
+}
+
+async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buffer>>) {
+    let mut reported = 0;
+    let mut unknown_gaps = 0;
+    loop {
+        for _ in 0..TAIL_BURST {
+            let Some(item) = consumer.recv().await else { return };
+            let line = Object::of("value", &item).finish();
+            let gaps = consumer.unknown_gaps();
+            let lost = consumer.missed().saturating_sub(gaps);
+            let mut buffer = lock(&buffer);
+            if gaps > std::mem::replace(&mut unknown_gaps, gaps) {
+                buffer.push(missed(None), 0);
+            }
+            if lost > reported {
+                buffer.push(missed(Some(lost - reported)), lost - reported);
+                reported = lost;
+            }
+            buffer.push(line, 1);
+        }
+        yield_now().await;
+    }
+}
+
+fn missed(items: Option<u64>) -> Result<String> {
+    Object::of("missed", &items).finish()
+}

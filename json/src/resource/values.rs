@@ -1,0 +1,82 @@
+//! The operations of `Cell`, `Once`, `Counter` and `Lock`.
+
+use mosaik_collections::{Cell, Counter, Lock, Once, Value};
+
+use super::{
+    NO_VALUE, Replica, Request, Resource, Response, Write, collection, matched, rust_type,
+    versioned, watch, write,
+};
+use crate::{
+    arguments::Json,
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+};
+
+collection!([T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
+collection!([T: Value + Json] Once<T, false>, Once<T>, once_reads, once_write);
+collection!([] Counter<false>, Counter, counter_reads, counter_write);
+
+fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
+    let replica = Replica::Raft(cell.admin(), cell.when().clone());
+    Resource::new(Kind::Cell, rust_type::<(T,)>("Cell"), replica).reads(move |request| {
+        if request.operation == "get" {
+            return Response::value(cell.try_get(), NO_VALUE);
+        }
+        watch::raft(request, cell.version(), |since| cell.changes_since(since), watch::value_only)
+    })
+}
+
+fn cell_write<T: Value + Json>(cell: Cell<T>, request: &Request<'_>) -> Result<Write> {
+    let arguments = &request.arguments;
+    let new = (request.operation == "put").then(|| arguments.required("value")).transpose()?;
+    match (arguments.optional("if")?, arguments.flag("if_absent")?, new) {
+        (Some(_), true, _) => Err(arguments.invalid("if_absent", "cannot be combined with `if`")),
+        (None, false, Some(value)) => write(move || cell.write(value), versioned),
+        (None, false, None) => write(move || cell.clear(), versioned),
+        (expected, _, new) => write(move || cell.compare_exchange(expected, new), matched),
+    }
+}
+
+fn once_reads<T: Value + Json, const W: bool>(once: Once<T, W>) -> Resource {
+    let replica = Replica::Raft(once.admin(), once.when().clone());
+    Resource::new(Kind::Once, rust_type::<(T,)>("Once"), replica).reads(move |request| {
+        if request.operation == "get" {
+            return Response::value(once.try_get(), NO_VALUE);
+        }
+        watch::raft(request, once.version(), |since| once.changes_since(since), watch::value_only)
+    })
+}
+
+fn once_write<T: Value + Json>(once: Once<T>, request: &Request<'_>) -> Result<Write> {
+    let value = request.arguments.required("value")?;
+    let taken = |_| Error::new(ErrorKind::Conflict, "the value is already set; nothing changed");
+    write(move || once.write(value), move |exchange| matched(exchange).map_err(taken))
+}
+
+fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
+    let replica = Replica::Raft(counter.admin(), counter.when().clone());
+    Resource::new(Kind::Counter, "Counter".into(), replica).reads(move |request| {
+        if request.operation == "get" {
+            return Response::one(Object::of("value", &counter.get()));
+        }
+        let changes = |since| counter.changes_since(since);
+        watch::raft(request, counter.version(), changes, watch::value_only)
+    })
+}
+
+fn counter_write(counter: Counter, request: &Request<'_>) -> Result<Write> {
+    let delta = request.arguments.optional("value")?.unwrap_or(1);
+    write(move || counter.add(delta), |(version, sum)| Ok(versioned(version)?.with("value", &sum)))
+}
+
+/// A lock is held by a process, so clients can only observe it.
+impl<const W: bool> From<Lock<W>> for Resource {
+    fn from(lock: Lock<W>) -> Self {
+        let replica = Replica::Raft(lock.admin(), lock.when().clone());
+        Self::new(Kind::Lock, "Lock".into(), replica).reads(move |_| {
+            let state = Object::of("holder", &lock.holder()).with("waiters", &lock.waiters());
+            Response::one(Object::default().with_json("value", &state.finish()?))
+        })
+    }
+}

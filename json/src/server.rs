@@ -1,0 +1,203 @@
+//! Answers the requests for one name.
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use futures::{
+    FutureExt, Stream, StreamExt, TryStreamExt,
+    future::select,
+    stream::{self, BoxStream},
+};
+use mosaik_driver::functions::Requests;
+use mosaik_proto::{PeerId, limits};
+
+use crate::{
+    arguments::Arguments,
+    clock::before,
+    convert::Object,
+    error::{Error, ErrorKind, Result},
+    operations::Operation,
+    resource::{Context, Line, Request, Resource, Response},
+    wire::{self, Failure, Frame, KIND},
+};
+
+/// The streams that one `Api` keeps open.
+const OPEN_STREAMS: usize = 1_024;
+/// The size of a frame. On a slow path, one must arrive before the client gives up on the node.
+const PART_BYTES: usize = 16 * 1024;
+
+pub(crate) struct Server {
+    pub(crate) node: PeerId,
+    pub(crate) name: String,
+    pub(crate) resource: Resource,
+    pub(crate) context: Context,
+    /// The number of open streams of all names.
+    pub(crate) streams: Arc<AtomicUsize>,
+}
+
+/// Counts as an open stream until it is dropped.
+struct OpenStream(Arc<AtomicUsize>);
+
+impl Server {
+    pub(crate) fn read(
+        self: Arc<Self>,
+        request: wire::Request,
+    ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
+        let node = self.node;
+        let clock = self.context.clock.clone();
+        let frames = stream::once(async move { self.open(&request).await }).try_flatten().boxed();
+        let frames = stream::unfold((frames, clock), |(mut frames, clock)| async move {
+            let beat = async {
+                if !clock.second().await {
+                    std::future::pending::<()>().await;
+                }
+            };
+            let frame = before(beat, frames.next()).await;
+            Some((frame.unwrap_or(Some(Ok(Frame::Heartbeat)))?, (frames, clock)))
+        });
+        frames.map_err(move |error| (node, error.to_json()))
+    }
+
+    pub(crate) async fn write(
+        self: Arc<Self>,
+        mut upload: Requests<wire::Request>,
+        peer: PeerId,
+    ) -> Result<Frame, Failure> {
+        // JSON-05: a client that has not ended its upload is free to send it elsewhere.
+        let result = match (upload.recv().await, upload.recv().await) {
+            (Ok(Some(request)), Ok(None)) => self.execute(&request, peer).await,
+            _ => Err(Error::invalid("request", "expected a complete upload of one item")),
+        };
+        result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
+    }
+
+    async fn execute(&self, request: &wire::Request, peer: PeerId) -> Result<String> {
+        if request.operation == KIND {
+            return Object::of(KIND, &self.resource.kind).finish();
+        }
+        let (operation, request) = self.parse(request, true)?;
+        let write = self.resource.write.as_ref().expect("only such resources serve writes");
+        let write = write(&request)?;
+        if request.arguments.flag("dry_run")? {
+            return Object::default().finish();
+        }
+        self.resource.replica.check()?;
+        tracing::debug!(%peer, name = self.name, operation = operation.name, "JSON write");
+        let line = write.await?;
+        // The frame needs a few bytes too.
+        if line.len() + 16 > limits::CALL_BYTES {
+            let why = format!(
+                "the request took effect, but its result of {} bytes is too large",
+                line.len()
+            );
+            return Err(Error::new(ErrorKind::Unconvertible, why));
+        }
+        Ok(line)
+    }
+
+    async fn open(&self, request: &wire::Request) -> Result<BoxStream<'static, Result<Frame>>> {
+        if request.operation == KIND {
+            return Ok(self.frames(
+                Response::one(Object::of(KIND, &self.resource.kind))?,
+                true,
+                None,
+            ));
+        }
+        let (operation, request) = self.parse(request, false)?;
+        let stale = request.arguments.flag("stale")?;
+        let open = operation.streams.then(|| OpenStream::new(&self.streams)).transpose()?;
+        self.resource.replica.prepare_read(stale).await?;
+        let read = self.resource.read.as_ref().expect("only such resources serve reads");
+        Ok(self.frames(read(&request)?, stale, open))
+    }
+
+    /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
+    fn parse<'a>(
+        &'a self,
+        request: &'a wire::Request,
+        writes: bool,
+    ) -> Result<(&'static Operation, Request<'a>)> {
+        wire::check_size(&request.arguments)?;
+        let kind = self.resource.kind;
+        let operation = kind.operation(&request.operation).filter(|it| it.writes == writes);
+        let operation = operation.ok_or_else(|| {
+            let names: Vec<_> = kind.operations().iter().map(|it| it.name).collect();
+            let (name, asked, names) = (&self.name, &request.operation, names.join(", "));
+            let why = format!("`{name}` is a {kind}, which has no `{asked}` (it has: {names})");
+            Error::new(ErrorKind::Invalid, why)
+        })?;
+        let arguments = Arguments::parse(&request.arguments)?;
+        arguments.only(&operation.arguments.iter().map(|it| it.name).collect::<Vec<_>>())?;
+        if let Some(missing) =
+            operation.arguments.iter().find(|it| it.required && !arguments.has(it.name))
+        {
+            return Err(arguments.invalid(missing.name, "missing"));
+        }
+        let (cursor, context) = (request.cursor, &self.context);
+        Ok((operation, Request { operation: operation.name, arguments, cursor, context }))
+    }
+
+    fn frames(
+        &self,
+        response: Response,
+        stale: bool,
+        open: Option<OpenStream>,
+    ) -> BoxStream<'static, Result<Frame>> {
+        let Response { mut lines, cursor, follows } = response;
+        if follows {
+            // JSON-06: a replica that is offline would be silent while the others change.
+            let replica = self.resource.replica.clone();
+            let offline = if stale { std::future::pending().boxed() } else { replica.offline() };
+            let end = stream::once(async move { Line(Err(replica.why_offline()), None) });
+            lines =
+                lines.take_until(select(offline, self.context.stopping.clone())).chain(end).boxed();
+        }
+        let frames = lines.flat_map(move |line| {
+            let _open = &open;
+            stream::iter(split(line))
+        });
+        stream::iter([Ok(Frame::Open(self.node, cursor))]).chain(frames).boxed()
+    }
+}
+
+/// Splits a line into frames. An error ends the response, unless it concerns one entry (JSON-09).
+fn split(Line(line, cursor): Line) -> VecDeque<Result<Frame>> {
+    let mut text = match line {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::Unconvertible => error.to_json(),
+        Err(error) => return [Err(error)].into(),
+    };
+    let mut frames = VecDeque::new();
+    let mut start = 0;
+    while text.len() - start > PART_BYTES {
+        let end = text.floor_char_boundary(start + PART_BYTES);
+        frames.push_back(Ok(Frame::Part(text[start..end].into())));
+        start = end;
+    }
+    text.drain(..start);
+    frames.push_back(Ok(Frame::Line(text, cursor)));
+    frames
+}
+
+impl OpenStream {
+    fn new(count: &Arc<AtomicUsize>) -> Result<Self> {
+        let open = Self(Arc::clone(count));
+        if count.fetch_add(1, Ordering::Relaxed) < OPEN_STREAMS {
+            return Ok(open);
+        }
+        let why =
+            format!("the serving node has {OPEN_STREAMS} open streams; close some, or add a node");
+        Err(Error::unavailable(why))
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

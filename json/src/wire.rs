@@ -1,0 +1,88 @@
+//! The functions and messages between a client and a service.
+//!
+//! The messages are released formats. New arguments and results go into their JSON text.
+
+use mosaik_proto::PeerId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    error::{Error, ErrorKind, Result},
+    operations::Kind,
+};
+
+/// The maximum size of the arguments of one request, in bytes.
+pub const MAX_REQUEST_BYTES: usize = 8_000_000;
+/// The number of `Api`s that one node can serve. Each needs a function of its own for listings.
+pub(crate) const LISTINGS: usize = 16;
+/// The longest `wait_ms` of a `take`.
+pub(crate) const WAIT_MS_MAX: u64 = 300_000;
+/// The operation that returns the kind of a name, to readers and to writers.
+pub(crate) const KIND: &str = "kind";
+const NAME_BYTES: usize = 128;
+
+/// A name that an [`Api`](crate::Api) serves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Description {
+    /// The name.
+    pub name: String,
+    /// What it stands for.
+    pub kind: Kind,
+    /// The Rust type of the handle, without module paths.
+    #[serde(rename = "type")]
+    pub rust_type: String,
+    /// The operations that the caller may use.
+    pub operations: Vec<String>,
+    /// The nodes that serve it.
+    pub nodes: Vec<PeerId>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Request {
+    pub(crate) operation: String,
+    pub(crate) arguments: String,
+    /// The last cursor of a stream that is resumed.
+    pub(crate) cursor: Option<u64>,
+}
+
+/// An item of a read's response. The response to a write is one `Line`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Frame {
+    /// This node has accepted the read. With a cursor, another node can continue it.
+    Open(PeerId, Option<u64>),
+    /// The next bytes of a long line.
+    Part(String),
+    /// The end of a line, and the cursor after it if that has changed.
+    Line(String, Option<u64>),
+    /// The node is alive. Nothing else tells a client soon that an idle stream has lost its node.
+    Heartbeat,
+}
+
+/// The node that failed a request, and the JSON of its error.
+pub(crate) type Failure = (PeerId, String);
+
+/// Returns true if an [`Api`](crate::Api) accepts this name: 1 to 128 ASCII letters, digits, `_`, `-`,
+/// `.` or `:`, the first of which is none of the last three. Such a name needs no quoting in a shell or a URL.
+pub fn is_valid_name(name: &str) -> bool {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    name.len() <= NAME_BYTES
+        && name.starts_with(is_word)
+        && name.chars().all(|c| is_word(c) || "-.:".contains(c))
+}
+
+pub(crate) fn function_name(name: &str, writes: bool) -> String {
+    format!("mosaik.json/{}/{name}", if writes { "write" } else { "read" })
+}
+
+pub(crate) fn listing_name(slot: usize) -> String {
+    format!("mosaik.json/ls/{slot}")
+}
+
+pub(crate) fn check_size(arguments: &str) -> Result<()> {
+    let bytes = arguments.len();
+    if bytes <= MAX_REQUEST_BYTES {
+        return Ok(());
+    }
+    let why = format!("the request has {bytes} bytes, limit {MAX_REQUEST_BYTES}; nothing changed");
+    Err(Error::new(ErrorKind::TooLarge, why))
+}
