@@ -19,9 +19,16 @@ pub(crate) fn clean(text: &str) -> String {
 
 /// Replaces the characters that a terminal would interpret, including newlines, with U+FFFD.
 pub(crate) fn printable(text: &str) -> String {
-    let obeyed =
-        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.chars().map(|c| if obeyed(c) { '\u{fffd}' } else { c }).collect()
+    text.chars().map(|c| if is_terminal_control(c) { '\u{fffd}' } else { c }).collect()
+}
+
+/// Returns true for C0 and C1 controls, DEL, line separators and bidirectional controls.
+pub(crate) const fn is_terminal_control(c: char) -> bool {
+    matches!(
+        c,
+        ..' ' | '\u{7f}'..='\u{9f}' | '\u{61c}' | '\u{200e}' | '\u{200f}'
+            | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+    )
 }
 
 /// Formats the first six hex digits of an id.

@@ -2,8 +2,9 @@
 //!
 //! `monitor` joins networks as a monitoring client and collects the reports of their nodes.
 //! `overview` merges the reports and diagnoses problems, and `top` and `why` display the result.
-//! `operate` has the commands that work on a data directory. The other commands are independent of
-//! each other. `process` defines the exit codes.
+//! `operate` has the commands that work on a data directory, and `data` those that use a service's
+//! data. `connect` joins a network as a guest. The other commands are independent of each other.
+//! `process` defines the exit codes.
 
 // `println!` and its relatives panic on a closed pipe. Use the macros of `output` instead.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -12,6 +13,8 @@
 mod output;
 
 mod bench;
+mod connect;
+mod data;
 mod format;
 mod input;
 mod keys;
@@ -47,6 +50,8 @@ enum Command {
     Top(top::Arguments),
     /// Explains why a stream, function, group or collection is or is not working
     Why(why::Arguments),
+    #[command(flatten)]
+    Data(Box<data::Command>),
     #[command(flatten)]
     Operate(operate::Command),
     /// Measures latency and throughput between two hosts, compared with plain TCP
@@ -85,6 +90,7 @@ fn main() -> ExitCode {
     let done = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Data(command) => data::run(&command),
         Command::Operate(command) => operate::run(&command),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
@@ -101,7 +107,8 @@ fn main() -> ExitCode {
         Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         _ => {
             errln!("mosaik: {}", format::printable(&error.to_string()));
-            ExitCode::from(process::FAILED)
+            let failure = error.downcast_ref::<process::Failure>();
+            ExitCode::from(failure.map_or(process::FAILED, |failure| failure.code))
         }
     })
 }

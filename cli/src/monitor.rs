@@ -8,7 +8,7 @@ mod reports;
 mod trend;
 
 pub(crate) use self::{
-    clients::{Clients, Options},
+    clients::Clients,
     demo::Demo,
     reports::{NetworkReports, NodeRecord, State},
     trend::{MIN_PROBLEM_MS, Trend},

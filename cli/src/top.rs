@@ -20,8 +20,9 @@ use serde::Serialize;
 
 use self::{screen::Screen, view::View};
 use crate::{
+    connect,
     input::DurationArg,
-    monitor::{self, Clients, Demo, State},
+    monitor::{Clients, Demo, State},
     output,
     overview::Overview,
     process::{self, NO_ANSWER, Outcome},
@@ -54,7 +55,7 @@ pub(crate) struct Arguments {
     #[arg(value_parser = clap::value_parser!(u16).range(i64::from(Demo::NODES)..=16_384))]
     nodes: Option<u16>,
     #[command(flatten)]
-    options: monitor::Options,
+    options: connect::Options,
 }
 
 /// The source of the displayed data: real networks or the simulated demo.

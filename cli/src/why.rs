@@ -13,8 +13,9 @@ use mosaik::{Digest, GroupKey, PeerId, discovery::PeerEntry};
 use serde::Serialize;
 
 use crate::{
+    connect,
     format, input,
-    monitor::{self, Clients, State},
+    monitor::{Clients, State},
     overview::{Kind, Node, Overview, Part, Problem, QueueSummary, TopicSummary},
     process::{self, NO_ANSWER, Outcome},
 };
@@ -32,7 +33,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    options: monitor::Options,
+    options: connect::Options,
 }
 
 /// The result of `mosaik why`. The field names are the keys of its JSON output.

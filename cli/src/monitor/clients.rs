@@ -4,27 +4,26 @@
 use std::{
     collections::BTreeMap,
     error::Error,
-    path::PathBuf,
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
-use clap::Args;
 use mosaik::{
-    Network, NetworkId, PeerId, SecretKey,
-    discovery::{Config, EndpointAddr},
-    driver::book::{Books, HostBook},
+    NetworkId, PeerId,
+    discovery::EndpointAddr,
+    driver::book::HostBook,
     futures::future::join_all,
-    inspect::{self, Inspection},
-    network::RelayMode,
     proto::time::{self, Now},
     tickets::Ticket,
 };
 use tokio::runtime::Handle;
 
 use super::{poller::Poller, reports::NetworkReports};
-use crate::input::{self, DurationArg};
+use crate::{
+    connect::{Identity, Options, Stay},
+    input,
+};
 
 /// The maximum number of local networks that are monitored at once.
 const MAX_NETWORKS: usize = 32;
@@ -39,77 +38,25 @@ const MIN_OBSERVATION: Duration = Duration::from_millis(1_500);
 /// How long to wait for all reports after the first node is found.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The options that select the networks to monitor and the identity to connect with.
-#[derive(Args, Clone)]
-#[command(next_help_heading = "Connection")]
-pub(crate) struct Options {
-    /// The name or id of the network; may be repeated [default: all with nodes on this host]
-    #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
-    network: Vec<String>,
-    /// A seed node: HOST, HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
-    #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE")]
-    #[arg(value_delimiter = ',', requires = "network", value_parser = input::seed)]
-    bootstrap: Vec<String>,
-    #[command(flatten)]
-    secret: input::SecretOption,
-    /// The private key file of this client; created if missing [default: a new key each time]
-    #[arg(long, env = "MOSAIK_GUEST_KEY", value_name = "FILE")]
-    key: Option<PathBuf>,
-    /// A JWT ticket for the key of --key, or a file that holds it; may be repeated
-    #[arg(long, env = "MOSAIK_GUEST_TICKET", value_delimiter = ',')]
-    ticket: Vec<String>,
-    /// Timeout for connecting to the first node
-    #[arg(long, env = "MOSAIK_TIMEOUT", value_name = "DURATION", default_value = "5s")]
-    timeout: DurationArg,
-}
-
 /// One monitoring client for each network. Dropping this shuts them down gracefully.
 pub(crate) struct Clients {
     runtime: Handle,
     options: Options,
-    key: SecretKey,
+    identity: Identity,
     tickets: Vec<Ticket>,
     pollers: BTreeMap<NetworkId, Arc<Poller>>,
     dialled: BTreeMap<(NetworkId, PeerId), Instant>,
     next_scan: Instant,
 }
 
-impl Options {
-    /// Where no node was found, and what to try.
-    pub(crate) fn no_nodes_hint(&self) -> String {
-        let networks = self.network.join(", ");
-        match (&self.network[..], &self.bootstrap[..]) {
-            ([], _) => {
-                "No node of this user is running on this host. For remote nodes, pass --network NAME \
-                 and --bootstrap HOST:PORT. To see a simulated network, run `mosaik top --demo`."
-                    .into()
-            }
-            (_, []) => format!(
-                "No node of the network {networks} was found on this host or the LAN. Check the name \
-                 and the secret (--secret-file), or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
-            ),
-            (_, seeds) => format!(
-                "No node of the network {networks} responds at {}. Check the network name, the host \
-                 name, and that the firewall allows UDP to that port.",
-                input::seeds(seeds).join(", ")
-            ),
-        }
-    }
-}
-
 impl Clients {
     /// Joins the networks that the options name.
     pub(crate) fn join(runtime: &Handle, options: &Options) -> Result<Self, Box<dyn Error>> {
-        let key = options.key.as_ref().map(|file| input::node_key(file)).transpose()?;
         let tickets = input::tickets(&options.ticket)?;
-        if options.secret.is_strict_without_secret() && tickets.is_empty() {
-            return Err("--strict refuses an open network: pass --secret-file or --ticket, or set MOSAIK_SECRET".into());
-        }
-        input::SecretOption::print_warnings();
         let mut clients = Self {
             runtime: runtime.clone(),
             options: options.clone(),
-            key: key.unwrap_or_else(SecretKey::generate),
+            identity: options.identity(Stay::Long)?,
             tickets,
             pollers: BTreeMap::new(),
             dialled: BTreeMap::new(),
@@ -148,7 +95,7 @@ impl Clients {
                     time >= REPORTS_TIMEOUT
                         || time >= MIN_OBSERVATION && surveys.iter().all(NetworkReports::is_settled)
                 }
-                None => begun.elapsed() >= self.options.timeout.0,
+                None => begun.elapsed() >= self.options.timeout(),
             };
             if done {
                 return Ok(surveys);
@@ -164,7 +111,8 @@ impl Clients {
         nodes: Vec<(NetworkId, EndpointAddr)>,
     ) -> Result<(), Box<dyn Error>> {
         let mut networks = BTreeMap::<_, Vec<_>>::new();
-        for (network, node) in nodes.into_iter().filter(|(_, node)| node.id != self.key.public()) {
+        let me = self.identity.key.public();
+        for (network, node) in nodes.into_iter().filter(|(_, node)| node.id != me) {
             networks.entry(network).or_default().push(node);
         }
         let all = self.options.network.is_empty();
@@ -199,25 +147,7 @@ impl Clients {
         if self.pollers.contains_key(&id) {
             return Ok(());
         }
-        let discovery = match name {
-            Some(_) if self.options.bootstrap.is_empty() => {
-                Config::builder().with_local_discovery(true)
-            }
-            _ => Config::builder().no_auto_bootstrap(),
-        };
-        let mut builder = Network::builder(id)
-            .with_secret_key(self.key.clone())
-            .with_relay_mode(RelayMode::Client)
-            .with_port_mapping(false)
-            .with_tags(inspect::GUEST)
-            .with_inspection(Inspection::nobody())
-            .with_discovery(discovery)
-            .with_bootstrap(input::seeds(&self.options.bootstrap));
-        if name.is_none() {
-            // If this client registered on the host, other clients would keep seeing the network.
-            builder = builder.with_books(Books::isolated());
-        }
-        let network = self.runtime.block_on(self.options.secret.apply(builder).build())?;
+        let network = self.runtime.block_on(self.options.builder(id, &self.identity).build())?;
         for ticket in &self.tickets {
             network.discovery().add_ticket(ticket.clone())?;
         }

@@ -11,11 +11,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::{Network, collections::Map, driver::book::Books};
+use mosaik::{
+    Network,
+    collections::Map,
+    driver::book::Books,
+    json::{Api, Audience},
+};
 
 use crate::support::{DEADLINE, Host};
 
-/// The entry point of a service process. It has no code for the CLI, and shuts down when its standard input closes.
+/// The entry point of a service process. It has no code for the commands that operate it, and shuts down when its standard input closes.
 #[test]
 #[ignore = "started by other tests"]
 fn service() {
@@ -32,6 +37,8 @@ fn service() {
         .with_founders(founders.parse::<usize>().unwrap());
     let network = runtime.block_on(builder.build()).unwrap();
     let map = Arc::new(Map::<u64, ()>::new(&network, "orders"));
+    let api = Api::new(&network).readers(Audience::anybody());
+    runtime.spawn(api.with("orders", Map::clone(&map)).serve().unwrap());
     // A group without writes has only one voter, which must not hold up any procedure.
     let _unused = Map::<u64, ()>::new(&network, "unused");
     let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), runtime.handle().clone());

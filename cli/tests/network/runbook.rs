@@ -63,8 +63,13 @@ async fn split_brain(cluster: &mut Cluster, section: &str) {
     }
     cluster.host.expect_output("yield c", 2, &["discard", "--yes"]).await;
     cluster.host.expect_output("recover c --yes", 2, &["--group", "nothing was changed"]).await;
-    run(cluster, section).await;
+    run(cluster, &section.replace("$(mosaik key id $DATA)", &cluster.id("c"))).await;
     assert!(!eventually(|| request(joined, "keys")).contains(&0));
+    let export = |name| fs::read_to_string(cluster.host.0.join(name)).expect("an export");
+    let lost = "{\"key\":0,\"value\":null}\n";
+    assert_eq!(export("orders.lost.jsonl"), lost);
+    let kept = export("orders.kept.jsonl");
+    assert!(!kept.is_empty() && !kept.contains(lost));
     check_kept(cluster, "c", "before-yield").await;
     cluster.host.expect_output("groups a", 0, &["has advanced the index"]).await;
     cluster.serve("c", Some(joined));
@@ -94,6 +99,12 @@ async fn run(cluster: &mut Cluster, section: &str) {
             ["mv", from, to] => {
                 fs::rename(cluster.host.0.join(from), cluster.host.0.join(to))
                     .expect("the directory exists");
+            }
+            ["mosaik", ref words @ .., ">", file] => {
+                let options = "MOSAIK_RUNTIME_DIR=lan MOSAIK_TIMEOUT=1m";
+                let ran = cluster.host.run(&format!("{} {options}", words.join(" "))).await;
+                assert_eq!(ran.code, 0, "{}", ran.err);
+                cluster.host.0.write(file, ran.out);
             }
             ["mosaik", ref words @ ..] => {
                 let ran = cluster.host.run(&format!("{} {CONFIRMED}", words.join(" "))).await;

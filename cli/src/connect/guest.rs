@@ -1,0 +1,114 @@
+//! A guest in one network, for the commands that use a service's data.
+
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use mosaik::{Network, NetworkId, driver::book::HostBook, tickets::WatchedFile};
+use tokio::runtime::Handle;
+
+use super::{
+    key_pool::Stay,
+    options::{Identity, Options},
+};
+use crate::{
+    format, input,
+    process::{Failure, Fallible, NO_ANSWER},
+};
+
+/// The interval between scans of the host's registry while no network is known.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between later scans, which find nodes that have started or restarted.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of unknown local nodes dialed per scan. Gossip reveals the rest.
+const MAX_DIALS: usize = 8;
+
+/// A node that has joined a network as a guest. Dropping it blocks until the node has left.
+pub(crate) struct Guest {
+    pub(crate) network: Network,
+    runtime: Handle,
+    _identity: Identity,
+}
+
+impl Guest {
+    /// Joins the network that the options name, or else the only one on this host. Does not wait
+    /// for a connection. Blocks, so it must be called outside the runtime.
+    pub(crate) fn join(runtime: &Handle, options: &Options, stay: Stay) -> Fallible<Self> {
+        let (files, inline): (Vec<_>, Vec<_>) =
+            options.ticket.iter().cloned().partition(|given| Path::new(given).is_file());
+        let inline = input::tickets(&inline)?;
+        let id = match &options.network[..] {
+            [] => only_local_network(options)?,
+            [name] => name.into(),
+            _ => return Err("this command uses one network; pass --network once".into()),
+        };
+        let identity = options.identity(stay)?;
+        let network = runtime.block_on(options.builder(id, &identity).build())?;
+        let guest = Self { network, runtime: runtime.clone(), _identity: identity };
+        for ticket in inline {
+            guest.network.discovery().add_ticket(ticket)?;
+        }
+        for file in files {
+            let file = WatchedFile::ticket(file, &guest.network);
+            runtime
+                .spawn(file.map_err(|error| format!("--ticket: {error}"))?.watch(&guest.network));
+        }
+        if options.network.is_empty() {
+            runtime.spawn(dial_local_nodes(guest.network.clone()));
+        }
+        Ok(guest)
+    }
+}
+
+impl Drop for Guest {
+    fn drop(&mut self) {
+        // Every request that matters has been answered.
+        self.runtime.block_on(self.network.shutdown_within(Duration::ZERO));
+    }
+}
+
+/// Waits for a node on this host, and returns its network. A write must not go to a guessed
+/// network, so several are an error.
+fn only_local_network(options: &Options) -> Fallible<NetworkId> {
+    let begun = Instant::now();
+    loop {
+        let nodes = HostBook::standard().nodes();
+        let mut networks: BTreeSet<_> = nodes.into_iter().map(|(network, _)| network).collect();
+        if networks.len() > 1 {
+            let text = format!(
+                "this host runs nodes of several networks; choose one with --network NAME or \
+                 MOSAIK_NETWORK. Their ids are {}",
+                format::list(networks)
+            );
+            return Err(text.into());
+        }
+        if let Some(network) = networks.pop_first() {
+            return Ok(network);
+        }
+        if begun.elapsed() >= options.timeout() {
+            return Err(Failure::new(NO_ANSWER, options.no_nodes_hint()).into());
+        }
+        thread::sleep(SEARCH_INTERVAL);
+    }
+}
+
+/// Dials the network's nodes on this host that are not in the catalog, until the guest stops.
+async fn dial_local_nodes(network: Network) {
+    loop {
+        let scan = tokio::task::spawn_blocking(|| HostBook::standard().nodes());
+        let nodes = scan.await.unwrap_or_default();
+        let catalog = network.discovery().catalog();
+        let unknown = nodes
+            .into_iter()
+            .filter(|(id, node)| id == network.network_id() && catalog.get(&node.id).is_none());
+        for (_, node) in unknown.take(MAX_DIALS) {
+            tokio::spawn(network.discovery().sync_with(node));
+        }
+        if tokio::time::timeout(SCAN_INTERVAL, network.closed()).await.is_ok() {
+            return;
+        }
+    }
+}

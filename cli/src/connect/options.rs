@@ -1,0 +1,122 @@
+//! The options of every command that joins a network as a guest.
+
+use std::{fs::File, path::PathBuf, time::Duration};
+
+use clap::Args;
+use mosaik::{
+    Network, NetworkBuilder, NetworkId, SecretKey,
+    discovery::Config,
+    driver::book::Books,
+    inspect::{self, Inspection},
+    network::RelayMode,
+};
+
+use super::key_pool::{self, Stay};
+use crate::{
+    input::{self, DurationArg},
+    process::Fallible,
+};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The options that select the networks to join and the identity to connect with.
+#[derive(Args, Clone)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct Options {
+    /// The name or id of the network; `top` and `why` take several [default: those with nodes on
+    /// this host]
+    #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
+    pub(crate) network: Vec<String>,
+    /// A seed node: HOST, HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
+    #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE")]
+    #[arg(value_delimiter = ',', requires = "network", value_parser = input::seed)]
+    pub(crate) bootstrap: Vec<String>,
+    #[command(flatten)]
+    secret: input::SecretOption,
+    /// The private key file of this client; created if missing [default: one of a few reused keys]
+    #[arg(id = "guest_key", long = "key", env = "MOSAIK_GUEST_KEY", value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// A JWT ticket for the key of --key, or a file that holds it; may be repeated
+    #[arg(long, env = "MOSAIK_GUEST_TICKET", value_delimiter = ',')]
+    pub(crate) ticket: Vec<String>,
+    /// Timeout for finding a node, and for each request [default: 5s; 30s for a call, for a batch
+    /// from standard input and for resuming a watch]
+    #[arg(long, env = "MOSAIK_TIMEOUT", value_name = "DURATION")]
+    timeout: Option<DurationArg>,
+}
+
+/// The key of a guest. Keep it until the guest's node has stopped.
+pub(crate) struct Identity {
+    pub(crate) key: SecretKey,
+    /// The locked file of a key from the pool.
+    _lock: Option<File>,
+}
+
+impl Options {
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout_or(DEFAULT_TIMEOUT)
+    }
+
+    pub(crate) fn timeout_or(&self, default: Duration) -> Duration {
+        self.timeout.map_or(default, |timeout| timeout.0)
+    }
+
+    /// Checks the options, and returns the key of `--key`, one from the pool, or else a new one.
+    pub(crate) fn identity(&self, stay: Stay) -> Fallible<Identity> {
+        if self.secret.is_strict_without_secret() && self.ticket.is_empty() {
+            return Err("--strict refuses an open network: pass --secret-file or --ticket, or set MOSAIK_SECRET".into());
+        }
+        input::SecretOption::print_warnings();
+        if let Some(file) = &self.key {
+            return Ok(Identity { key: input::node_key(file)?, _lock: None });
+        }
+        Ok(match key_pool::take(stay) {
+            Some((key, lock)) => Identity { key, _lock: Some(lock) },
+            None => Identity { key: SecretKey::generate(), _lock: None },
+        })
+    }
+
+    /// Returns the builder of a guest. Without `--network`, the caller has to dial the nodes on
+    /// this host.
+    pub(crate) fn builder(&self, id: NetworkId, identity: &Identity) -> NetworkBuilder {
+        let searches = !self.network.is_empty() && self.bootstrap.is_empty();
+        let discovery = match searches {
+            true => Config::builder().with_local_discovery(true),
+            false => Config::builder().no_auto_bootstrap(),
+        };
+        let mut builder = Network::builder(id)
+            .with_secret_key(identity.key.clone())
+            .with_relay_mode(RelayMode::Client)
+            .with_port_mapping(false)
+            .with_tags(inspect::GUEST)
+            .with_inspection(Inspection::nobody())
+            .with_discovery(discovery)
+            .with_bootstrap(input::seeds(&self.bootstrap));
+        if self.network.is_empty() {
+            // If this client registered on the host, other clients would keep seeing the network.
+            builder = builder.with_books(Books::isolated());
+        }
+        self.secret.apply(builder)
+    }
+
+    /// Where no node was found, and what to try.
+    pub(crate) fn no_nodes_hint(&self) -> String {
+        let networks = self.network.join(", ");
+        match (&self.network[..], &self.bootstrap[..]) {
+            ([], _) => {
+                "No node of this user is running on this host. For remote nodes, pass --network NAME \
+                 and --bootstrap HOST:PORT. To see a simulated network, run `mosaik top --demo`."
+                    .into()
+            }
+            (_, []) => format!(
+                "No node of the network {networks} was found on this host or the LAN. Check the name \
+                 and the secret (--secret-file), or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
+            ),
+            (_, seeds) => format!(
+                "No node of the network {networks} responds at {}. Check the network name, the secret \
+                 (--secret-file), the host name, and that the firewall allows UDP to that port.",
+                input::seeds(seeds).join(", ")
+            ),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The commands that read and write what a service exposes with `mosaik::json::Api`.
+//!
+//! The service converts and checks all JSON. These commands only choose the operation that fits the
+//! kind of a name, and pass values on as text.
+
+mod arguments;
+mod import;
+mod print;
+mod read;
+mod session;
+mod values;
+mod write;
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+
+use crate::process::Outcome;
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Lists the collections, streams and functions that services expose
+    Ls(read::Ls),
+    /// Prints the value of a key, or exports a collection with one entry per line
+    Get(read::Get),
+    /// Writes a value, or imports the output of `get` from standard input
+    Put(write::Put),
+    /// Removes a key, or empties a cell
+    Del(write::Del),
+    /// Prints the changes of a collection as they happen
+    Watch(read::Watch),
+    /// Adds values to a queue, log or vector
+    Push(write::Push),
+    /// Sends values on a stream
+    Pub(write::Pub),
+    /// Prints the items of a stream or log as they arrive
+    Tail(read::Tail),
+    /// Calls a function, and prints its result
+    Call(write::Call),
+    /// Runs any operation, and prints its whole response
+    Request(write::Request),
+}
+
+pub(crate) fn run(command: &Command) -> Outcome {
+    match command {
+        Command::Ls(ls) => ls.run(),
+        Command::Get(get) => get.run(),
+        Command::Put(put) => put.run(),
+        Command::Del(del) => del.run(),
+        Command::Watch(watch) => watch.run(),
+        Command::Push(push) => push.run(),
+        Command::Pub(publish) => publish.run(),
+        Command::Tail(tail) => tail.run(),
+        Command::Call(call) => call.run(),
+        Command::Request(request) => request.run(),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}

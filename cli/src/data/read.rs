@@ -1,0 +1,229 @@
+//! `mosaik ls`, `get`, `watch` and `tail`.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use clap::Args;
+use mosaik::{
+    futures::{FutureExt as _, StreamExt as _},
+    json::{ErrorKind, Kind, Lines},
+};
+
+use super::{
+    arguments::Arguments,
+    print::{self, Progress},
+    session::{Nodes, Session, Target},
+};
+use crate::{
+    connect::Stay,
+    format,
+    process::{self, Failure, Fallible, PROBLEM},
+};
+
+/// The number of bytes that are collected for one write, if more lines are ready.
+const WRITE_BYTES: usize = 64 << 10;
+
+#[derive(Args)]
+pub(crate) struct Ls {
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Get {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The key, as text or as JSON [default: everything; of a queue, its statistics]
+    #[arg(allow_negative_numbers = true)]
+    key: Option<String>,
+    /// Start at this key
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true, conflicts_with = "key")]
+    from: Option<String>,
+    /// Print at most this many entries
+    #[arg(long, value_name = "COUNT", conflicts_with = "key")]
+    limit: Option<u64>,
+    /// Read the serving node's replica without a quorum; it may be out of date
+    #[arg(long)]
+    stale: bool,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Watch {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// Start after this version, or after this offset of a log
+    #[arg(long, value_name = "VERSION")]
+    since: Option<u64>,
+    /// Start with the whole content
+    #[arg(long, conflicts_with = "since")]
+    reset: bool,
+    /// Follow the serving node's replica even without a quorum
+    #[arg(long)]
+    stale: bool,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Tail {
+    /// A name that `mosaik ls` lists
+    name: String,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+impl Ls {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let listed = self.nodes.connect(Stay::Brief)?.list()?;
+        if listed.is_empty() {
+            errln!("No service permits this client to use a name; see --key and --ticket");
+        }
+        for description in &listed {
+            print::line(&serde_json::to_string(description)?)?;
+        }
+        Ok(())
+    }
+}
+
+impl Get {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let arguments = Arguments::default()
+            .string("key_text", self.key.as_deref())
+            .string("from_text", self.from.as_deref())
+            .json("limit", self.limit)
+            .flag("stale", self.stale)
+            .to_string();
+        let operations: &[_] = match self.key {
+            Some(_) => &["get"],
+            None if target.has("list") => &["list"],
+            None => &["get", "read", "stats"],
+        };
+        match target.choose(operations)? {
+            "get" => Ok(print::line(print::value_of(&target.request("get", &arguments)?)?)?),
+            "stats" => Ok(print::line(&target.request("stats", &arguments)?)?),
+            operation => print_response(&target, operation, &arguments),
+        }
+    }
+}
+
+impl Watch {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Long)?;
+        let operation = target.choose(&["watch", "read"])?;
+        let arguments = Arguments::default().flag("stale", self.stale);
+        let arguments = match target.kind {
+            Kind::Log => arguments.json("after", self.since).flag("follow", true),
+            _ => arguments.json("since", self.since).flag("reset", self.reset),
+        };
+        follow(&target, operation, &arguments.to_string())
+    }
+}
+
+impl Tail {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Long)?;
+        let arguments = Arguments::default().flag("follow", target.kind == Kind::Log);
+        follow(&target, target.choose(&["tail", "read"])?, &arguments.to_string())
+    }
+}
+
+/// Prints all lines of a response. Fails unless they are complete.
+pub(super) fn print_response(
+    target: &Target<'_>,
+    operation: &str,
+    arguments: &str,
+) -> Fallible<()> {
+    let session = &target.session;
+    let lines = session.runtime.block_on(session.client.request(target.name, operation, arguments));
+    let lines = lines.map_err(|error| session.explain(&error))?;
+    // Progress would be mixed with the lines on a terminal, also behind a pipe.
+    let is_saved = print::regular_file(io::stdout()).is_some();
+    print_lines(session, lines, is_saved.then(|| Progress::new("Exported")))
+}
+
+/// Prints the lines of an endless response until a signal arrives or the output is closed.
+pub(super) fn follow(target: &Target<'_>, operation: &str, arguments: &str) -> Fallible<()> {
+    let session = &target.session;
+    let signal = session.runtime.block_on(async { process::stop_signal() })?;
+    let network = session.guest.network.clone();
+    let is_stopping = Arc::new(AtomicBool::new(false));
+    let stopping = Arc::clone(&is_stopping);
+    // The main thread may be blocked in a write, so this task ends the process.
+    session.runtime.spawn(async move {
+        tokio::select! {
+            () = signal => (),
+            () = print::closed() => (),
+        }
+        stopping.store(true, Ordering::SeqCst);
+        network.shutdown_within(Duration::ZERO).await;
+        std::process::exit(0);
+    });
+    let client = session.patient_client();
+    let printed = match session.runtime.block_on(client.request(target.name, operation, arguments))
+    {
+        Ok(lines) => {
+            errln!("Following {}", target.name);
+            print_lines(session, lines, None)
+        }
+        Err(error) => Err(session.explain(&error).into()),
+    };
+    if is_stopping.load(Ordering::SeqCst) { Ok(()) } else { printed }
+}
+
+fn print_lines(
+    session: &Session,
+    mut lines: Lines,
+    mut progress: Option<Progress>,
+) -> Fallible<()> {
+    let mut count = 0;
+    let mut unconvertible = 0;
+    let mut out = print::Buffer::default();
+    let ended = session.runtime.block_on(async {
+        loop {
+            let line = match lines.next().now_or_never() {
+                Some(line) => line,
+                None => {
+                    out.flush()?;
+                    lines.next().await
+                }
+            };
+            match line {
+                Some(Ok(line)) => out.push(&line),
+                Some(Err(error)) if error.kind() == ErrorKind::Unconvertible => {
+                    unconvertible += 1;
+                    out.push(&error.to_json());
+                }
+                Some(Err(error)) => return out.flush().map(|()| Some(error)),
+                None => return out.flush().map(|()| None),
+            }
+            count += 1;
+            if out.len() >= WRITE_BYTES {
+                out.flush()?;
+                if let Some(progress) = &mut progress {
+                    progress.show(count);
+                }
+            }
+        }
+    })?;
+    if let Some(error) = ended {
+        let Failure { code, message } = session.explain(&error);
+        let text =
+            format!("the output is cut short after {}: {message}", format::count(count, "line"));
+        return Err(Failure::new(code, text).into());
+    }
+    if unconvertible > 0 {
+        let count = format::count(unconvertible, "line");
+        let text = format!("the output has an \"error\" instead of a value in {count}");
+        return Err(Failure::new(PROBLEM, text).into());
+    }
+    Ok(())
+}

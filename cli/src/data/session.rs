@@ -1,0 +1,195 @@
+//! A blocking client for one command, with errors that say what to do.
+
+use std::{error::Error, time::Duration};
+
+use clap::Args;
+use mosaik::{
+    Network, PeerId,
+    json::{self, Client, Description, ErrorKind, Kind},
+};
+use tokio::runtime::Runtime;
+
+use crate::{
+    connect::{self, Guest, Stay},
+    format,
+    process::{self, FAILED, Failure, Fallible, NO_ANSWER, PROBLEM, UNKNOWN_OUTCOME},
+};
+
+/// The default timeout for a call, for a batch of an import, and for resuming a stream.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for listing the names that an error suggests.
+const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The options that select the nodes to ask.
+#[derive(Args)]
+pub(super) struct Nodes {
+    /// Ask only the node with this id, or with an id that starts like this
+    #[arg(long, value_name = "ID", value_parser = id_prefix)]
+    node: Option<String>,
+    #[command(flatten)]
+    options: connect::Options,
+}
+
+/// A connection to the nodes that serve JSON access.
+pub(super) struct Session {
+    pub(super) client: Client,
+    options: connect::Options,
+    // The guest needs the runtime to leave, so it is dropped first.
+    pub(super) guest: Guest,
+    pub(super) runtime: Runtime,
+}
+
+/// An exposed name that has been found.
+pub(super) struct Target<'a> {
+    pub(super) session: Session,
+    pub(super) name: &'a str,
+    pub(super) kind: Kind,
+}
+
+impl Nodes {
+    pub(super) fn connect(&self, stay: Stay) -> Fallible<Session> {
+        let runtime = process::runtime(1)?;
+        let guest = Guest::join(runtime.handle(), &self.options, stay)?;
+        let mut client = Client::new(&guest.network).with_timeout(self.options.timeout());
+        if let Some(prefix) = &self.node {
+            client = client.with_node(runtime.block_on(self.find_node(&guest.network, prefix))?);
+        }
+        Ok(Session { client, options: self.options.clone(), guest, runtime })
+    }
+
+    /// Connects, and waits for a node that serves `name`.
+    pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
+        let session = self.connect(stay)?;
+        let kind = session.runtime.block_on(session.client.kind(name));
+        let kind = kind.map_err(|error| session.explain_first(&error))?;
+        Ok(Target { session, name, kind })
+    }
+
+    async fn find_node(&self, network: &Network, prefix: &str) -> Result<PeerId, Failure> {
+        let deadline = tokio::time::sleep(self.options.timeout());
+        tokio::pin!(deadline);
+        loop {
+            let changed = network.discovery().catalog_changed();
+            let known: Vec<_> = network.discovery().catalog().peers().map(|it| it.id()).collect();
+            let found: Vec<_> =
+                known.iter().filter(|id| id.to_string().starts_with(prefix)).collect();
+            match found[..] {
+                [] => (),
+                [id] => return Ok(*id),
+                _ => {
+                    let text = format!("--node is ambiguous; use one of {}", format::list(found));
+                    return Err(Failure::new(FAILED, text));
+                }
+            }
+            tokio::select! {
+                _ = changed => (),
+                () = &mut deadline => {
+                    let hint = match known.is_empty() {
+                        true => self.options.no_nodes_hint(),
+                        false => format!("Known: {}", format::long_list(known.iter().map(format::short))),
+                    };
+                    return Err(Failure::new(NO_ANSWER, format!("no node has the id {prefix}. {hint}")));
+                }
+            }
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn list(&self) -> Result<Vec<Description>, Failure> {
+        self.runtime.block_on(self.client.list()).map_err(|error| self.explain_first(&error))
+    }
+
+    /// Returns the client for requests that may take long, unless the user has set a timeout.
+    pub(super) fn patient_client(&self) -> Client {
+        self.client.clone().with_timeout(self.options.timeout_or(SLOW_TIMEOUT))
+    }
+
+    /// Like [`explain`](Self::explain), for the first request, which also has to connect.
+    fn explain_first(&self, error: &json::Error) -> Failure {
+        let is_alone = self.guest.network.discovery().catalog().peers().next().is_none();
+        match error.kind() {
+            // A refused connection names its own cause.
+            _ if is_alone && error.message().contains("refused") => {
+                Failure::new(exit_code(error.kind()), error.message())
+            }
+            ErrorKind::Unavailable if is_alone => {
+                Failure::new(NO_ANSWER, self.options.no_nodes_hint())
+            }
+            _ => self.explain(error),
+        }
+    }
+
+    /// Adds the exit code and advice to an error.
+    pub(super) fn explain(&self, error: &json::Error) -> Failure {
+        let advice = match error.kind() {
+            ErrorKind::UnknownName => self.suggest_names(),
+            ErrorKind::NotPermitted => Some(format!(
+                "`mosaik ls` shows what is permitted. This client's id is {}; pass --key and \
+                 --ticket to use another identity",
+                self.guest.network.local().id()
+            )),
+            _ => None,
+        };
+        let message = match advice {
+            Some(advice) => format!("{}. {advice}", error.message()),
+            None => error.message().to_owned(),
+        };
+        Failure::new(exit_code(error.kind()), message)
+    }
+
+    fn suggest_names(&self) -> Option<String> {
+        let client = self.client.clone().with_timeout(SUGGESTION_TIMEOUT);
+        let listed = self.runtime.block_on(client.list()).ok()?;
+        Some(format!("Available names: {}", format::long_list(listed.iter().map(|it| &it.name))))
+    }
+}
+
+impl Target<'_> {
+    pub(super) fn has(&self, operation: &str) -> bool {
+        self.kind.operation(operation).is_some()
+    }
+
+    /// Returns the first of `operations` that this kind has.
+    pub(super) fn choose<'o>(&self, operations: &[&'o str]) -> Result<&'o str, Box<dyn Error>> {
+        let found = operations.iter().copied().find(|operation| self.has(operation));
+        found.ok_or_else(|| {
+            let Self { name, kind, .. } = self;
+            let known = format::long_list(kind.operations().iter().map(|it| it.name));
+            let wanted = operations[0];
+            format!("`{name}` is of the kind {kind}, which has no `{wanted}`; its operations are {known}")
+                .into()
+        })
+    }
+
+    /// Runs an operation whose response is one line.
+    pub(super) fn request(&self, operation: &str, arguments: &str) -> Result<String, Failure> {
+        let Session { client, runtime, .. } = &self.session;
+        let line = runtime.block_on(client.request_one(self.name, operation, arguments));
+        line.map_err(|error| self.session.explain(&error))
+    }
+}
+
+/// Returns the exit code for a kind of error.
+const fn exit_code(kind: ErrorKind) -> u8 {
+    match kind {
+        ErrorKind::Invalid | ErrorKind::TooLarge | ErrorKind::NotPermitted => FAILED,
+        ErrorKind::UnknownName | ErrorKind::Unavailable => NO_ANSWER,
+        ErrorKind::NotFound
+        | ErrorKind::Conflict
+        | ErrorKind::Application
+        | ErrorKind::Full
+        | ErrorKind::Unconvertible => PROBLEM,
+        _ => UNKNOWN_OUTCOME,
+    }
+}
+
+/// Parses `--node`. A shorter prefix could be a host name, such as `db`.
+fn id_prefix(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let digits = text.parse::<PeerId>().map_or_else(|_| text.to_lowercase(), |id| id.to_string());
+    let is_prefix = digits.len() >= 4 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_prefix.then_some(digits).ok_or(
+        "expected a node's id or at least its first 4 digits, as in `mosaik ls` or `mosaik key id DIR`",
+    )
+}

@@ -1,0 +1,278 @@
+//! Splits input into JSON values, in bounded memory.
+//!
+//! Values may share a line or span several. They stay text, so numbers keep every digit.
+
+use std::{
+    io::{self, BufRead, BufReader, Read},
+    mem,
+    sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender},
+    thread,
+    time::Instant,
+};
+
+use mosaik::json::MAX_REQUEST_BYTES;
+use serde::de::IgnoredAny;
+
+/// The limit for nested arrays and objects, which is that of `serde_json`.
+const MAX_DEPTH: usize = 128;
+/// The size of one read.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The number of chunks that are read ahead.
+const CHUNKS_AHEAD: usize = 4;
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// The JSON values of an input, which a thread reads ahead.
+pub(super) struct Values {
+    chunks: Receiver<io::Result<Vec<u8>>>,
+    chunk: Vec<u8>,
+    /// The number of bytes of `chunk` that have been scanned.
+    scanned: usize,
+    line: u64,
+    partial: Partial,
+}
+
+/// A valid JSON text, and the line on which it starts.
+pub(super) struct Value {
+    pub(super) line: u64,
+    pub(super) text: String,
+}
+
+pub(super) enum Next {
+    Value(Value),
+    /// No complete value has arrived by the deadline.
+    Idle,
+    End,
+}
+
+/// The start of a value.
+#[derive(Default)]
+struct Partial {
+    line: u64,
+    text: Vec<u8>,
+    depth: usize,
+    quoting: Quoting,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Quoting {
+    #[default]
+    Outside,
+    InString,
+    AfterBackslash,
+}
+
+impl Values {
+    pub(super) fn new(input: impl Read + Send + 'static) -> Self {
+        let (sender, chunks) = mpsc::sync_channel(CHUNKS_AHEAD);
+        thread::spawn(move || {
+            if let Err(error) = read_chunks(input, &sender) {
+                _ = sender.send(Err(error));
+            }
+        });
+        Self { chunks, chunk: Vec::new(), scanned: 0, line: 1, partial: Partial::default() }
+    }
+
+    /// Blocks until the next value has arrived. An error names the line.
+    pub(super) fn next(&mut self, deadline: Option<Instant>) -> Result<Next, String> {
+        loop {
+            while let Some(&byte) = self.chunk.get(self.scanned) {
+                let is_complete = self.partial.push(byte, self.line);
+                self.scanned += 1;
+                self.line += u64::from(byte == b'\n');
+                if is_complete {
+                    return mem::take(&mut self.partial).finish().map(Next::Value);
+                }
+            }
+            let chunk = match deadline {
+                Some(at) => self.chunks.recv_timeout(at.saturating_duration_since(Instant::now())),
+                None => self.chunks.recv().map_err(Into::into),
+            };
+            self.chunk = match chunk {
+                Ok(Ok(chunk)) => chunk,
+                Ok(Err(error)) => return Err(format!("line {}: cannot read: {error}", self.line)),
+                Err(RecvTimeoutError::Timeout) => return Ok(Next::Idle),
+                Err(_) if self.partial.text.is_empty() => return Ok(Next::End),
+                Err(_) => return mem::take(&mut self.partial).finish().map(Next::Value),
+            };
+            self.scanned = 0;
+        }
+    }
+}
+
+impl Partial {
+    /// Adds a byte. Returns true if the value is complete, or cannot become valid.
+    fn push(&mut self, byte: u8, line: u64) -> bool {
+        let is_space = matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
+        if self.text.is_empty() {
+            if is_space {
+                return false;
+            }
+            self.line = line;
+        }
+        self.text.push(byte);
+        // Concatenated files have a mark before any value.
+        if self.text.len() == BYTE_ORDER_MARK.len() && self.text == BYTE_ORDER_MARK.as_bytes() {
+            self.text.clear();
+        }
+        let mut is_boundary = false;
+        match (self.quoting, byte) {
+            (Quoting::Outside, _) if is_space => is_boundary = true,
+            (_, ..b' ') => return true,
+            (Quoting::Outside, b'[' | b'{') => self.depth += 1,
+            (Quoting::Outside, b']' | b'}') => {
+                self.depth = self.depth.saturating_sub(1);
+                is_boundary = true;
+            }
+            (Quoting::Outside, b'"') | (Quoting::AfterBackslash, _) => {
+                self.quoting = Quoting::InString;
+            }
+            (Quoting::InString, b'\\') => self.quoting = Quoting::AfterBackslash,
+            (Quoting::InString, b'"') => {
+                self.quoting = Quoting::Outside;
+                is_boundary = true;
+            }
+            _ => (),
+        }
+        is_boundary && self.depth == 0 || self.depth > MAX_DEPTH || self.is_too_large()
+    }
+
+    const fn is_too_large(&self) -> bool {
+        self.text.len() > MAX_REQUEST_BYTES
+    }
+
+    fn finish(self) -> Result<Value, String> {
+        let line = self.line;
+        let not_text = || format!("line {line}: the input is not UTF-8 text; save it as UTF-8");
+        // A syntax error comes first, because a missing bracket also leads to the limits.
+        match serde_json::from_slice::<IgnoredAny>(&self.text) {
+            Err(_) if self.text.contains(&0) => Err(not_text()),
+            Err(error) if !error.is_eof() => Err(syntax_error(&error, line)),
+            _ if self.depth > MAX_DEPTH => {
+                Err(format!("line {line}: the value is nested more than {MAX_DEPTH} levels deep"))
+            }
+            _ if self.is_too_large() => {
+                Err(format!("line {line}: the value is larger than {MAX_REQUEST_BYTES} bytes"))
+            }
+            Err(_) => Err(format!("line {line}: invalid JSON: the input ends inside this value")),
+            Ok(_) => match String::from_utf8(self.text) {
+                Ok(text) => Ok(Value { line, text }),
+                Err(_) => Err(not_text()),
+            },
+        }
+    }
+}
+
+/// Describes an error in a value that starts on line `start`.
+fn syntax_error(error: &serde_json::Error, start: u64) -> String {
+    let text = error.to_string();
+    let reason = text.split(" at line ").next().unwrap_or_default();
+    // Column 0 means the line break before it.
+    let below = error.line().saturating_sub(1 + usize::from(error.column() == 0)) as u64;
+    let hint = if below == 0 && reason.starts_with("expected") && error.column() <= 2 {
+        " (a string needs double quotes)"
+    } else {
+        ""
+    };
+    match below {
+        0 => format!("line {start}: invalid JSON: {reason}{hint}"),
+        _ => format!("line {start}: invalid JSON: {reason} on line {}", start + below),
+    }
+}
+
+/// Sends the input as UTF-8 chunks, each as soon as it arrives.
+fn read_chunks(input: impl Read, chunks: &SyncSender<io::Result<Vec<u8>>>) -> io::Result<()> {
+    let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
+    // Windows PowerShell writes UTF-16.
+    let wide: Option<fn([u8; 2]) -> u16> = match input.fill_buf()? {
+        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Some(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Some(u16::from_be_bytes),
+        _ => None,
+    };
+    while !input.fill_buf()?.is_empty() {
+        let mut chunk = input.buffer().to_vec();
+        input.consume(chunk.len());
+        if let Some(unit) = wide {
+            chunk = from_utf16(chunk, unit, &mut input)?;
+        }
+        if chunks.send(Ok(chunk)).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Converts a chunk to UTF-8. If it ends inside a character, the remainder is read from `rest`.
+fn from_utf16(
+    mut chunk: Vec<u8>,
+    unit: fn([u8; 2]) -> u16,
+    rest: &mut impl Read,
+) -> io::Result<Vec<u8>> {
+    rest.take(chunk.len() as u64 % 2).read_to_end(&mut chunk)?;
+    if chunk.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&unit(*last))) {
+        rest.take(2).read_to_end(&mut chunk)?;
+    }
+    let (pairs, odd) = chunk.as_chunks();
+    let units: Vec<_> = pairs.iter().copied().map(unit).collect();
+    let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
+    text.map(String::into_bytes).ok_or_else(|| io::Error::other("invalid UTF-16; save it as UTF-8"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(input: impl Read + Send + 'static) -> Result<Vec<(u64, String)>, String> {
+        let mut values = Values::new(input);
+        let mut all = Vec::new();
+        while let Next::Value(value) = values.next(None)? {
+            all.push((value.line, value.text.trim().to_owned()));
+        }
+        Ok(all)
+    }
+
+    #[test]
+    fn values_may_share_a_line_or_span_several() {
+        let text = "\u{feff}1 -2.50\r\n\r\n[\n \"]\\\"\"\n]{}\"a\\\\\"\n\u{feff}null";
+        let expected = [
+            (1, "1"),
+            (1, "-2.50"),
+            (3, "[\n \"]\\\"\"\n]"),
+            (5, "{}"),
+            (5, "\"a\\\\\""),
+            (6, "null"),
+        ];
+        assert_eq!(read(text.as_bytes()).unwrap(), expected.map(|(at, it)| (at, it.to_owned())));
+    }
+
+    #[test]
+    fn utf_16_is_converted_across_chunks() {
+        let text = format!("\"a{}\"", "🍐".repeat(CHUNK_BYTES));
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            for mark in [BYTE_ORDER_MARK, ""] {
+                let wide: Vec<_> = format!("{mark}{text}").encode_utf16().flat_map(bytes).collect();
+                assert!(read(io::Cursor::new(wide)).unwrap() == [(1, text.clone())]);
+            }
+        }
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_cause() {
+        for (text, error) in [
+            (&b"1\napples\n"[..], "line 2: invalid JSON: expected value (a string needs"),
+            (b"{\"a\":1\n{\"a\":2}\n", "line 1: invalid JSON: expected `,` or `}` on line 2"),
+            (b"1\n\n{\"a\":", "line 3: invalid JSON: the input ends"),
+            (b"\"a\nb\"", "line 1: invalid JSON: control character"),
+            (b"\"caf\xe9\"", "line 1: the input is not UTF-8"),
+        ] {
+            let found = read(text).unwrap_err();
+            assert!(found.starts_with(error), "{found}");
+        }
+    }
+
+    #[test]
+    fn endless_input_is_refused() {
+        assert!(read(io::repeat(b'[')).unwrap_err().contains("nested"));
+        assert!(read(b"\"a".chain(io::repeat(b'a'))).unwrap_err().contains("larger than"));
+        assert!(read(io::repeat(0)).unwrap_err().contains("not UTF-8"));
+    }
+}

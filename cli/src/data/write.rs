@@ -1,0 +1,266 @@
+//! `mosaik put`, `del`, `push`, `pub`, `call` and `request`.
+
+use clap::Args;
+use mosaik::json::{Kind, Operation};
+
+use super::{
+    arguments::{self, Arguments, STDIN, has_signed_exponent},
+    import::{Format, Import},
+    print, read,
+    session::{Nodes, Target},
+};
+use crate::{
+    connect::Stay,
+    input::DurationArg,
+    process::{Failure, Fallible, PROBLEM},
+};
+
+#[derive(Args)]
+pub(crate) struct Put {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The key, as text or as JSON; a cell takes only a value [default: import standard input]
+    #[arg(allow_negative_numbers = true, allow_hyphen_values = has_signed_exponent())]
+    key: Option<String>,
+    /// The value as JSON; a set takes only a key [default: standard input]
+    #[arg(allow_negative_numbers = true, allow_hyphen_values = has_signed_exponent())]
+    #[arg(value_parser = arguments::json_or_stdin)]
+    value: Option<String>,
+    /// Remove the entry after this time
+    #[arg(long, value_name = "DURATION")]
+    ttl: Option<DurationArg>,
+    /// The priority in a priority queue
+    #[arg(long, value_name = "JSON", allow_hyphen_values = true, value_parser = arguments::json)]
+    priority: Option<String>,
+    /// Only if there is no value yet
+    #[arg(long, conflicts_with = "Condition")]
+    if_absent: bool,
+    #[command(flatten)]
+    condition: Condition,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Del {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The key, as text or as JSON; none for a cell
+    #[arg(allow_negative_numbers = true)]
+    key: Option<String>,
+    #[command(flatten)]
+    condition: Condition,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+#[group(multiple = false)]
+struct Condition {
+    /// Only if this is the current value
+    #[arg(long = "if", value_name = "JSON", allow_hyphen_values = true)]
+    #[arg(value_parser = arguments::json)]
+    if_value: Option<String>,
+    /// Only if the entry has this version
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
+}
+
+#[derive(Args)]
+pub(crate) struct Push {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The value as JSON [default: every value on standard input]
+    #[arg(allow_negative_numbers = true, allow_hyphen_values = has_signed_exponent())]
+    #[arg(value_parser = arguments::json_or_stdin)]
+    value: Option<String>,
+    /// Deliver a job after this time
+    #[arg(long, value_name = "DURATION")]
+    delay: Option<DurationArg>,
+    /// Deliver the jobs with this key one at a time, in order
+    #[arg(long, value_name = "TEXT")]
+    order_key: Option<String>,
+    /// An idempotency key: a repeated push adds no second job
+    #[arg(long, value_name = "TEXT", requires = "value")]
+    once: Option<String>,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Pub {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The value as JSON [default: every value on standard input]
+    #[arg(allow_negative_numbers = true, allow_hyphen_values = has_signed_exponent())]
+    #[arg(value_parser = arguments::json_or_stdin)]
+    value: Option<String>,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Call {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// The argument as JSON, or - for standard input [default: null]
+    #[arg(allow_negative_numbers = true, allow_hyphen_values = has_signed_exponent())]
+    #[arg(value_parser = arguments::json_or_stdin)]
+    value: Option<String>,
+    /// An idempotency key: a repeated call returns the first result
+    #[arg(long, value_name = "TEXT")]
+    once: Option<String>,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args)]
+pub(crate) struct Request {
+    /// A name that `mosaik ls` lists
+    name: String,
+    /// One of its operations, such as add, take or confirm
+    operation: String,
+    /// The arguments as a JSON object, or - for standard input
+    #[arg(value_name = "JSON", default_value = "{}", value_parser = arguments::json_or_stdin)]
+    arguments: String,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+impl Put {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let operation = target.choose(&["put", "append", "add"])?;
+        let arguments = self
+            .condition
+            .arguments()
+            .flag("if_absent", self.if_absent)
+            .millis("ttl_ms", self.ttl)
+            .json("priority", self.priority.as_ref());
+        let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
+        if target.kind == Kind::Log {
+            return match key {
+                Some(_) => Err("a log has no keys; add a value with `mosaik push`".into()),
+                None => Import::new(&target, operation, Format::LogEntries, arguments).run(),
+            };
+        }
+        if !target.has("list") {
+            return self.put_single_value(&target, operation, arguments);
+        }
+        if key.is_none() {
+            return Import::new(&target, operation, Format::Entries, arguments).run();
+        }
+        let value = match target.kind {
+            Kind::Set | Kind::EventualSet => self.value.clone(),
+            _ => Some(arguments::value(self.value.as_deref().unwrap_or(STDIN))?),
+        };
+        write(&target, operation, &arguments.string("key_text", key).json("value", value))
+    }
+
+    /// Writes to a cell or counter, whose value is in the position of the key.
+    fn put_single_value(
+        &self,
+        target: &Target<'_>,
+        operation: &str,
+        arguments: Arguments,
+    ) -> Fallible<()> {
+        let Target { name, kind, .. } = target;
+        if self.value.is_some() {
+            return Err(
+                format!("`{name}` is of the kind {kind}, which takes a value and no key").into()
+            );
+        }
+        let value = arguments::json_or_stdin(self.key.as_deref().unwrap_or(STDIN))?;
+        let value = arguments::value(&value)?;
+        // A counter cannot be set, but adding to an unused one imports it.
+        if operation == "add" && print::value_of(&target.request("get", "{}")?)? != "0" {
+            let text = format!(
+                "the counter is not 0, so it cannot be set; nothing changed. Add to it with \
+                 `mosaik request {name} add '{{\"value\":1}}'`"
+            );
+            return Err(Failure::new(PROBLEM, text).into());
+        }
+        write(target, operation, &arguments.json("value", Some(value)))
+    }
+}
+
+impl Del {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let arguments = self.condition.arguments().string("key_text", self.key.as_deref());
+        write(&target, target.choose(&["del"])?, &arguments)
+    }
+}
+
+impl Condition {
+    fn arguments(&self) -> Arguments {
+        Arguments::default().json("if", self.if_value.as_ref()).json("if_version", self.if_version)
+    }
+}
+
+impl Push {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let arguments = Arguments::default()
+            .millis("delay_ms", self.delay)
+            .string("order_key", self.order_key.as_deref())
+            .string("once", self.once.as_deref());
+        write_values(&target, target.choose(&["push", "append"])?, arguments, self.value.as_deref())
+    }
+}
+
+impl Pub {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        write_values(&target, target.choose(&["pub"])?, Arguments::default(), self.value.as_deref())
+    }
+}
+
+impl Call {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let mut target = self.nodes.find(&self.name, Stay::Brief)?;
+        target.session.client = target.session.patient_client();
+        let operation = target.choose(&["call"])?;
+        let arguments = Arguments::default()
+            .json("value", self.value.as_deref().map(arguments::value).transpose()?)
+            .string("once", self.once.as_deref());
+        let response = target.request(operation, &arguments.to_string())?;
+        Ok(print::line(print::value_of(&response)?)?)
+    }
+}
+
+impl Request {
+    pub(super) fn run(&self) -> Fallible<()> {
+        let arguments = arguments::value(&self.arguments)?;
+        let follows = serde_json::from_str::<serde_json::Value>(&arguments)
+            .is_ok_and(|arguments| arguments["follow"] == true);
+        let streams = Operation::find(&self.operation).is_some_and(|operation| operation.streams);
+        let is_endless = streams && (follows || matches!(&*self.operation, "watch" | "tail"));
+        let mut target =
+            self.nodes.find(&self.name, if is_endless { Stay::Long } else { Stay::Brief })?;
+        match target.choose(&[&self.operation])? {
+            operation if is_endless => return read::follow(&target, operation, &arguments),
+            "call" => target.session.client = target.session.patient_client(),
+            _ => (),
+        }
+        read::print_response(&target, &self.operation, &arguments)
+    }
+}
+
+/// Writes the value of the command line, or else all values of standard input.
+fn write_values(
+    target: &Target<'_>,
+    operation: &str,
+    arguments: Arguments,
+    value: Option<&str>,
+) -> Fallible<()> {
+    match value.filter(|value| *value != STDIN) {
+        Some(value) => write(target, operation, &arguments.json("value", Some(value))),
+        None => Import::new(target, operation, Format::Values, arguments).run(),
+    }
+}
+
+fn write(target: &Target<'_>, operation: &str, arguments: &Arguments) -> Fallible<()> {
+    print::result(&target.request(operation, &arguments.to_string())?);
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! Single requests: their output, their exit codes and their messages.
+
+use std::time::Duration;
+
+use mosaik::{
+    SecretKey,
+    tickets::{Hs256, JwtTicketBuilder},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    service::{OPERATORS, Service},
+    support::Host,
+};
+
+const PEARS: &str = r#"{"cents":90,"count":5}"#;
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).expect("JSON")
+}
+
+#[test]
+fn a_map_is_read_and_written_with_conditions() {
+    let host = Host::new();
+    let service = Service::start(&host, "a");
+    let listed = host.ok("ls");
+    let stock = listed.lines().map(parse).find(|it| it["name"] == "stock").unwrap();
+    assert_eq!([&stock["kind"], &stock["nodes"]], [&json!("map"), &json!([service.id])]);
+
+    host.mosaik("get stock pears").fails(1, &[]);
+    let put = format!("put stock pears '{PEARS}'");
+    assert!(parse(&host.ok(&format!("{put} --if-absent --ttl 1h")))["version"].is_u64());
+    assert_eq!(host.ok(&format!("get stock pears -n shop -b {}", service.seed)), PEARS);
+    assert!(parse(&host.ok("get stock -n shop"))["ttl_ms"].is_u64());
+    host.mosaik(&format!("{put} --if-absent")).fails(1, &[]);
+    host.mosaik(r#"del stock pears --if '{"cents":1,"count":1}'"#).fails(1, &[]);
+    host.ok(&format!("del stock pears --if '{PEARS}'"));
+    assert_eq!(host.ok("get stock"), "");
+
+    host.piped("put stock pears", "{\r\n  \"cents\": 90,\r\n  \"count\": 5\r\n}").success();
+    host.ok(&format!("put stock apples '{PEARS}'"));
+    assert_eq!(parse(&host.ok("get stock --limit 1"))["key"], "apples");
+    assert_eq!(parse(&host.ok("get stock --from b"))["key"], "pears");
+}
+
+/// JSON-04
+#[test]
+fn keys_are_text_or_json_and_numbers_are_exact() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let value = format!("[{},0.30000000000000004]", u128::MAX);
+    host.ok(&format!("put numbers -5 {value}"));
+    assert_eq!(host.ok("get numbers -5"), value);
+    host.ok(r#"put pairs ["a",1] -1.5e-7"#);
+    assert_eq!(host.ok("get pairs"), r#"{"key":["a",1],"value":-1.5e-7}"#);
+    host.ok(r#"put notes 42 """#);
+    host.ok(r#"put notes '' "empty""#);
+    host.ok(r#"put notes -- -x/ "dash""#);
+    let keys: Vec<_> = host.ok("get notes").lines().map(|it| parse(it)["key"].take()).collect();
+    assert_eq!(keys, ["", "-x/", "42"]);
+    assert_eq!(host.ok("get notes 42"), r#""""#);
+}
+
+#[test]
+fn queues_functions_and_other_operations_are_reachable() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for _ in 0..2 {
+        host.ok(r#"push mails {"to":"ann"} --once welcome"#);
+    }
+    assert_eq!(host.piped("push mails", r#"{"to":"bob"}"#).success(), r#"{"count":1}"#);
+    assert_eq!(parse(&host.ok("get mails"))["ready"], 2);
+    assert_eq!(parse(&host.ok("request mails take"))["job"]["value"]["to"], "ann");
+    assert_eq!(parse(&host.ok(r#"request visits add {"value":-2}"#))["value"], -2);
+    assert_eq!(host.ok("call price [3,4]"), "7");
+    assert_eq!(host.piped("call price -", "[1]").success(), "1");
+    host.mosaik("call price []").fails(1, &["the basket is empty"]);
+    host.mosaik("call stuck --timeout 3s").fails(4, &[]);
+}
+
+#[test]
+fn mistakes_change_nothing_and_are_explained() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for (line, code, text) in [
+        (r#"put stock pears {"cents":-1,"count":5}"#, 2, "cents"),
+        (r#"put stock pears {"cents":1,"count":5,"colour":1}"#, 2, "colour"),
+        (r#"put notes a "b","if_absent":true"#, 2, "JSON"),
+        ("put notes a blue", 2, "double quotes"),
+        ("put notes a ''", 2, "double quotes"),
+        ("put notes a", 2, "the input is empty"),
+        ("put notes --if-absnt a", 2, "--if-absent"),
+        (r#"put motto a "b""#, 2, "no key"),
+        ("del notes", 2, "key"),
+        ("get numbers five", 2, "key"),
+        ("push stock 1", 2, "no `push`"),
+        ("get price", 2, "call"),
+        (r#"put frozen a "b""#, 2, "`mosaik ls`"),
+        ("get stok", 3, "stock"),
+    ] {
+        println!("{line}");
+        host.mosaik(line).fails(code, &[text]);
+    }
+    host.piped("put notes a", "\"b\"\n\"c\"").fails(2, &["line 2", "only one"]);
+    assert_eq!([host.ok("get stock"), host.ok("get notes")], ["", ""]);
+}
+
+/// JSON-01
+#[test]
+fn a_ticket_permits_a_write() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.mosaik("put guarded 1").fails(2, &["--ticket"]);
+    let key = SecretKey::load_or_create(host.0.join("operator.key")).unwrap();
+    let issuer = JwtTicketBuilder::new(Hs256::new(OPERATORS)).expires_in(Duration::from_secs(600));
+    host.0.write("operator.jwt", issuer.build(&key.public()).data());
+    host.ok("put guarded 2 --key operator.key --ticket operator.jwt");
+    assert_eq!(host.ok("get guarded"), "2");
+}
+
+/// JSON-13
+#[test]
+fn stored_text_cannot_control_a_terminal() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let text = "é\u{1b}]0;x\u{7}\r\u{7f}\u{9b}2J\u{202e}\u{2066}\u{200f}🍐";
+    let is_safe = |output: &str| {
+        output.chars().all(|c| matches!(c, ' '..='~' | '\n' | 'é' | '🍐' | '\u{fffd}'))
+    };
+    let entry = json!({ "key": text, "value": text });
+    let watch = host.follow("watch notes");
+    host.piped("put notes", entry.to_string()).success();
+    let exported = host.ok("get notes");
+    assert_eq!(parse(&exported), entry);
+    let failed = host.piped("call fail -", json!(text).to_string());
+    let unknown_field = host.piped("push mails", json!({ "to": "", text: 1 }).to_string());
+    assert_eq!([failed.code, unknown_field.code], [1, 2]);
+    for output in [exported, watch.line(), failed.err, unknown_field.err] {
+        assert!(is_safe(&output) && output.contains('🍐'), "{output:?}");
+    }
+}

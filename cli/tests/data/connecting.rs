@@ -1,0 +1,106 @@
+//! Finding the network and its nodes, and the pool of keys.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt as _,
+    thread,
+    time::SystemTime,
+};
+
+use crate::{
+    service::Service,
+    support::{Host, eventually, finish},
+};
+
+#[test]
+fn parallel_runs_share_eight_private_keys() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    assert_eq!([host.ok("call guests"), host.ok("call guests")], ["1", "1"]);
+    drop(host.follow("watch notes"));
+    assert_eq!(host.ok("call guests"), "1", "the key of a killed run is reused");
+
+    let pool = host.0.join("book/guest-keys");
+    let mode = |path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!([mode(pool.clone()), mode(pool.join("0.key"))], [0o700, 0o600]);
+
+    // The test stands in for seven brief commands, however slowly this machine runs the others.
+    let held: Vec<_> = (1..8)
+        .map(|number| fs::File::create(pool.join(format!("{number}.key"))).unwrap())
+        .collect();
+    for file in &held {
+        file.lock().unwrap();
+    }
+    thread::scope(|scope| {
+        let runs = [(); 6].map(|()| scope.spawn(|| host.ok("call guests")));
+        eventually(|| {
+            held[0].set_modified(SystemTime::now()).unwrap();
+            runs.iter().all(thread::ScopedJoinHandle::is_finished).then_some(())
+        });
+    });
+    assert_eq!(host.ok("call guests"), "1");
+}
+
+#[test]
+fn commands_work_when_all_shared_keys_are_taken_or_damaged() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok("ls");
+    host.0.write("book/guest-keys/0.key", [0; 7]);
+    let watches = [(); 9].map(|()| host.follow("watch notes"));
+    host.ok(r#"put notes a "1""#);
+    assert!(watches.iter().all(|watch| watch.line().contains("inserted")));
+    assert_eq!([host.ok("call guests"), host.ok("call guests")], ["10", "10"]);
+}
+
+#[test]
+fn keys_are_reused_without_a_usable_home() {
+    let host = Host::new();
+    let service = Service::start(&host, "a");
+    let guests = |home: Option<&str>| {
+        let mut command = host.cli(&format!("call guests -n shop -b {}", service.seed));
+        command.env_remove("MOSAIK_RUNTIME_DIR").env("TMPDIR", host.0.path());
+        finish(command.envs(home.map(|home| ("HOME", host.0.join(home))))).success()
+    };
+    host.0.write("file", "");
+    assert_eq!([guests(None), guests(Some("file")), guests(Some("missing"))], ["1", "1", "1"]);
+    fs::create_dir(host.0.join("home")).unwrap();
+    assert_eq!([guests(Some("home")), guests(Some("home"))], ["2", "2"]);
+
+    // Another user could have placed a key in a directory that is not private.
+    let mut entries = fs::read_dir(host.0.path()).unwrap().flatten().map(|entry| entry.path());
+    let pool = entries.find(|path| path.join("0.key").exists()).unwrap();
+    fs::set_permissions(pool, Permissions::from_mode(0o777)).unwrap();
+    assert_eq!([guests(None), guests(None)], ["3", "4"]);
+}
+
+#[test]
+fn the_network_is_never_guessed() {
+    let host = Host::new();
+    host.mosaik("get stock --timeout 10ms").fails(3, &["--bootstrap"]);
+    host.mosaik("get stock -n shop --timeout 10ms").fails(3, &["No node of the network shop"]);
+    host.mosaik("get stock -n shop -n other").fails(2, &["one network"]);
+    let _service = Service::start(&host, "a");
+    let mut other = host.start("node -n other -l 127.0.0.1:0 --json");
+    other.line();
+    let refused = eventually(|| Some(host.mosaik("ls")).filter(|it| it.code != 0));
+    refused.fails(2, &["several networks", "--network"]);
+    host.ok("ls -n shop");
+}
+
+/// JSON-06
+#[test]
+fn one_member_is_read_without_a_quorum() {
+    let host = Host::new();
+    let [a, b, c] = ["a", "b", "c"].map(|name| Service::start(&host, name));
+    host.ok(r#"put notes k "v""#);
+    host.ok("groups a --group shop --wait redundant --timeout 1m");
+    let get = format!("get notes k --node {}", &a.id[..6]);
+    assert_eq!(host.ok(&get), r#""v""#);
+    let lost = b.id.clone();
+    drop([b, c]);
+    host.mosaik(&format!("{get} --timeout 2s")).fails(3, &["stale"]);
+    assert_eq!(host.ok(&format!("{get} --stale")), r#""v""#);
+    host.mosaik(&format!("get notes k --stale --node {lost} --timeout 1s")).fails(3, &[]);
+    host.mosaik("get notes k --node db").fails(2, &["4 digits"]);
+}

@@ -1,0 +1,122 @@
+//! Exports, imports, and other input from standard input.
+
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader},
+};
+
+use crate::{
+    service::Service,
+    support::{Host, eventually, exit_code, finish, output},
+};
+
+/// Returns entries of `stock` in the order of their keys.
+fn stock(count: usize) -> String {
+    let entry = |n| format!("{{\"key\":\"{n:06}\",\"value\":{{\"cents\":{n},\"count\":1}}}}\n");
+    (0..count).map(entry).collect()
+}
+
+/// JSON-07
+#[test]
+fn the_export_of_each_kind_imports_as_an_equal_collection() {
+    let hosts = [Host::new(), Host::new()];
+    let _services = hosts.each_ref().map(|host| Service::start(host, "a"));
+    let [from, to] = &hosts;
+    from.redirected("put stock", stock(20_000)).success();
+    assert!(from.mosaik("get stock").out == stock(20_000));
+    for line in [
+        "put tags red",
+        "push steps -1",
+        "push steps 2",
+        r#"put motto "hello""#,
+        r#"put founder "ann""#,
+        "put visits -3",
+        r#"put tasks sweep "floor" --priority 2"#,
+        r#"push events "opened""#,
+        "put scores ann 7",
+    ] {
+        from.ok(line);
+    }
+    for name in "stock tags steps motto founder visits tasks scores".split(' ') {
+        let export = from.ok(&format!("get {name}"));
+        to.piped(&format!("put {name}"), export.clone()).success();
+        assert!(!export.is_empty() && to.ok(&format!("get {name}")) == export, "{name}");
+    }
+    // A log assigns its own offsets.
+    to.piped("put events", from.ok("get events")).success();
+    assert!(to.ok("get events").ends_with(r#","value":"opened"}"#));
+    assert_eq!(to.ok("put notes"), r#"{"count":0}"#);
+    to.mosaik("put visits 5").fails(1, &["nothing changed"]);
+}
+
+/// JSON-02
+#[test]
+fn editors_and_shells_do_not_change_the_result() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let pretty = "\u{feff}\r\n{\r\n\t\"key\": \"é\",\r\n\t\"value\": \"🍐\"\r\n}\r\n\r\n";
+    let wide = pretty.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for input in [pretty.as_bytes().to_vec(), wide] {
+        assert_eq!(host.redirected("put notes -", input).success(), r#"{"count":1}"#);
+        assert_eq!(host.ok("get notes"), r#"{"key":"é","value":"🍐"}"#);
+        host.ok("del notes é");
+    }
+    host.piped("put notes", r#"[{"key":"a","value":"b"}]"#).fails(2, &["line 1", "array"]);
+}
+
+#[test]
+fn a_bad_line_in_a_file_changes_nothing() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for (bad, cause) in [
+        (r#"{"key":"x","value":{"cents":"free","count":1}}"#, "line 5001: value.cents: "),
+        (r#"{"key":"x","value":{"cen"#, "line 5001: invalid JSON"),
+    ] {
+        host.redirected("put stock", stock(5_000) + bad).fails(2, &[cause, "Nothing was written"]);
+    }
+    assert_eq!(host.ok("get stock"), "");
+}
+
+#[test]
+fn a_pipe_is_written_as_it_arrives_and_a_bad_line_ends_it() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let mut push = host.spawn("push steps");
+    push.send("1\n2\n");
+    eventually(|| (host.ok("get steps").lines().count() == 2).then_some(()));
+    push.send("3\n\"four\"\n5\n");
+    assert_eq!(exit_code(&mut push.process), Some(2));
+    let message = push.message();
+    assert!(message.contains("line 4: invalid type"), "{message}");
+    assert!(message.ends_with("Written: 2 values, through line 2. The rest was not written"));
+    assert_eq!(host.ok("get steps").lines().count(), 2);
+}
+
+#[test]
+fn an_incomplete_export_fails_unless_its_reader_has_left() {
+    let host = Host::new();
+    let service = Service::start(&host, "a");
+    let ratios = host.mosaik("get ratios");
+    ratios.fails(1, &["1 line"]);
+    assert_eq!(ratios.out.lines().count(), 3);
+
+    // Far more than the pipe and the connection buffer.
+    let note = |n| format!("{{\"key\":\"{n}\",\"value\":\"{}\"}}\n", "x".repeat(100_000));
+    host.piped("put notes", (0..120).map(note).collect::<String>()).success();
+    if let Ok(full) = File::options().write(true).open("/dev/full") {
+        finish(host.cli("get notes").stdout(full)).fails(2, &["cannot write"]);
+    }
+    let start_export = || {
+        let mut export = host.cli("get notes").spawn().unwrap();
+        BufReader::new(export.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+        export
+    };
+    let mut head = start_export();
+    drop(head.stdout.take());
+    let head = output(head.wait_with_output().unwrap());
+    assert_eq!((head.code, &*head.err), (0, ""));
+
+    let export = start_export();
+    drop(service);
+    output(export.wait_with_output().unwrap()).fails(3, &["cut short"]);
+}
