@@ -5,10 +5,11 @@ mod listing;
 mod router;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     pin::pin,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -24,16 +25,19 @@ use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
 pub use self::lines::Lines;
-use self::router::{Route, Router};
+use self::router::{Route, Router, Setback};
 use crate::{
     arguments::Arguments,
-    clock::{before, yield_now},
+    clock::{before, lock, yield_now},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
     wire::{self, Description, Frame, KIND, Request, WAIT_MS_MAX},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time beyond the timeout for the response to a repeated write. Without it, a write that every
+/// node refuses would have an unknown outcome whenever its last attempt is in flight.
+const RETRY_GRACE: Duration = Duration::from_secs(2);
 
 /// A client of the [`Api`](crate::Api)s of a network. It replicates nothing.
 ///
@@ -54,6 +58,7 @@ impl Client {
 
     /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
     /// stream, it limits the start and each change of node. A `take` has its `wait_ms` in addition.
+    /// It can be exceeded by a second, and by two more while a repeated write awaits its response.
     #[must_use]
     pub const fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -151,10 +156,16 @@ impl Client {
         let wait = hints.as_ref().and_then(|it| it.millis("wait_ms").ok()?).unwrap_or_default();
         let once = hints.and_then(|it| it.optional::<String>("once").ok()?);
         let is_sent = &AtomicBool::new(false);
+        let is_retry = &AtomicBool::new(false);
+        let is_late = &AtomicBool::new(false);
+        let refused = &Mutex::new(BTreeSet::new());
         let limit = async {
             self.router.clock.sleep(self.timeout).await;
-            if !wait.is_zero() && is_sent.load(Ordering::Relaxed) {
-                self.router.clock.sleep(wait.min(Duration::from_millis(WAIT_MS_MAX))).await;
+            is_late.store(true, Ordering::Relaxed);
+            let grace = if is_retry.load(Ordering::Relaxed) { RETRY_GRACE } else { Duration::ZERO };
+            let extra = grace + wait.min(Duration::from_millis(WAIT_MS_MAX));
+            if !extra.is_zero() && is_sent.load(Ordering::Relaxed) {
+                self.router.clock.sleep(extra).await;
             }
         };
         let attempt = |route: Arc<Route>| async move {
@@ -165,11 +176,21 @@ impl Client {
             });
             let end = end.filter_map(|()| future::ready(None));
             let upload = stream::iter([request.clone()]).chain(end);
-            let result = route.caller().upload(upload).await;
-            match result {
-                Ok(Frame::Line(line, _)) => Ok(line),
-                Ok(_) => Err(unknown_outcome("the response is malformed").into()),
-                Err(error) => Err(route.on_error(error, is_sent.swap(false, Ordering::Relaxed))),
+            let error = match route.caller().upload(upload).await {
+                Ok(Frame::Line(line, _)) => return Ok(line),
+                Ok(_) => return Err(unknown_outcome("the response is malformed").into()),
+                Err(error) => error,
+            };
+            is_retry.store(true, Ordering::Relaxed);
+            match route.on_error(error, is_sent.swap(false, Ordering::Relaxed)) {
+                Setback::Retry(error, _) if is_late.load(Ordering::Relaxed) => Err(error.into()),
+                // Each node has waited for a consumer, and one of them twice.
+                Setback::Retry(error, Some(node))
+                    if request.operation == "pub" && !lock(refused).insert(node) =>
+                {
+                    Err(error.into())
+                }
+                setback => Err(setback),
             }
         };
         let mut last = None;

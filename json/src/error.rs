@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 /// The characters of a message or a field that are kept. Both can quote the input.
-const TEXT_CHARS: usize = 1_024;
+const MESSAGE_CHARS: usize = 1_024;
+const FIELD_CHARS: usize = 256;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -64,12 +65,12 @@ pub enum ErrorKind {
 impl Error {
     /// Creates an error. Control characters in the message are escaped.
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
-        let message = printable(&message.to_string());
+        let message = printable(&message.to_string(), MESSAGE_CHARS);
         Self(Box::new(Details { kind, message, field: None, key: None, value: None }))
     }
 
     pub(crate) fn invalid(field: &str, why: impl fmt::Display) -> Self {
-        let field = printable(field);
+        let field = printable(field, FIELD_CHARS);
         let mut error = Self::new(ErrorKind::Invalid, format_args!("{field}: {why}"));
         error.0.message.push_str("; nothing changed");
         error.0.field = Some(field);
@@ -149,8 +150,8 @@ fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Box<RawVa
     Deserialize::deserialize(from).map(Some)
 }
 
-fn printable(text: &str) -> String {
-    let mut kept: String = text.chars().take(TEXT_CHARS).collect();
+fn printable(text: &str, chars: usize) -> String {
+    let mut kept: String = text.chars().take(chars).collect();
     if kept.len() < text.len() {
         kept.push('…');
     }

@@ -3,8 +3,9 @@
 use std::{
     fmt,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{
@@ -19,13 +20,15 @@ use super::{
     router::{Route, Setback},
 };
 use crate::{
-    clock::{Clock, SECOND, before},
+    clock::{Clock, before},
     error::{Error, Result},
     wire::{Failure, Frame, Request},
 };
 
-/// The heartbeats that a node may miss before it counts as lost.
-const MISSED_HEARTBEATS: u32 = 3;
+/// The time without a heartbeat after which a read moves to another node. It doubles while that brings
+/// no line, because a node that converts a large reset is silent too.
+const SILENCE: Duration = Duration::from_secs(3);
+const SILENCE_DOUBLINGS: u32 = 5;
 
 /// The lines of a response: compact JSON, without a newline. Dropping it cancels the request.
 ///
@@ -48,6 +51,7 @@ struct Response {
     cursor: Option<u64>,
     /// The start of the next line.
     parts: String,
+    has_lines: bool,
 }
 
 /// A request whose response may come from several nodes in turn.
@@ -56,7 +60,6 @@ struct Reader {
     name: String,
     request: Request,
     response: Response,
-    has_lines: bool,
 }
 
 impl Lines {
@@ -66,13 +69,7 @@ impl Lines {
 
     pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
         let response = read(client, name, |route| Response::open(client, route, &request)).await?;
-        let reader = Reader {
-            client: client.clone(),
-            name: name.into(),
-            request,
-            response,
-            has_lines: false,
-        };
+        let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
             match reader.next().await {
@@ -126,15 +123,12 @@ impl Reader {
     async fn next(&mut self) -> Result<Option<String>> {
         loop {
             let error = match self.response.line().await {
-                Ok(line) => {
-                    self.has_lines = true;
-                    return Ok(line);
-                }
+                Ok(line) => return Ok(line),
                 Err(Setback::Final(error)) => return Err(error),
                 Err(Setback::Retry(error, _)) => error,
                 Err(Setback::NoNode) => Error::unavailable("the serving node was lost"),
             };
-            if self.has_lines && self.response.cursor.is_none() {
+            if self.response.is_bound() {
                 return Err(Error::unavailable(format_args!(
                     "the response is incomplete: {error}"
                 )));
@@ -152,8 +146,15 @@ impl Response {
     async fn open(client: &Client, route: Arc<Route>, request: &Request) -> Result<Self, Setback> {
         let frames = route.caller().stream(request.clone());
         let clock = client.router.clock.clone();
-        let mut this =
-            Self { frames, route, clock, node: None, cursor: None, parts: String::new() };
+        let mut this = Self {
+            frames,
+            route,
+            clock,
+            node: None,
+            cursor: None,
+            parts: String::new(),
+            has_lines: false,
+        };
         loop {
             match this.frame().await? {
                 Some(Frame::Open(node, cursor)) => {
@@ -173,6 +174,8 @@ impl Response {
                 Some(Frame::Part(part)) => self.parts += &part,
                 Some(Frame::Line(end, cursor)) => {
                     self.cursor = cursor.or(self.cursor);
+                    self.has_lines = true;
+                    self.route.silences.store(0, Ordering::Relaxed);
                     let parts = std::mem::take(&mut self.parts);
                     return Ok(Some(if parts.is_empty() { end } else { parts + &end }));
                 }
@@ -182,11 +185,20 @@ impl Response {
         }
     }
 
+    /// Returns true if no other node can continue this response.
+    const fn is_bound(&self) -> bool {
+        self.has_lines && self.cursor.is_none()
+    }
+
     async fn frame(&mut self) -> Result<Option<Frame>, Setback> {
-        let silence = self.clock.sleep(MISSED_HEARTBEATS * SECOND);
+        let silences = self.route.silences.load(Ordering::Relaxed).min(SILENCE_DOUBLINGS);
+        let doublings = if self.is_bound() { SILENCE_DOUBLINGS } else { silences };
+        let silence = self.clock.sleep(SILENCE * (1 << doublings));
         match before(silence, self.frames.next()).await {
             Some(frame) => frame.transpose().map_err(|error| self.route.on_error(error, false)),
             None => {
+                // Reads that fall silent together count once.
+                self.route.silences.store(silences + 1, Ordering::Relaxed);
                 let error = Error::unavailable("the serving node does not respond");
                 Err(self.route.on_lost(self.node, error))
             }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -53,6 +53,8 @@ pub(super) struct Route {
     target: Target,
     /// True once a node was known to serve the name, so that its absence is an outage.
     was_served: AtomicBool,
+    /// How often a node has fallen silent since the last line of a response.
+    pub(super) silences: AtomicU32,
     state: Mutex<State>,
 }
 
@@ -191,6 +193,7 @@ impl Router {
             zone: self.zone.clone(),
             target: target.clone(),
             was_served: AtomicBool::new(false),
+            silences: AtomicU32::new(0),
             state: Mutex::new(State { caller, failed: Vec::new(), requests: 0 }),
         });
         routes.insert(target, Arc::clone(&route));

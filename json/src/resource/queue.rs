@@ -1,8 +1,8 @@
 //! The operations of `Queue`. A job is taken without a worker, under a deadline (JSON-11).
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::{FutureExt, future::select};
+use futures::{FutureExt, future::select, lock::Mutex};
 use mosaik_collections::{JobId, NewJob, Queue, Value};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Delivery, Failure, Receipt},
@@ -10,8 +10,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    Context, Replica, Request, Resource, Response, Write, collection, rust_type, versioned, write,
-    write_error,
+    Context, Replica, Request, Resource, Response, Write, rust_type, versioned, write, write_error,
 };
 use crate::{
     arguments::{Arguments, Json},
@@ -25,7 +24,18 @@ use crate::{
 /// The time in which a job must be confirmed, unless `take` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-collection!([T: Value + Json] Queue<T, false>, Queue<T>, reads, any_write);
+impl<T: Value + Json> From<Queue<T, false>> for Resource {
+    fn from(queue: Queue<T, false>) -> Self {
+        reads(queue)
+    }
+}
+
+impl<T: Value + Json> From<Queue<T>> for Resource {
+    fn from(queue: Queue<T>) -> Self {
+        let turn = Arc::default();
+        reads(queue.clone()).writes(move |request| any_write(queue.clone(), &turn, request))
+    }
+}
 
 fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     let replica = Replica::Raft(queue.admin(), queue.when().clone());
@@ -53,7 +63,11 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     })
 }
 
-fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
+fn any_write<T: Value + Json>(
+    queue: Queue<T>,
+    turn: &Arc<Mutex<()>>,
+    request: &Request<'_>,
+) -> Result<Write> {
     let arguments = &request.arguments;
     let command = match request.operation {
         "push" => return push(queue, arguments),
@@ -64,7 +78,9 @@ fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<
                 let why = format_args!("must be at most {WAIT_MS_MAX}");
                 return Err(arguments.invalid("wait_ms", why));
             }
-            return Ok(take(queue, timeout, wait, request.context.clone()).boxed());
+            return Ok(
+                take(queue, Arc::clone(turn), timeout, wait, request.context.clone()).boxed()
+            );
         }
         "revive" => {
             let id = arguments.required("id")?;
@@ -123,40 +139,54 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
 
 async fn take<T: Value + Json>(
     queue: Queue<T>,
+    turn: Arc<Mutex<()>>,
     timeout: Duration,
     wait: Duration,
     context: Context,
 ) -> Result<String> {
-    // A worker that polls an empty queue writes nothing, so the replica must be current.
+    // A client that polls an empty queue writes nothing, so the replica must be current.
     if queue.stats().ready == 0 {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
     }
+    if let Some(job) = take_ready(&queue, timeout).await? {
+        return Ok(job);
+    }
+    let none = Object::of("job", &()).finish();
+    if wait.is_zero() {
+        return none;
+    }
     let waited = pin!(context.clock.sleep(wait));
     let mut over = select(waited, context.stopping.clone());
-    loop {
+    // One client waits at a time. Otherwise each push would make all of them send a command.
+    let Some(_turn) = before(&mut over, turn.lock()).await else { return none };
+    // Another node may serve the client while this one is offline, so that ends the wait.
+    while queue.is_online() {
         let updated = queue.when().updated();
-        if queue.stats().ready > 0 {
-            let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
-            let (_, answer) = queue.execute(command).await.map_err(write_error)?;
-            if let Answer::Taken(deliveries) = answer
-                && let Some(delivery) = deliveries.first()
-            {
-                match job::<T>(delivery) {
-                    Ok(line) => return Ok(line),
-                    Err(error) => return_unconvertible(&queue, delivery.receipt, &error).await,
-                }
-                continue;
-            }
+        if let Some(job) = take_ready(&queue, timeout).await? {
+            return Ok(job);
         }
-        // Another node may serve the client while this one is offline, so that ends the wait.
-        let woken = pin!(context.clock.second());
-        if wait.is_zero()
-            || before(select(updated, woken), &mut over).await.is_some()
-            || !queue.is_online()
-        {
-            return Object::of("job", &()).finish();
+        if before(select(updated, queue.when().offline()), &mut over).await.is_some() {
+            break;
         }
     }
+    none
+}
+
+async fn take_ready<T: Value + Json>(
+    queue: &Queue<T>,
+    timeout: Duration,
+) -> Result<Option<String>> {
+    while queue.stats().ready > 0 {
+        let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
+        let (_, answer) = queue.execute(command).await.map_err(write_error)?;
+        let Answer::Taken(deliveries) = answer else { break };
+        let Some(delivery) = deliveries.first() else { break };
+        match job::<T>(delivery) {
+            Ok(line) => return Ok(Some(line)),
+            Err(error) => return_unconvertible(queue, delivery.receipt, &error).await,
+        }
+    }
+    Ok(None)
 }
 
 fn job<T: Value + Json>(delivery: &Delivery) -> Result<String> {

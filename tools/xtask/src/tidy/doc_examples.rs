@@ -4,8 +4,17 @@ use super::{RustFile, is_test_path};
 use crate::finding::Finding;
 
 /// The crates that `mosaik` re-exports.
-const LIBRARIES: [&str; 8] =
-    ["src", "proto", "driver", "driver-tokio", "driver-smol", "collections", "tickets", "tee"];
+const LIBRARIES: [&str; 9] = [
+    "src",
+    "proto",
+    "driver",
+    "driver-tokio",
+    "driver-smol",
+    "collections",
+    "json",
+    "tickets",
+    "tee",
+];
 
 pub(super) fn check(rust: &[RustFile<'_>]) -> Vec<Finding> {
     let is_library = |file: &&RustFile<'_>| {

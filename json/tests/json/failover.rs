@@ -1,0 +1,332 @@
+//! Three durable members that lose power or are cut off, and one client.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::{StreamExt, future::join_all};
+use mosaik::{
+    CollectionConfig, GroupId,
+    collections::{Map, Store, eventual},
+    discovery::ConfigBuilder,
+    driver::{
+        Network,
+        conformance::Stores,
+        storage::{LogStore, Wal},
+    },
+    json::{Client, ErrorKind, Lines},
+};
+use mosaik_sim::{
+    Fault, HostId,
+    level2::{Bottleneck, Host, Paths, World},
+};
+use mosaik_testkit::seeds;
+
+use crate::support::{Node, SECOND, next, parse, run, script, start};
+
+const TOOL: HostId = HostId(0);
+const MEMBERS: [HostId; 3] = [HostId(1), HostId(2), HostId(3)];
+
+#[derive(Debug)]
+struct Disks(Host);
+
+impl Stores for Disks {
+    fn store(&self, group: &GroupId) -> Box<dyn LogStore> {
+        Box::new(Wal::on(Box::new(self.0.disk(&group.to_string()))))
+    }
+
+    fn log_bytes(&self) -> (u64, u64) {
+        (16_384, 4_096)
+    }
+}
+
+async fn member(host: Host) {
+    let seeds = [TOOL].iter().chain(&MEMBERS).map(|id| host.endpoint_of(*id)).collect::<Vec<_>>();
+    let builder = host.network("json").with_stores(Arc::new(Disks(host.clone())));
+    let network =
+        builder.with_discovery(ConfigBuilder::default().with_bootstrap(seeds)).build().await;
+    let node = Node { host, network: Network::clone(&network.unwrap()) };
+    let config = || CollectionConfig::default().with_founders(3);
+    let store = <Store>::writer_with_config(&node.network, "shop", config());
+    let streams = node.network.streams().clone();
+    let api = node
+        .api()
+        .with("counter", store.counter("counter"))
+        .with("map", store.map::<u32, String>("map"))
+        .with(
+            "log",
+            mosaik::collections::Log::<u8>::writer_with_config(&node.network, "log", config()),
+        )
+        .with("notes", eventual::Map::<u8, u8>::new(&node.network, "notes"))
+        .with_tail("numbers", move || streams.consume::<u8>());
+    api.serve().unwrap().await;
+}
+
+fn cluster(seed: u64) -> (World, Node) {
+    let mut world = World::new(seed);
+    let [tool] = start(&mut world);
+    for number in 0..3 {
+        world.spawn_node(&format!("member {number}"), member);
+    }
+    world.run_for(5 * SECOND).unwrap();
+    (world, tool)
+}
+
+/// Returns the paths between a host and these others, in both directions.
+fn paths(host: HostId, others: &[HostId]) -> Vec<(HostId, HostId)> {
+    let others = others.iter().filter(|other| **other != host);
+    others.flat_map(|other| [(host, *other), (*other, host)]).collect()
+}
+
+/// Schedules ten power losses and five partitions, and returns when each begins and ends.
+fn schedule_faults(world: &mut World, now: Duration) -> Vec<Duration> {
+    let mut times = Vec::new();
+    let mut rng = world.host(TOOL).rng("faults");
+    let mut time = Duration::ZERO;
+    for round in 0..15 {
+        let victim = MEMBERS[rng.below(3) as usize];
+        let cut = paths(victim, if rng.below(2) == 0 { &MEMBERS } else { &[TOOL] });
+        let faults = match round % 3 {
+            2 => [Fault::Cut(cut.clone()), Fault::Mend(cut)],
+            _ => [Fault::Crash(victim), Fault::Start(victim)],
+        };
+        for fault in faults {
+            time += Duration::from_millis(100 + rng.below(3_000));
+            world.schedule(world.now() + time, fault);
+            times.push(now + time);
+        }
+    }
+    times
+}
+
+/// Adds 1 without a pause around each of these times, so that faults hit writes in flight. Returns the
+/// sums that were confirmed, and the number of unknown outcomes.
+async fn add_around(tool: &Node, client: &Client, times: &[Duration]) -> (Vec<i64>, i64) {
+    const MARGIN: Duration = Duration::from_millis(15);
+    let mut sums = Vec::new();
+    let mut unknown = 0;
+    for time in times {
+        tool.host.sleep((*time - MARGIN).saturating_sub(tool.now())).await;
+        while tool.now() < *time + MARGIN {
+            match client.counter("counter").add(1).await {
+                Ok(sum) => sums.push(sum),
+                Err(error) if error.kind() == ErrorKind::UnknownOutcome => unknown += 1,
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}"),
+            }
+        }
+    }
+    (sums, unknown)
+}
+
+/// Follows a counter up to the negative value that ends the test. Every step must be seen once.
+async fn check_watch(mut watch: Lines) {
+    let mut sum = 0;
+    let mut version = 0;
+    while sum >= 0 {
+        let line = parse(&watch.next().await.unwrap().unwrap());
+        if let Some(value) = line["changes"][0]["value"].as_i64() {
+            assert!(value == sum + 1 || value < 0, "{line} follows {sum}");
+            sum = value;
+        } else if let Some(value) = line["value"].as_i64() {
+            assert!(value >= sum || value < 0, "the reset to {value} follows {sum}");
+            sum = value;
+        }
+        if let Some(next) = line["version"].as_u64() {
+            assert!(next > version || line["reset"] == "end", "{line} follows version {version}");
+            version = next;
+        }
+    }
+}
+
+#[test]
+fn json_05_json_08_no_write_applies_twice_and_a_watch_has_no_gap_across_ten_kills() {
+    for seed in seeds::selected(1) {
+        let (mut world, tool) = cluster(seed);
+        let times = schedule_faults(&mut world, tool.now());
+        run(&mut world, async move {
+            let client = tool.client().with_timeout(3 * SECOND);
+            let watch = tool.client().request("counter", "watch", "").await.unwrap();
+            let writes = async {
+                let results = join_all((0..4).map(|_| add_around(&tool, &client, &times))).await;
+                let unknown: i64 = results.iter().map(|(_, unknown)| unknown).sum();
+                let mut sums: Vec<_> = results.into_iter().flat_map(|(sums, _)| sums).collect();
+                let confirmed = sums.len() as i64;
+                sums.sort_unstable();
+                sums.dedup();
+                assert_eq!(sums.len() as i64, confirmed, "seed {seed}: a sum was returned twice");
+                tool.host.sleep(15 * SECOND).await;
+                let counter = tool.client().counter("counter");
+                let sum = counter.get().await.unwrap();
+                let report =
+                    format!("seed {seed}: {sum} after {confirmed} confirmed and {unknown} unknown");
+                println!("{report}");
+                assert!(
+                    (confirmed..=confirmed + unknown).contains(&sum) && confirmed > 100,
+                    "{report}"
+                );
+                counter.add(-sum - 1).await.unwrap();
+            };
+            futures::join!(writes, check_watch(watch));
+        });
+    }
+}
+
+#[test]
+fn json_05_a_write_whose_response_is_lost_is_unknown_and_not_repeated() {
+    let mut unknown = 0;
+    for delay in 0..12 {
+        let (mut world, tool) = cluster(1);
+        let counter = tool.client().with_timeout(20 * SECOND).counter("counter");
+        let warm = counter.clone();
+        run(&mut world, async move { warm.add(0).await.unwrap() });
+        // All connections of the client break at some moment of the request.
+        for member in MEMBERS {
+            world.schedule(
+                world.now() + Duration::from_micros(500) * delay,
+                Fault::Reset(TOOL, member),
+            );
+        }
+        unknown += run(&mut world, async move {
+            let result = counter.add(1).await.map_err(|error| error.kind());
+            tool.host.sleep(SECOND).await;
+            let outcome = (result, counter.get().await.unwrap());
+            assert!(
+                matches!(outcome, (Ok(1), 1) | (Err(ErrorKind::UnknownOutcome), 0 | 1)),
+                "{outcome:?}"
+            );
+            u32::from(result.is_err() && outcome.1 == 1)
+        });
+    }
+    assert!(unknown > 0, "no response was lost");
+}
+
+#[test]
+fn json_06_a_member_without_a_quorum_serves_only_stale_reads_and_is_avoided() {
+    for victim in MEMBERS {
+        let (mut world, tool) = cluster(1);
+        let client = tool.client().with_timeout(5 * SECOND);
+        let pinned = client.clone().with_node(world.host(victim).peer_id());
+        let (any, one) = (client.clone(), pinned.clone());
+        let mut watch = run(&mut world, async move {
+            script(&one, r#"counter add => {"version":_,"value":1}"#).await;
+            any.request("counter", "watch", "").await.unwrap()
+        });
+        world.inject(Fault::Cut(paths(victim, &MEMBERS)));
+        world.run_for(5 * SECOND).unwrap();
+        run(&mut world, async move {
+            for sum in 2..10 {
+                assert_eq!(tool.client().counter("counter").add(1).await.unwrap(), sum);
+            }
+            assert_eq!(
+                next(&mut watch, 1).await,
+                r#"{"version":_,"changes":[{"type":"updated","value":2}]}"#
+            );
+            let steps = r#"
+                counter get => Unavailable
+                counter add => Unavailable
+                counter watch => Unavailable
+                counter get {"stale":true} => {"value":1}"#;
+            script(&pinned, steps).await;
+            script(&client, r#"counter get => {"value":9}"#).await;
+        });
+    }
+}
+
+#[test]
+fn json_08_every_stream_that_follows_continues_after_a_restart_of_all_members() {
+    let (mut world, tool) = cluster(1);
+    let client = tool.client();
+    let opener = client.clone();
+    let mut streams = run(&mut world, async move {
+        script(&opener, r#"log append {"value":1} => {"offset":_}"#).await;
+        let mut streams = BTreeMap::new();
+        for (name, operation, arguments) in [
+            ("counter", "watch", ""),
+            ("log", "read", r#"{"follow":true}"#),
+            ("notes", "watch", ""),
+            ("numbers", "tail", ""),
+        ] {
+            streams.insert(name, opener.request(name, operation, arguments).await.unwrap());
+        }
+        assert_eq!(next(streams.get_mut("log").unwrap(), 1).await, r#"{"offset":_,"value":1}"#);
+        streams
+    });
+    for member in MEMBERS {
+        world.inject(Fault::Crash(member));
+        world.schedule(world.now() + 8 * SECOND, Fault::Start(member));
+    }
+    run(&mut world, async move {
+        // These writes come before the streams are read again, and so before they resume.
+        script(&client, "counter add => {\"version\":_,\"value\":1}\nlog append {\"value\":2} => {\"offset\":_}").await;
+        for (name, count, expected) in [
+            ("counter", 1, r#"{"version":_,"changes":[{"type":"updated","value":1}]}"#),
+            ("log", 1, r#"{"offset":_,"value":2}"#),
+            ("notes", 2, r#"{"reset":"begin"} {"reset":"end"}"#),
+            ("numbers", 1, r#"{"missed":null}"#),
+        ] {
+            assert_eq!(next(streams.get_mut(name).unwrap(), count).await, expected);
+        }
+    });
+}
+
+#[test]
+fn json_08_a_reset_that_is_cut_starts_again() {
+    let (mut world, tool) = cluster(1);
+    let client = tool.client();
+    let mut watch = run(&mut world, async move {
+        let map = client.map::<u32, String>("map");
+        for key in 0..12 {
+            map.put(&key, &"x".repeat(100_000)).await.unwrap();
+        }
+        let mut watch = client.request("map", "watch", r#"{"reset":true}"#).await.unwrap();
+        assert_eq!(next(&mut watch, 1).await, r#"{"reset":"begin"}"#);
+        watch
+    });
+    for member in MEMBERS {
+        world.inject(Fault::Reset(TOOL, member));
+    }
+    run(&mut world, async move {
+        let mut entries = 0;
+        let mut begins = 1;
+        loop {
+            match parse(&watch.next().await.unwrap().unwrap())["reset"].as_str() {
+                Some("begin") => (entries, begins) = (0, begins + 1),
+                Some(_) => break assert_eq!((entries, begins), (12, 2)),
+                None => entries += 1,
+            }
+        }
+    });
+}
+
+#[test]
+fn an_export_survives_a_pause_of_its_node() {
+    let mut world = World::new(1);
+    let [service, tool] = start(&mut world);
+    let lines = run(&mut world, async move {
+        let map = Map::<u32, String>::new(&service.network, "map");
+        map.when().online().await;
+        map.extend((0..12).map(|key| (key, "x".repeat(100_000)))).await.unwrap();
+        service.serve(service.api().with("map", map));
+        tool.client().request("map", "list", "").await.unwrap()
+    });
+    world.inject(Fault::Freeze(HostId(0), 5 * SECOND));
+    assert_eq!(run(&mut world, lines.map(Result::unwrap).count()), 12);
+}
+
+#[test]
+fn a_large_value_crosses_a_slow_link_in_both_directions() {
+    let mut world = World::new(1);
+    world.speak_quic_on_ethernet(Paths::default());
+    let [service, tool] = start(&mut world);
+    world.limit_link(
+        HostId(0),
+        HostId(1),
+        Bottleneck { bits_per_second: 256_000, queue: SECOND / 4 },
+    );
+    run(&mut world, async move {
+        let map = Map::<u8, String>::new(&service.network, "map");
+        service.serve(service.api().with("map", map));
+        let map = tool.client().map::<u8, String>("map");
+        let value = "x".repeat(300_000);
+        map.put(&1, &value).await.unwrap();
+        assert_eq!(map.get(&1).await.unwrap(), Some(value));
+    });
+}

@@ -1,0 +1,14 @@
+//! Tests of JSON access. All but `runtimes` run in the simulator.
+
+#![allow(clippy::unwrap_used, reason = "the helpers of tests may panic")]
+
+mod access;
+mod collections;
+mod failover;
+mod input;
+mod queues;
+mod runtimes;
+mod streams;
+mod support;
+mod typed;
+mod watches;

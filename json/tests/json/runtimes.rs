@@ -1,0 +1,48 @@
+//! An `Api` and a client over real sockets, on each runtime.
+
+use futures::{StreamExt, future::try_join_all};
+use mosaik::{
+    collections::Counter,
+    driver::Network,
+    json::{Api, Audience, Client},
+};
+
+/// Makes concurrent writes, and watches them.
+async fn count(service: &Network, tool: &Network) {
+    let api = Api::new(service)
+        .readers(Audience::anybody())
+        .writers(Audience::anybody())
+        .with("counter", Counter::new(service, "counter"));
+    let serving = api.serve().unwrap();
+    let requests = async {
+        tool.discovery().dial(service.local().addr()).await;
+        let client = Client::new(tool).with_timeout(mosaik_testkit::timeout());
+        let watch = client.request("counter", "watch", "").await.unwrap();
+        let counter = client.counter("counter");
+        let mut sums = try_join_all((0..64).map(|_| counter.add(1))).await.unwrap();
+        sums.sort_unstable();
+        assert_eq!(sums, (1..=64).collect::<Vec<_>>());
+        let last = watch.skip(63).next().await.unwrap().unwrap();
+        assert!(last.ends_with(r#""value":64}]}"#), "{last}");
+        tool.shutdown().await;
+        service.shutdown().await;
+    };
+    futures::join!(serving, requests);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_tokio() {
+    let name = mosaik_testkit::unique("json");
+    let service = mosaik::Network::builder(&name).with_solo_bootstrap(true).build().await.unwrap();
+    count(&service, &mosaik::Network::new(&name).await.unwrap()).await;
+}
+
+#[test]
+fn on_smol() {
+    use mosaik_driver_smol::{Network, block_on};
+    block_on(async {
+        let name = mosaik_testkit::unique("json");
+        let service = Network::builder(&name).with_solo_bootstrap(true).build().await.unwrap();
+        count(&service, &Network::new(&name).await.unwrap()).await;
+    });
+}

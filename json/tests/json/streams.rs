@@ -1,0 +1,102 @@
+//! `pub`, `tail` and `call`.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering},
+};
+
+use futures::StreamExt;
+
+use crate::support::{SECOND, next, parse, script, simulate};
+
+#[test]
+fn pub_reaches_the_consumers_and_fails_without_one() {
+    simulate(|[service, tool]| async move {
+        let streams = service.network.streams().clone();
+        let api = service
+            .api()
+            .with("numbers", streams.produce::<u8>())
+            .with_tail("numbers", move || streams.consumer::<u8>().with_own(true).build());
+        service.serve(api);
+        let client = tool.client();
+        script(&client, r#"numbers pub {"value":1} => Unavailable"#).await;
+        assert!(tool.now() < 5 * SECOND, "{:?}", tool.now());
+        assert_eq!(client.list().await.unwrap()[0].operations, ["tail", "pub"]);
+        let mut tail = client.request("numbers", "tail", "").await.unwrap();
+        let steps = r#"
+            numbers pub {"values":[9,256]} => Invalid values[1]
+            numbers pub {"values":[2,3]} => {}"#;
+        script(&client, steps).await;
+        assert_eq!(next(&mut tail, 2).await, r#"{"value":2} {"value":3}"#);
+        drop(tail);
+        tool.host.sleep(SECOND).await;
+        script(&client, r#"numbers pub {"value":4} => Unavailable"#).await;
+    });
+}
+
+#[test]
+fn json_10_a_stopped_tail_never_blocks_the_producer_and_counts_what_it_missed() {
+    const ITEMS: u64 = 4_000;
+    simulate(|[service, sensor, tool]| async move {
+        let streams = service.network.streams().clone();
+        let consumer = move || streams.consumer::<(u64, String)>().with_window(64, 1 << 20).build();
+        service.serve(service.api().with_tail("readings", consumer));
+        let producer = sensor.network.streams().produce::<(u64, String)>();
+        let mut tail = tool.client().request("readings", "tail", "").await.unwrap();
+        producer.when().online().await;
+        let start = sensor.now();
+        for number in 0..ITEMS {
+            producer.send((number, "x".repeat(1_000))).await.unwrap();
+        }
+        producer.flush().await.unwrap();
+        assert!(
+            sensor.now() - start < SECOND && producer.missed() == 0,
+            "{:?}",
+            sensor.now() - start
+        );
+
+        let mut expected = 0;
+        let mut missed = 0;
+        while expected < ITEMS {
+            let line = parse(&tail.next().await.unwrap().unwrap());
+            if let Some(count) = line["missed"].as_u64() {
+                missed += count;
+                expected += count;
+            } else {
+                assert_eq!(line["value"][0], expected);
+                expected += 1;
+            }
+        }
+        assert!(missed > ITEMS / 2, "{missed}");
+    });
+}
+
+#[test]
+fn json_12_a_call_returns_its_result_and_runs_once_for_a_key_through_any_client() {
+    simulate(|[handler, first, second, tool]| async move {
+        let runs = Arc::new(AtomicU32::new(0));
+        let counted = Arc::clone(&runs);
+        let function = handler.network.functions().handler().serve(move |number: Option<u8>, _| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            async move { number.ok_or_else(|| vec!["no number".to_owned()]) }
+        });
+        for node in [&first, &second] {
+            let caller = node.network.functions().caller::<Option<u8>, u8, Vec<String>>().build();
+            node.serve(node.api().with("echo", caller));
+        }
+        let steps = r#"
+            echo call {"value":7} => {"value":7}
+            echo call => Application ["no number"]
+            echo call {"value":"7"} => Invalid value"#;
+        script(&tool.client(), steps).await;
+        tool.host.sleep(2 * SECOND).await;
+        // Each of these nodes is nearest to itself.
+        for node in [&tool, &first, &second] {
+            script(&node.client(), r#"echo call {"value":1,"once":"k"} => {"value":1}"#).await;
+        }
+        assert_eq!(runs.load(Ordering::Relaxed), 3);
+        drop(function);
+        tool.host.sleep(SECOND).await;
+        script(&tool.client().with_timeout(3 * SECOND), "echo call => Unavailable").await;
+    });
+}
