@@ -157,13 +157,16 @@ impl Restore {
     }
 }
 
-/// Returns the command that hands a directory over to the service, if root owns it. The service's
-/// user is taken from the directory that it replaces, such as `data.old` beside `data`.
+/// Returns the command that hands a directory over to the service, if root owns it and its files.
+/// The service's user is taken from the directory that it replaces, such as `data.old` beside `data`.
 #[cfg(unix)]
 fn chown_command(dir: &std::path::Path) -> Option<String> {
     use std::os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _};
     let dir = dir.canonicalize().ok()?;
     dir.metadata().ok().filter(|metadata| metadata.uid() == 0)?;
+    // Root also owns the top of a volume that the service's user has written to through its group.
+    let mut files = dir.read_dir().ok()?.flatten().filter(|it| it.file_name() != "lost+found");
+    files.find(|file| file.metadata().is_ok_and(|metadata| metadata.uid() == 0))?;
     let prefix = [dir.file_name()?.as_bytes(), b"."].concat();
     let siblings = dir.parent()?.read_dir().into_iter().flatten().flatten();
     let owner = siblings
