@@ -5,19 +5,19 @@
 //! The pages on operations (security, the runbook, upgrades), the reference (guarantees, CLI,
 //! metrics) and the internals are in the repository. `docs/README.md` is their index.
 
-/// Publishes a guide as a module. Its examples are tested if `$feature` is enabled.
+/// Publishes a guide as a module. Its examples are tested if every `$feature` is enabled.
 ///
 /// Guides use reference-style links. Markdown takes the first definition of a label, so those in
 /// `links.txt` replace the guide's own file paths with rustdoc paths.
 macro_rules! guide {
-    ($module:ident, $file:literal $(, $feature:literal)?) => {
-        #[cfg(any(not(doctest), all(feature = "tokio" $(, feature = $feature)?)))]
+    ($module:ident, $file:literal $(, $feature:literal)*) => {
+        #[cfg(any(not(doctest), all(feature = "tokio" $(, feature = $feature)*)))]
         #[doc = concat!(include_str!("manual/links.txt"), include_str!(concat!("../docs/guides/", $file)))]
         pub mod $module {}
     };
 }
 
-guide!(tutorial, "tutorial.md", "prometheus");
+guide!(tutorial, "tutorial.md", "json", "prometheus");
 guide!(streams, "streams.md");
 guide!(job_queues, "job-queues.md");
 guide!(event_logs, "event-logs.md");
@@ -26,6 +26,8 @@ guide!(collections, "collections.md");
 guide!(eventual_collections, "eventual-collections.md");
 guide!(groups, "groups.md");
 guide!(changing_types, "changing-types.md");
+guide!(json_access, "json-access.md", "json");
+guide!(http, "http.md");
 guide!(tickets, "tickets.md");
 guide!(zones, "zones.md");
 guide!(attestation, "attestation.md", "tdx");

@@ -1,0 +1,120 @@
+//! Types the commands of `docs/guides/tutorial.md` into shells, and compares their output.
+
+use std::{collections::BTreeMap, fs, time::Instant};
+
+use mosaik_sim::netns::Hosts;
+use mosaik_testkit::TempDir;
+
+use crate::{
+    console::{Step, steps},
+    host::{self, Host, Spec, TIMEOUT, set_access, signal_child},
+    process::Process,
+};
+
+const TUTORIAL: &str = include_str!("../../../docs/guides/tutorial.md");
+const HOSTS: [&str; 3] = ["a", "b", "c"];
+
+/// Starts a host whose working directory is `home`.
+fn start(lan: &Hosts, index: u8, home: &TempDir) -> Host {
+    set_access(home, 1000, 1000, 0o700);
+    let names = (0..).zip(HOSTS).map(|(index, name)| format!("{} {name}\n", lan.addr(index)));
+    // Between hosts, the seeds have to be enough.
+    let env = [("HOME", "/tmp"), ("MOSAIK_MDNS", "off"), ("MOSAIK_PORT_MAPPING", "off")];
+    let spec = Spec {
+        name: HOSTS[usize::from(index)].into(),
+        uid: 1000,
+        groups: vec![1000],
+        env: env.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+        mounts: vec![(home.to_path_buf(), "/tmp".into())],
+        command: vec!["cat".into()],
+        names: names.collect(),
+    };
+    Host::start(lan, index, spec)
+}
+
+fn open_shell(host: &Host) -> Process {
+    Process::start("a shell", &mut host.command("exec bash 2>&1"))
+}
+
+/// Runs a command in a shell. It has to succeed, unless the tutorial shows an error.
+fn enter(shell: &mut Process, step: &Step<'_>) {
+    let deadline = Instant::now() + TIMEOUT;
+    let before = shell.find("its output", deadline, |lines| Some(lines.len()));
+    shell.say(step.command);
+    shell.say(r"printf '\nexit code %s\n' $?");
+    let mut lines = shell.find(step.command, deadline, |lines| {
+        let new = &lines[before..];
+        new.last()?.starts_with("exit code ").then(|| new.to_vec())
+    });
+    let succeeded = lines.pop().is_some_and(|line| line == "exit code 0");
+    lines.retain(|line| !line.is_empty());
+    let shows_error = step.output.iter().any(|line| line.starts_with("mosaik: "));
+    assert_eq!(succeeded, !shows_error, "{step:?}: {lines:?}");
+    assert!(step.output.is_empty() || lines == step.output, "{step:?}: {lines:?}");
+}
+
+/// Returns the first code block in a language.
+fn block(language: &str) -> &'static str {
+    let (_, rest) = TUTORIAL.split_once(&format!("```{language}\n")).expect(language);
+    rest.split("```").next().expect("a block")
+}
+
+#[test]
+fn the_example_is_the_program_of_the_tutorial() {
+    let (_, program) = include_str!("../../../examples/kv.rs").split_once("\n\n").unwrap();
+    assert_eq!(program, block("rust,no_run"));
+}
+
+#[test]
+fn data_replicates_on_one_host() {
+    let Some(lan) = host::lan(1) else { return };
+    let home = TempDir::new();
+    let host = start(&lan, 0, &home);
+    host.run("mkdir -p target/debug && ln -s $(command -v kv) target/debug/");
+    let mut first = None::<Process>;
+    let mut second = open_shell(&host);
+    let sections = ["3. Read and write from a shell", "4. See the data replicate"];
+    for step in sections.iter().flat_map(|heading| steps(TUTORIAL, heading)) {
+        match (step.prompt, step.command) {
+            ("1", "^C") => {
+                let mut program = first.take().expect("a program runs in the first terminal");
+                signal_child(&program, "INT");
+                assert!(program.exited(Instant::now() + TIMEOUT).success());
+            }
+            ("1", command) => {
+                let script = format!("exec {}", command.replace("cargo run --", "kv"));
+                let program = Process::start(command, &mut host.command(&script));
+                if command.starts_with("cargo") {
+                    program.wait_for_log("group is online", TIMEOUT);
+                }
+                first = Some(program);
+            }
+            _ => enter(&mut second, &step),
+        }
+    }
+    let watch = first.expect("the watch runs");
+    let line = watch.find("a change", Instant::now() + TIMEOUT, |lines| lines.first().cloned());
+    assert_eq!(line, block("json").trim_end());
+}
+
+#[test]
+fn three_hosts_survive_the_loss_of_one() {
+    let Some(lan) = host::lan(3) else { return };
+    let homes = HOSTS.map(|_| TempDir::new());
+    let hosts: Vec<_> = (0..).zip(&homes).map(|(index, home)| start(&lan, index, home)).collect();
+    let mut shells: BTreeMap<_, _> = HOSTS.into_iter().zip(hosts.iter().map(open_shell)).collect();
+    let sections = ["5. Run it on three hosts", "6. Lose a host"];
+    for step in sections.iter().flat_map(|heading| steps(TUTORIAL, heading)) {
+        for (name, shell) in &mut shells {
+            if step.prompt.is_empty() || step.prompt == *name {
+                enter(shell, &step);
+            }
+        }
+        if let Some(file) = step.command.strip_prefix("mosaik secret generate ") {
+            for home in &homes[1..] {
+                fs::copy(homes[0].join(file), home.join(file)).unwrap();
+                set_access(&home.join(file), 1000, 1000, 0o600);
+            }
+        }
+    }
+}

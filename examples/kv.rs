@@ -1,0 +1,64 @@
+//! The service of the tutorial, which the files `deploy/kv.*` run: a replicated map that the CLI
+//! reads and writes.
+//!
+//! ```sh
+//! cargo run --example kv --features json,prometheus -- serve data/a
+//! mosaik put stock apples '{"cents":120,"count":3}'    # in a second terminal
+//! ```
+
+use mosaik::{
+    Network,
+    collections::Map,
+    json::{Api, Audience},
+};
+use std::{env, io, net::SocketAddr};
+use tokio::signal::unix::{SignalKind, signal};
+
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Item {
+    cents: u64,
+    count: u32,
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
+    let mut terminate = signal(SignalKind::terminate())?;
+
+    let args: Vec<String> = env::args().skip(1).collect();
+    let network = match &args[..] {
+        [command, dir] if command == "serve" => join(dir).await?,
+        _ => anyhow::bail!("usage: kv serve DIR"),
+    };
+
+    // All servers that open "stock" replicate it. Your own code would use this handle.
+    let stock = Map::<String, Item>::new(&network, "stock");
+
+    // Lets every peer that the network admits, such as the CLI, read and write the map as JSON.
+    let api = Api::new(&network)
+        .readers(Audience::anybody())
+        .writers(Audience::anybody())
+        .with("stock", stock);
+    tokio::spawn(api.serve()?);
+
+    tokio::select! {
+        _ = tokio::signal::ctrl_c() => {}
+        _ = terminate.recv() => {}
+    }
+    network.shutdown().await;
+    Ok(())
+}
+
+async fn join(dir: &str) -> anyhow::Result<Network> {
+    let mut builder = Network::builder("kv").with_data_dir(dir);
+    if let Ok(seeds) = env::var("MOSAIK_BOOTSTRAP") {
+        // A seed needs a known port. Two founders are a majority of three servers.
+        builder = builder.with_bootstrap(seeds).with_addresses(([0, 0, 0, 0], 4400));
+        builder = builder.with_founders(2);
+    }
+    if let Ok(addr) = env::var("KV_METRICS") {
+        builder = builder.with_prometheus_addr(addr.parse::<SocketAddr>()?);
+    }
+    Ok(builder.build().await?)
+}
