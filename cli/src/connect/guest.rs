@@ -25,8 +25,11 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of unknown local nodes dialed per scan. Gossip reveals the rest.
 const MAX_DIALS: usize = 8;
+/// The time for sending the leave message. A full shutdown also lets QUIC connections drain, which
+/// takes longer than a whole request. If the message is lost, nodes notice as after a crash.
+const LEAVE_TIME: Duration = Duration::from_millis(10);
 
-/// A node that has joined a network as a guest. Dropping it blocks until the node has left.
+/// A node that has joined a network as a guest. Dropping it blocks while the node leaves.
 pub(crate) struct Guest {
     pub(crate) network: Network,
     runtime: Handle,
@@ -66,7 +69,8 @@ impl Guest {
 impl Drop for Guest {
     fn drop(&mut self) {
         // Every request that matters has been answered.
-        self.runtime.block_on(self.network.shutdown_within(Duration::ZERO));
+        let stopped = self.network.shutdown_within(Duration::ZERO);
+        _ = self.runtime.block_on(async { tokio::time::timeout(LEAVE_TIME, stopped).await });
     }
 }
 

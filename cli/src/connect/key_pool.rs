@@ -23,7 +23,8 @@ const MAX_KEYS: usize = 1_024;
 const BRIEF_HOLD: Duration = Duration::from_secs(3);
 /// The longest wait for a shared key.
 const MAX_WAIT: Duration = Duration::from_secs(60);
-/// The longest pause between two attempts to get a shared key.
+/// The bounds of the pause between two attempts to get a key.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a command expects to stay connected.
@@ -39,6 +40,28 @@ pub(crate) enum Stay {
 /// used. Blocks while other brief commands hold all shared keys.
 pub(super) fn take(stay: Stay) -> Option<(SecretKey, File)> {
     directories().iter().find_map(|dir| take_from(dir, stay).ok())
+}
+
+/// Waits for other brief commands that use the key in `path`, and locks the file. Returns `None`
+/// if that is not possible within `timeout`.
+pub(super) fn take_turn(path: &Path, timeout: Duration) -> Option<File> {
+    // A pipe can be opened only once, and a lock on Windows would keep others from reading.
+    let file = (cfg!(unix) && path.is_file()).then(|| File::open(path).ok())??;
+    let begun = Instant::now();
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Some(file),
+            Err(TryLockError::WouldBlock) if begun.elapsed() < timeout => thread::sleep(MIN_PAUSE),
+            Err(TryLockError::WouldBlock) => {
+                errln!(
+                    "note: another command uses {}; they may disconnect each other",
+                    path.display()
+                );
+                return None;
+            }
+            Err(TryLockError::Error(_)) => return None,
+        }
+    }
 }
 
 /// Returns the places for the pool, in order of preference.
@@ -77,7 +100,7 @@ fn lock_any(dir: &Path) -> io::Result<File> {
         let mut is_free_soon = false;
         for number in 0..MAX_KEYS {
             if number == SHARED_KEYS && is_free_soon && begun.elapsed() < MAX_WAIT {
-                thread::sleep((begun.elapsed() / 4).clamp(MAX_PAUSE / 20, MAX_PAUSE));
+                thread::sleep((begun.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
                 continue 'attempt;
             }
             let mut options = File::options();

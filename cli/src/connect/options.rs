@@ -48,7 +48,7 @@ pub(crate) struct Options {
 /// The key of a guest. Keep it until the guest's node has stopped.
 pub(crate) struct Identity {
     pub(crate) key: SecretKey,
-    /// The locked file of a key from the pool.
+    /// The locked key file, which keeps other commands from using the key.
     _lock: Option<File>,
 }
 
@@ -68,7 +68,9 @@ impl Options {
         }
         input::SecretOption::print_warnings();
         if let Some(file) = &self.key {
-            return Ok(Identity { key: input::node_key(file)?, _lock: None });
+            let key = input::node_key(file)?;
+            let lock = (stay == Stay::Brief).then(|| key_pool::take_turn(file, self.timeout()));
+            return Ok(Identity { key, _lock: lock.flatten() });
         }
         Ok(match key_pool::take(stay) {
             Some((key, lock)) => Identity { key, _lock: Some(lock) },

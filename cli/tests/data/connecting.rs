@@ -42,6 +42,19 @@ fn parallel_runs_share_eight_private_keys() {
 }
 
 #[test]
+fn parallel_writes_with_one_key_take_turns() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok("key generate operator.key");
+    thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| [(); 3].map(|()| host.ok("push steps 1 --key operator.key")));
+        }
+    });
+    assert_eq!(host.ok("get steps").lines().count(), 24);
+}
+
+#[test]
 fn commands_work_when_all_shared_keys_are_taken_or_damaged() {
     let host = Host::new();
     let _service = Service::start(&host, "a");

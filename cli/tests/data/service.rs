@@ -106,11 +106,11 @@ async fn process() {
 }
 
 async fn with_collections(api: Api, network: &Network, shop: &Store) -> Api {
-    let mails = shop.queue::<Mail>("mails").await.unwrap();
-    let events = shop.log::<String>("events").await.unwrap();
+    let mails = shop.queue::<Mail>("mails").await.expect("a quorum");
+    let events = shop.log::<String>("events").await.expect("a quorum");
     let ratios = shop.map::<String, f64>("ratios");
     let initial = [("a", 0.5), ("b", f64::NAN), ("c", 2.0)];
-    ratios.extend(initial.map(|(key, ratio)| (key.to_owned(), ratio))).await.unwrap();
+    ratios.extend(initial.map(|(key, ratio)| (key.to_owned(), ratio))).await.expect("a quorum");
     api.with("stock", shop.map::<String, Item>("stock"))
         .with("notes", shop.map::<String, String>("notes"))
         .with("numbers", shop.map::<i64, (u128, f64)>("numbers"))
@@ -135,7 +135,12 @@ async fn with_collections(api: Api, network: &Network, shop: &Store) -> Api {
 
 /// Exposes `readings` for `pub` and `tail`.
 fn with_stream(api: Api, network: &Network) -> Api {
-    let producer = network.streams().producer::<f64>().with_stream_id("readings").build().unwrap();
+    let producer = network
+        .streams()
+        .producer::<f64>()
+        .with_stream_id("readings")
+        .build()
+        .expect("a new stream");
     let network = network.clone();
     api.with("readings", producer).with_tail("readings", move || {
         network.streams().consumer::<f64>().with_stream_id("readings").with_own(true).build()
