@@ -14,7 +14,7 @@ use mosaik::{
 use std::{env, io, net::SocketAddr};
 use tokio::signal::unix::{SignalKind, signal};
 
-#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Item {
     cents: u64,
     count: u32,

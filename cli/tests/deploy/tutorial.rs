@@ -44,7 +44,9 @@ fn enter(shell: &mut Process, step: &Step<'_>) {
     shell.say(r"printf '\nexit code %s\n' $?");
     let mut lines = shell.find(step.command, deadline, |lines| {
         let new = &lines[before..];
-        new.last()?.starts_with("exit code ").then(|| new.to_vec())
+        // The shell may report a killed job after this line.
+        let end = new.iter().position(|line| line.starts_with("exit code "))?;
+        Some(new[..=end].to_vec())
     });
     let succeeded = lines.pop().is_some_and(|line| line == "exit code 0");
     lines.retain(|line| !line.is_empty());
