@@ -168,7 +168,7 @@ fn open_requests_do_not_delay_a_shutdown() {
         service.serve(service.api().with("map", store.map::<u8, u8>("map")).with("jobs", jobs));
         let client = tool.client();
         let _watch = client.request("map", "watch", r#"{"stale":true}"#).await.unwrap();
-        let take = script(&client, r#"jobs take {"wait_ms":60000} => {"job":null}"#);
+        let take = script(&client, r#"jobs take {"wait_ms":60000} => Unavailable"#);
         let shutdown = async {
             service.host.sleep(SECOND).await;
             let start = service.now();
