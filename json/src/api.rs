@@ -22,10 +22,10 @@ use crate::{
     clock::{Clock, before},
     resource::{Context, Resource},
     server::Server,
-    wire::{self, Description, LISTINGS},
+    wire::{self, Description, Function, LISTINGS},
 };
 
-/// The names of one `Api`. Each needs up to two of the 1,024 functions that a node can advertise.
+/// The names of one `Api`. Each needs up to three of the 1,024 functions that a node can advertise.
 const NAMES: usize = 256;
 
 /// Serves collections, streams and functions as JSON. See the [crate's example](crate).
@@ -190,16 +190,18 @@ impl Api {
         server: &Arc<Server>,
         served: &mut Vec<Served>,
     ) -> Result<(), BuilderError> {
-        if server.resource.read.is_some() {
-            let handler =
-                self.readers.restrict(self.handler(wire::function_name(&server.name, false)));
+        let streams = [
+            (Function::Read, &self.readers, server.resource.read.is_some()),
+            (Function::Wait, &self.writers, server.resource.wait.is_some()),
+        ];
+        for (function, audience, _) in streams.into_iter().filter(|(.., is_served)| *is_served) {
+            let handler = audience.restrict(self.handler(function.of(&server.name)));
             let server = Arc::clone(server);
-            let read = move |request, _| Arc::clone(&server).read(request);
+            let read = move |request, _| Arc::clone(&server).read(function, request);
             served.push(Box::new(handler.serve_stream(read)?));
         }
         if server.resource.write.is_some() {
-            let handler =
-                self.writers.restrict(self.handler(wire::function_name(&server.name, true)));
+            let handler = self.writers.restrict(self.handler(Function::Write.of(&server.name)));
             let server = Arc::clone(server);
             let write = move |upload, call: CallContext| {
                 Arc::clone(&server).write(upload, call.caller().id())

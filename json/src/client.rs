@@ -31,7 +31,7 @@ use crate::{
     clock::{before, lock, yield_now},
     error::{Error, ErrorKind, Result},
     operations::{Kind, Operation},
-    wire::{self, Description, Frame, KIND, Request, WAIT_MS_MAX},
+    wire::{self, Description, Frame, Function, KIND, NO_JOB, Request},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -138,7 +138,9 @@ impl Client {
     ) -> Result<String> {
         let found = find(operation)?;
         let request = new_request(name, operation, arguments)?;
-        if found.writes {
+        if operation == "take" {
+            self.take(name, &request).await
+        } else if found.writes {
             self.write(name, &request).await
         } else if found.streams {
             let first = Lines::open(self, name, request).await?.next().await;
@@ -148,13 +150,31 @@ impl Client {
         }
     }
 
+    /// Asks for a job, and again whenever the queue has one, until `wait_ms` is over (JSON-11).
+    async fn take(&self, name: &str, request: &Request) -> Result<String> {
+        let mut line = self.write(name, request).await?;
+        let wait = Arguments::parse(&request.arguments)?.millis("wait_ms")?.unwrap_or_default();
+        let mut over = pin!(self.router.clock.sleep(wait));
+        while line == NO_JOB && !wait.is_zero() {
+            let turn = async {
+                let turn = lines::wait_for_job(self, name).await;
+                // The next write reports a failure that lasts.
+                if turn.is_err() {
+                    self.router.clock.tick().await;
+                }
+                turn
+            };
+            let Some(_turn) = before(&mut over, turn).await else { break };
+            line = self.write(name, request).await?;
+        }
+        Ok(line)
+    }
+
     /// Sends a write until one node may have executed it (JSON-05).
     async fn write(&self, name: &str, request: &Request) -> Result<String> {
         // Invalid arguments are left for the service to report.
-        let has_hints = matches!(&*request.operation, "take" | "call");
-        let hints = has_hints.then(|| Arguments::parse(&request.arguments).ok()).flatten();
-        let wait = hints.as_ref().and_then(|it| it.millis("wait_ms").ok()?).unwrap_or_default();
-        let once = hints.and_then(|it| it.optional::<String>("once").ok()?);
+        let call = (request.operation == "call").then(|| Arguments::parse(&request.arguments));
+        let once = call.and_then(|arguments| arguments.ok()?.optional::<String>("once").ok()?);
         let is_sent = &AtomicBool::new(false);
         let is_retry = &AtomicBool::new(false);
         let is_late = &AtomicBool::new(false);
@@ -162,10 +182,8 @@ impl Client {
         let limit = async {
             self.router.clock.sleep(self.timeout).await;
             is_late.store(true, Ordering::Relaxed);
-            let grace = if is_retry.load(Ordering::Relaxed) { RETRY_GRACE } else { Duration::ZERO };
-            let extra = grace + wait.min(Duration::from_millis(WAIT_MS_MAX));
-            if !extra.is_zero() && is_sent.load(Ordering::Relaxed) {
-                self.router.clock.sleep(extra).await;
+            if is_retry.load(Ordering::Relaxed) && is_sent.load(Ordering::Relaxed) {
+                self.router.clock.sleep(RETRY_GRACE).await;
             }
         };
         let attempt = |route: Arc<Route>| async move {
@@ -194,14 +212,15 @@ impl Client {
             }
         };
         let mut last = None;
-        let attempts = self.router.retry(name, true, once.as_deref(), &mut last, attempt);
+        let attempts =
+            self.router.retry(name, Function::Write, once.as_deref(), &mut last, attempt);
         let result = before(limit, attempts).await;
         match result {
             Some(result) => result,
             None if is_sent.load(Ordering::Relaxed) => {
                 Err(unknown_outcome("the request timed out"))
             }
-            None => Err(self.router.timed_out(name, true, last)),
+            None => Err(self.router.timed_out(name, Function::Write, last)),
         }
     }
 }

@@ -38,10 +38,14 @@ pub struct Resource {
     pub(crate) replica: Replica,
     pub(crate) read: Option<Operations<Response>>,
     pub(crate) write: Option<Operations<Write>>,
+    /// Responds with a line whenever a queue has a job for the caller.
+    pub(crate) wait: Option<Wait>,
 }
 
 /// Runs a request whose operation and argument names are in the table of its kind.
 type Operations<T> = Box<dyn Fn(&Request<'_>) -> Result<T> + Send + Sync>;
+
+type Wait = Box<dyn Fn(Clock) -> Response + Send + Sync>;
 
 /// A write whose input is converted. It does nothing until it is polled.
 pub(crate) type Write = BoxFuture<'static, Result<String>>;
@@ -86,7 +90,7 @@ pub(crate) enum Replica {
 
 impl Resource {
     fn new(kind: Kind, rust_type: String, replica: Replica) -> Self {
-        Self { kind, rust_type, replica, read: None, write: None }
+        Self { kind, rust_type, replica, read: None, write: None, wait: None }
     }
 
     fn reads(

@@ -23,7 +23,7 @@ use crate::{
     error::{Error, ErrorKind, Result},
     operations::Operation,
     resource::{Context, Line, Request, Resource, Response},
-    wire::{self, Failure, Frame, KIND},
+    wire::{self, Failure, Frame, Function, KIND},
 };
 
 /// The streams that one `Api` keeps open.
@@ -46,11 +46,13 @@ struct OpenStream(Arc<AtomicUsize>);
 impl Server {
     pub(crate) fn read(
         self: Arc<Self>,
+        function: Function,
         request: wire::Request,
     ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
         let node = self.node;
         let clock = self.context.clock.clone();
-        let frames = stream::once(async move { self.open(&request).await }).try_flatten().boxed();
+        let frames =
+            stream::once(async move { self.open(function, &request).await }).try_flatten().boxed();
         let frames = stream::unfold((frames, clock), |(mut frames, clock)| async move {
             let beat = async {
                 if !clock.second().await {
@@ -100,7 +102,16 @@ impl Server {
         Ok(line)
     }
 
-    async fn open(&self, request: &wire::Request) -> Result<BoxStream<'static, Result<Frame>>> {
+    async fn open(
+        &self,
+        function: Function,
+        request: &wire::Request,
+    ) -> Result<BoxStream<'static, Result<Frame>>> {
+        if function == Function::Wait {
+            self.resource.replica.check()?;
+            let wait = self.resource.wait.as_ref().expect("only such resources serve waits");
+            return Ok(self.frames(wait(self.context.clock.clone()), false, None));
+        }
         if request.operation == KIND {
             return Ok(self.frames(
                 Response::one(Object::of(KIND, &self.resource.kind))?,

@@ -18,6 +18,8 @@ pub(crate) const LISTINGS: usize = 16;
 pub(crate) const WAIT_MS_MAX: u64 = 300_000;
 /// The operation that returns the kind of a name, to readers and to writers.
 pub(crate) const KIND: &str = "kind";
+/// The result of a `take` that found no job.
+pub(crate) const NO_JOB: &str = r#"{"job":null}"#;
 const NAME_BYTES: usize = 128;
 
 /// A name that an [`Api`](crate::Api) serves.
@@ -35,6 +37,16 @@ pub struct Description {
     pub operations: Vec<String>,
     /// The nodes that serve it.
     pub nodes: Vec<PeerId>,
+}
+
+/// The functions that serve a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Function {
+    Read,
+    Write,
+    /// Tells a writer when a queue has a job for it. A waiting `take` would otherwise hold one of the few
+    /// uploads of its peer, and have an unknown outcome if its node were lost.
+    Wait,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,8 +82,15 @@ pub fn is_valid_name(name: &str) -> bool {
         && name.chars().all(|c| is_word(c) || "-.:".contains(c))
 }
 
-pub(crate) fn function_name(name: &str, writes: bool) -> String {
-    format!("mosaik.json/{}/{name}", if writes { "write" } else { "read" })
+impl Function {
+    pub(crate) fn of(self, name: &str) -> String {
+        let function = match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Wait => "wait",
+        };
+        format!("mosaik.json/{function}/{name}")
+    }
 }
 
 pub(crate) fn listing_name(slot: usize) -> String {

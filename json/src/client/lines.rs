@@ -22,7 +22,7 @@ use super::{
 use crate::{
     clock::{Clock, before},
     error::{Error, Result},
-    wire::{Failure, Frame, Request},
+    wire::{Failure, Frame, Function, Request},
 };
 
 /// The time without a heartbeat after which a read moves to another node. It doubles while that brings
@@ -68,7 +68,9 @@ impl Lines {
     }
 
     pub(super) async fn open(client: &Client, name: &str, request: Request) -> Result<Self> {
-        let response = read(client, name, |route| Response::open(client, route, &request)).await?;
+        let response =
+            read(client, name, Function::Read, |route| Response::open(client, route, &request))
+                .await?;
         let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
@@ -97,22 +99,32 @@ impl fmt::Debug for Lines {
 
 /// Reads a response of one line.
 pub(super) async fn read_one(client: &Client, name: &str, request: &Request) -> Result<String> {
-    read(client, name, |route| async move {
+    read(client, name, Function::Read, |route| async move {
         let line = Response::open(client, route, request).await?.line().await?;
         Ok(line.ok_or_else(|| Error::unavailable("the response is empty"))?)
     })
     .await
 }
 
+/// Waits until a queue has a job. The node keeps others waiting for that job until the result is dropped.
+pub(super) async fn wait_for_job(client: &Client, name: &str) -> Result<impl Send + use<>> {
+    let request = &Request { operation: String::new(), arguments: String::new(), cursor: None };
+    let open = |route| Response::open(client, route, request);
+    let mut response = read(client, name, Function::Wait, open).await?;
+    response.line().await.map_err(|_| Error::unavailable("the serving node was lost"))?;
+    Ok(response)
+}
+
 async fn read<T, F: Future<Output = Result<T, Setback>>>(
     Client { router, timeout }: &Client,
     name: &str,
+    function: Function,
     attempt: impl Fn(Arc<Route>) -> F,
 ) -> Result<T> {
     let mut last = None;
-    let attempts = router.retry(name, false, None, &mut last, attempt);
+    let attempts = router.retry(name, function, None, &mut last, attempt);
     let result = before(router.clock.sleep(*timeout), attempts).await;
-    result.unwrap_or_else(|| Err(router.timed_out(name, false, last)))
+    result.unwrap_or_else(|| Err(router.timed_out(name, function, last)))
 }
 
 fn into_result(line: String) -> Result<String> {
@@ -136,7 +148,9 @@ impl Reader {
             self.request.cursor = self.response.cursor;
             self.client.router.clock.tick().await;
             let (client, request) = (&self.client, &self.request);
-            let response = read(client, &self.name, |route| Response::open(client, route, request));
+            let response = read(client, &self.name, Function::Read, |route| {
+                Response::open(client, route, request)
+            });
             self.response = response.await?;
         }
     }

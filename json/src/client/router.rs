@@ -24,7 +24,7 @@ use super::unknown_outcome;
 use crate::{
     clock::{Clock, lock},
     error::{Error, ErrorKind, Result},
-    wire::{self, Failure, Frame, LISTINGS, Request},
+    wire::{self, Failure, Frame, Function, LISTINGS, Request},
 };
 
 /// The time in which a node must accept a request. It exceeds `CALL_GRACE`, after which a refusal is final.
@@ -90,24 +90,24 @@ impl Router {
     pub(super) async fn retry<T, F: Future<Output = Result<T, Setback>>>(
         &self,
         name: &str,
-        writes: bool,
+        function: Function,
         once: Option<&str>,
         last: &mut Option<Error>,
         attempt: impl Fn(Arc<Route>) -> F,
     ) -> Result<T> {
         let mut tried = Vec::new();
         loop {
-            let function = wire::function_name(name, writes);
+            let id = function.of(name);
             // JSON-12: only the node that has seen a key remembers it.
             let home = once.filter(|_| self.node.is_none()).map(|key| {
                 let weight = |node: &PeerId| Digest::from_parts(&[key, &node.to_string()]);
-                self.nodes(&function).into_iter().max_by_key(weight)
+                self.nodes(&id).into_iter().max_by_key(weight)
             });
             if home == Some(None) {
                 self.clock.tick().await;
                 continue;
             }
-            let route = self.route((function, home.flatten().or(self.node)));
+            let route = self.route((id, home.flatten().or(self.node)));
             let result = attempt(Arc::clone(&route)).await;
             if !matches!(result, Err(Setback::NoNode)) {
                 route.was_served.store(true, Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl Router {
                     }
                 }
                 Err(Setback::NoNode) => {
-                    let error = self.timed_out(name, writes, last.clone());
+                    let error = self.timed_out(name, function, last.clone());
                     if error.kind() != ErrorKind::Unavailable {
                         return Err(error);
                     }
@@ -136,8 +136,12 @@ impl Router {
     }
 
     /// Explains why no node has served a request.
-    pub(super) fn timed_out(&self, name: &str, writes: bool, last: Option<Error>) -> Error {
-        let target = (wire::function_name(name, writes), self.node);
+    pub(super) fn timed_out(&self, name: &str, function: Function, last: Option<Error>) -> Error {
+        let target = (function.of(name), self.node);
+        let (other, access) = match function {
+            Function::Read => (Function::Write, "writing"),
+            _ => (Function::Read, "reading"),
+        };
         let route = lock(&self.routes).get(&target).cloned();
         let is_served = |function: String| !self.nodes(&function).is_empty();
         let place = self.node.map_or_else(String::new, |node| format!(" on the node {node}"));
@@ -147,8 +151,7 @@ impl Router {
             || is_served(target.0)
         {
             Error::unavailable(format_args!("`{name}` cannot be reached{place}; nothing changed"))
-        } else if is_served(wire::function_name(name, !writes)) {
-            let access = if writes { "reading" } else { "writing" };
+        } else if is_served(other.of(name)) {
             let why = format_args!("`{name}` is served only for {access}{place}; nothing changed");
             Error::new(ErrorKind::NotPermitted, why)
         } else if (0..LISTINGS).map(wire::listing_name).any(is_served) {

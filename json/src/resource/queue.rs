@@ -1,8 +1,8 @@
 //! The operations of `Queue`. A job is taken without a worker, under a deadline (JSON-11).
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures::{FutureExt, future::select, lock::Mutex};
+use futures::{FutureExt, lock::Mutex, stream};
 use mosaik_collections::{JobId, NewJob, Queue, Value};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Delivery, Failure, Receipt},
@@ -10,15 +10,15 @@ use mosaik_proto::{
 };
 
 use super::{
-    Context, Replica, Request, Resource, Response, Write, rust_type, versioned, write, write_error,
+    Line, Replica, Request, Resource, Response, Write, rust_type, versioned, write, write_error,
 };
 use crate::{
     arguments::{Arguments, Json},
-    clock::before,
+    clock::{Clock, SECOND},
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Kind,
-    wire::{MAX_REQUEST_BYTES, WAIT_MS_MAX},
+    wire::{MAX_REQUEST_BYTES, NO_JOB, WAIT_MS_MAX},
 };
 
 /// The time in which a job must be confirmed, unless `take` says otherwise.
@@ -32,8 +32,46 @@ impl<T: Value + Json> From<Queue<T, false>> for Resource {
 
 impl<T: Value + Json> From<Queue<T>> for Resource {
     fn from(queue: Queue<T>) -> Self {
-        let turn = Arc::default();
-        reads(queue.clone()).writes(move |request| any_write(queue.clone(), &turn, request))
+        let waiters = Arc::new(Waiters { queue: queue.clone(), turn: Mutex::new(Arc::default()) });
+        let mut resource = reads(queue.clone()).writes(move |it| any_write(queue.clone(), it));
+        resource.wait = Some(Box::new(move |clock| Arc::clone(&waiters).wait(clock)));
+        resource
+    }
+}
+
+/// The clients that wait for a job. A job wakes one of them, so that not all send a command for it.
+struct Waiters<T: Value> {
+    queue: Queue<T>,
+    /// Locked by the client that is next. Each client that was woken holds a clone of the `Arc`.
+    turn: Mutex<Arc<()>>,
+}
+
+impl<T: Value> Waiters<T> {
+    fn wait(self: Arc<Self>, clock: Clock) -> Response {
+        let lines = stream::unfold((self, clock, None), |(this, clock, woken)| async move {
+            // A client ends its request once it has the job. One that has stalled gives it up here.
+            if let Some(_woken) = woken {
+                clock.sleep(SECOND).await;
+            }
+            let woken = this.next_job(&clock).await;
+            Some((Line(Object::default().finish(), None), (this, clock, Some(woken))))
+        });
+        Response::following(None, lines)
+    }
+
+    async fn next_job(&self, clock: &Clock) -> Arc<()> {
+        let turn = self.turn.lock().await;
+        loop {
+            let updated = self.queue.when().updated();
+            let ready = self.queue.stats().ready;
+            if ready >= Arc::strong_count(&turn) as u64 {
+                return Arc::clone(&turn);
+            }
+            // No write shows that a woken client has left without its job.
+            if ready == 0 || !clock.tick().await {
+                updated.await;
+            }
+        }
     }
 }
 
@@ -63,24 +101,19 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     })
 }
 
-fn any_write<T: Value + Json>(
-    queue: Queue<T>,
-    turn: &Arc<Mutex<()>>,
-    request: &Request<'_>,
-) -> Result<Write> {
+fn any_write<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
     let command = match request.operation {
         "push" => return push(queue, arguments),
         "take" => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
+            // The client does the waiting.
             let wait = arguments.millis("wait_ms")?.unwrap_or_default();
             if millis(wait) > WAIT_MS_MAX {
                 let why = format_args!("must be at most {WAIT_MS_MAX}");
                 return Err(arguments.invalid("wait_ms", why));
             }
-            return Ok(
-                take(queue, Arc::clone(turn), timeout, wait, request.context.clone()).boxed()
-            );
+            return Ok(take(queue, timeout).boxed());
         }
         "revive" => {
             let id = arguments.required("id")?;
@@ -137,56 +170,22 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
     )
 }
 
-async fn take<T: Value + Json>(
-    queue: Queue<T>,
-    turn: Arc<Mutex<()>>,
-    timeout: Duration,
-    wait: Duration,
-    context: Context,
-) -> Result<String> {
+async fn take<T: Value + Json>(queue: Queue<T>, timeout: Duration) -> Result<String> {
     // A client that polls an empty queue writes nothing, so the replica must be current.
     if queue.stats().ready == 0 {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
     }
-    if let Some(job) = take_ready(&queue, timeout).await? {
-        return Ok(job);
-    }
-    let none = Object::of("job", &()).finish();
-    if wait.is_zero() {
-        return none;
-    }
-    let waited = pin!(context.clock.sleep(wait));
-    let mut over = select(waited, context.stopping.clone());
-    // One client waits at a time. Otherwise each push would make all of them send a command.
-    let Some(_turn) = before(&mut over, turn.lock()).await else { return none };
-    // Another node may serve the client while this one is offline, so that ends the wait.
-    while queue.is_online() {
-        let updated = queue.when().updated();
-        if let Some(job) = take_ready(&queue, timeout).await? {
-            return Ok(job);
-        }
-        if before(select(updated, queue.when().offline()), &mut over).await.is_some() {
-            break;
-        }
-    }
-    none
-}
-
-async fn take_ready<T: Value + Json>(
-    queue: &Queue<T>,
-    timeout: Duration,
-) -> Result<Option<String>> {
     while queue.stats().ready > 0 {
         let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
         let (_, answer) = queue.execute(command).await.map_err(write_error)?;
         let Answer::Taken(deliveries) = answer else { break };
         let Some(delivery) = deliveries.first() else { break };
         match job::<T>(delivery) {
-            Ok(line) => return Ok(Some(line)),
-            Err(error) => return_unconvertible(queue, delivery.receipt, &error).await,
+            Ok(line) => return Ok(line),
+            Err(error) => return_unconvertible(&queue, delivery.receipt, &error).await,
         }
     }
-    Ok(None)
+    Ok(NO_JOB.into())
 }
 
 fn job<T: Value + Json>(delivery: &Delivery) -> Result<String> {

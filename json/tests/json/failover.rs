@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::{StreamExt, future::join_all};
 use mosaik::{
     CollectionConfig, GroupId,
-    collections::{Map, Store, eventual},
+    collections::{Map, Queue, Store, eventual},
     discovery::ConfigBuilder,
     driver::{
         Network,
@@ -55,6 +55,7 @@ async fn member(host: Host) {
             "log",
             mosaik::collections::Log::<u8>::writer_with_config(&node.network, "log", config()),
         )
+        .with("jobs", Queue::<u8>::writer_with_config(&node.network, "jobs", config()))
         .with("notes", eventual::Map::<u8, u8>::new(&node.network, "notes"))
         .with_tail("numbers", move || streams.consume::<u8>());
     api.serve().unwrap().await;
@@ -297,6 +298,31 @@ fn json_08_a_reset_that_is_cut_starts_again() {
 }
 
 #[test]
+fn json_11_a_waiting_take_moves_to_another_node() {
+    for victim in MEMBERS {
+        let (mut world, tool) = cluster(1);
+        // The first write needs all founders (RAFT-14).
+        let client = tool.client();
+        run(
+            &mut world,
+            async move { script(&client, r#"jobs remove {"id":1} => NotFound"#).await },
+        );
+        world.schedule(world.now() + 2 * SECOND, Fault::Crash(victim));
+        run(&mut world, async move {
+            let jobs = tool.client().queue::<u8>("jobs");
+            let push = async {
+                tool.host.sleep(8 * SECOND).await;
+                jobs.push(&7).await.unwrap();
+                tool.now()
+            };
+            let (job, pushed) = futures::join!(jobs.take(SECOND, 60 * SECOND), push);
+            assert_eq!(job.unwrap().unwrap().value, 7);
+            assert!(tool.now() - pushed < SECOND, "{:?}", tool.now() - pushed);
+        });
+    }
+}
+
+#[test]
 fn an_export_survives_a_pause_of_its_node() {
     let mut world = World::new(1);
     let [service, tool] = start(&mut world);
@@ -305,10 +331,14 @@ fn an_export_survives_a_pause_of_its_node() {
         map.when().online().await;
         map.extend((0..12).map(|key| (key, "x".repeat(100_000)))).await.unwrap();
         service.serve(service.api().with("map", map));
-        tool.client().request("map", "list", "").await.unwrap()
+        let mut lines = tool.client().request("map", "list", "").await.unwrap();
+        lines.next().await.unwrap().unwrap();
+        lines
     });
     world.inject(Fault::Freeze(HostId(0), 5 * SECOND));
-    assert_eq!(run(&mut world, lines.map(Result::unwrap).count()), 12);
+    let frozen = world.now();
+    assert_eq!(run(&mut world, lines.map(Result::unwrap).count()), 11);
+    assert!(world.now() >= frozen + 5 * SECOND, "the export ended before the pause did");
 }
 
 #[test]

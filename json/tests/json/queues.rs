@@ -81,27 +81,30 @@ fn a_job_is_released_rejected_revived_and_removed() {
 }
 
 #[test]
-fn a_take_waits_beyond_the_timeout_and_one_job_costs_few_writes() {
+fn json_11_waiting_takes_outlast_the_timeout_block_no_write_and_are_woken_singly() {
     simulate(|[service, tool]| async move {
         let jobs = Queue::<u8>::new(&service.network, "jobs");
         jobs.when().online().await;
         service.serve(service.api().with("jobs", jobs.clone()));
         let remote = tool.client().with_timeout(2 * SECOND).queue::<u8>("jobs");
-        let takes = join_all((0..50).map(|_| async {
+        let takes = join_all((0..200).map(|_| async {
             remote.take(60 * SECOND, 20 * SECOND).await.unwrap().map(|_| tool.now())
         }));
         let push = async {
             service.host.sleep(10 * SECOND).await;
             let before = jobs.version().0.0;
-            jobs.push(1).await.unwrap();
+            remote.push(&1).await.unwrap();
             let pushed = service.now();
             service.host.sleep(SECOND / 2).await;
             (pushed, jobs.version().0.0 - before)
         };
         let (takes, (pushed, writes)) = futures::join!(takes, push);
         let taken: Vec<_> = takes.into_iter().flatten().collect();
-        assert!(taken.len() == 1 && taken[0] - pushed < Duration::from_millis(50), "{taken:?}");
-        assert!(writes <= 3, "50 waiting clients made {writes} writes for one job");
+        assert!(
+            taken.len() == 1 && taken[0].saturating_sub(pushed) < Duration::from_millis(50),
+            "{taken:?}"
+        );
+        assert!(writes <= 3, "200 waiting clients made {writes} writes for one job");
     });
 }
 
