@@ -4,4 +4,5 @@ mod calls;
 mod exchanges;
 mod nodes;
 mod parties;
+mod queues_and_locks;
 mod table;

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use mosaik::{
     Bytes,
-    collections::{CollectionConfig, Error, Map, OperatorError, Store, eventual},
+    collections::{CollectionConfig, Error, Log, Map, OperatorError, Queue, Store, eventual},
     groups::{Blocked, Rejection},
 };
 use mosaik_sim::level2::Network;
@@ -170,6 +170,48 @@ macro_rules! suite {
 suite!(raft, Map<u32, Bytes>, |node| Map::new(node, "map"));
 suite!(in_a_store, Map<u32, Bytes>, |node| Store::new(node, "store").map("map"));
 suite!(crdt, eventual::Map<u32, Bytes>, |node| eventual::Map::new(node, "map"));
+
+/// GRP-111: joining, taking and confirming add no data.
+#[test]
+fn a_queue_that_has_filled_its_volume_can_be_drained() {
+    for in_store in [false, true] {
+        let mut nodes = Nodes::new(1);
+        let (node, _volume) = start(&mut nodes, 6 * MB);
+        let queue = if in_store {
+            let store = <Store>::new(&node, "store");
+            nodes.wait(async move { store.queue::<Bytes>("queue").await }).expect("opened")
+        } else {
+            Queue::new(&node, "queue")
+        };
+        let pushed = (0..60).position(|_| is_disk_full(&nodes.wait(queue.push(value(100 * KB)))));
+        let pushed = pushed.expect("the volume cannot hold that much");
+        assert!(pushed > 22 && queue.len() == pushed, "{pushed} jobs");
+
+        let mut worker = queue.worker(4);
+        nodes.wait(async move {
+            for _ in 0..pushed {
+                worker.next().await.expect("a job").confirm().await.expect("confirmed");
+            }
+        });
+        pass(&mut nodes, 30);
+        nodes.wait(queue.push(value(MB))).expect("there is room again");
+        assert_eq!(queue.len(), 1);
+    }
+}
+
+/// GRP-111
+#[test]
+fn a_log_that_has_filled_its_volume_can_be_trimmed() {
+    let mut nodes = Nodes::new(1);
+    let (node, _volume) = start(&mut nodes, 6 * MB);
+    let log = Log::<Bytes>::new(&node, "log");
+    let appended = (0..60).position(|_| is_disk_full(&nodes.wait(log.append(value(100 * KB)))));
+    assert_eq!(appended, Some(log.len()));
+    nodes.wait(log.trim(log.last_offset().expect("an entry"))).expect("trimmed");
+    pass(&mut nodes, 30);
+    nodes.wait(log.append(value(MB))).expect("there is room again");
+    assert_eq!(log.len(), 1);
+}
 
 fn open(node: &Network) -> Map<u32, Bytes> {
     Map::new_with_config(node, "map", CollectionConfig::default().with_founders(3))
