@@ -91,6 +91,7 @@ async fn respond(network: Network, store: Store, request: Request) -> Result<Res
         Request::Replay(count) => response.times.push(replay(&store, count).await?),
         Request::Starts(count) => response.times = starts(&queue, count).await?,
         Request::Fill(count) => {
+            store.when().online().await;
             for batch in batches(count) {
                 queue.push_many(batch).await?;
             }

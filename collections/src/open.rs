@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
+use mosaik_driver::groups::Blocked;
 use mosaik_proto::discovery::Abilities;
 
 use crate::{Error, OperatorError, SyncError, content::Content, handle::Handle};
@@ -40,14 +41,26 @@ impl<C: Content> Handle<C> {
                 std::future::pending::<()>().await;
             }
         };
-        if let Either::Right((synced, _)) = select(pin!(stored), self.sync()).await {
-            synced.map_err(OpenError::Unavailable)?;
-        }
+        let synced = match select(pin!(stored), pin!(self.sync_after_catching_up())).await {
+            Either::Left(_) => Ok(()),
+            Either::Right((synced, _)) => synced,
+        };
         if binding.has_data() {
             return Ok(());
         }
+        synced.map_err(OpenError::Unavailable)?;
         self.admin().check_abilities(Abilities::QUEUES).await.map_err(OpenError::Members)?;
         let command = open(&binding.reported_name());
         self.write((), Ok(command)).await.map(drop).map_err(OpenError::Write)
+    }
+
+    /// A large store takes longer to load or to fetch than one linearizable read may wait.
+    async fn sync_after_catching_up(&self) -> Result<(), SyncError> {
+        loop {
+            match self.sync().await {
+                Err(SyncError::Unavailable(Blocked::Loading | Blocked::CatchingUp)) => {}
+                synced => return synced.map(drop),
+            }
+        }
     }
 }

@@ -83,7 +83,8 @@ impl Default for Settings {
 
 impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// Opens the job queue `name` in this store. A writer creates it if the store does not have it
-    /// yet, which needs a quorum. Later calls return at once.
+    /// yet, which needs a quorum. It waits while this node loads the store or catches up. Later calls
+    /// return at once.
     ///
     /// From then on, nodes that run a version of mosaik without this method cannot join the store.
     ///

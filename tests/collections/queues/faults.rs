@@ -3,9 +3,13 @@
 use std::{array, time::Duration};
 
 use futures::FutureExt;
-use mosaik::collections::{Error, Job, JobFailure, NewJob, Queue, Store, Worker};
+use mosaik::{
+    Bytes,
+    collections::{Error, Job, JobFailure, NewJob, Queue, Store, Worker},
+};
+use mosaik_sim::level2::{Bottleneck, Paths};
 
-use crate::collections::deletion::hosts::Hosts;
+use crate::collections::{deletion::hosts::Hosts, simulated_nodes::Nodes};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -139,4 +143,25 @@ fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
     let mut worker = first.worker(2);
     let jobs = [next(&mut hosts, &mut worker), next(&mut hosts, &mut worker)];
     assert_eq!(jobs.map(|job| *job + 10 * job.deliveries()).iter().sum::<u32>(), 21 + 12);
+}
+
+#[test]
+fn que_20_opening_a_queue_waits_for_a_long_catch_up() {
+    let mut nodes = Nodes::new(1);
+    nodes.0.speak_quic(Paths::default());
+    let [first, second] = [(); 2].map(|()| nodes.start(|builder| builder));
+    let link = Bottleneck { bits_per_second: 400_000, queue: SECOND / 10 };
+    nodes.0.limit_link(first.host, second.host, link);
+    let store = <Store>::new(&first.network, "app");
+    nodes.wait(store.when().online());
+    let map = store.map::<u32, Bytes>("map");
+    (0..50).for_each(|key| _ = nodes.wait(map.insert(key, vec![7; 10_000].into())));
+    let open = |store: Store| async move { store.queue::<u32>("jobs").await };
+    let queue = nodes.wait(open(store)).expect("created");
+    nodes.wait(queue.push(1_u32)).expect("pushed");
+
+    let start = nodes.0.now();
+    let queue = nodes.wait(open(Store::new(&second.network, "app"))).expect("opened");
+    assert!(nodes.0.now().since(start) > 5 * SECOND, "the catch-up was too short for this test");
+    assert_eq!(queue.len(), 1);
 }
