@@ -156,9 +156,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {
-        let mut bytes = BytesMut::new();
-        self.encode_into(&mut bytes)?;
-        Ok(bytes.freeze())
+        stack_buffer::to_bytes(self)
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 //! Writing each field directly would reload the `BytesMut`'s length from memory after the previous
 //! field's store. The position in the stack buffer stays in a register.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
 use super::strict_serializer::Strict;
@@ -15,9 +15,8 @@ const STAGE: usize = 64;
 #[inline(always)]
 pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> postcard::Result<()> {
     let mut stage = [0; STAGE];
-    let mut serializer = postcard::Serializer { output: Staged { stage: &mut stage, at: 0, into } };
-    value.serialize(Strict(&mut serializer))?;
-    let (at, length) = (serializer.output.at, into.len());
+    let at = serialize(value, &mut stage, into)?;
+    let length = into.len();
     if into.capacity() - length >= STAGE {
         into.extend_from_slice(&stage);
         into.truncate(length + at);
@@ -25,6 +24,30 @@ pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> postcard::
         spill(into, &stage[..at], &[]);
     }
     Ok(())
+}
+
+/// Returns the encoding of a value. A short one takes one allocation.
+pub(super) fn to_bytes<T: Serialize>(value: &T) -> postcard::Result<Bytes> {
+    let mut stage = [0; STAGE];
+    let mut spilled = BytesMut::new();
+    let at = serialize(value, &mut stage, &mut spilled)?;
+    if spilled.is_empty() {
+        return Ok(Bytes::copy_from_slice(&stage[..at]));
+    }
+    spilled.extend_from_slice(&stage[..at]);
+    Ok(spilled.freeze())
+}
+
+/// Returns the number of bytes that remain in `stage`. Those before them are in `into`.
+#[inline(always)]
+fn serialize<T: Serialize>(
+    value: &T,
+    stage: &mut [u8; STAGE],
+    into: &mut BytesMut,
+) -> postcard::Result<usize> {
+    let mut serializer = postcard::Serializer { output: Staged { stage, at: 0, into } };
+    value.serialize(Strict(&mut serializer))?;
+    Ok(serializer.output.at)
 }
 
 struct Staged<'a> {
@@ -61,7 +84,9 @@ impl postcard::ser_flavors::Flavor for Staged<'_> {
 
 #[cold]
 fn spill(into: &mut BytesMut, staged: &[u8], more: &[u8]) {
-    into.reserve(staged.len() + more.len());
+    // A new buffer gets room for the fields that follow a long one.
+    let spare = if into.capacity() == 0 { STAGE } else { 0 };
+    into.reserve(staged.len() + more.len() + spare);
     into.extend_from_slice(staged);
     into.extend_from_slice(more);
 }
@@ -75,6 +100,7 @@ mod tests {
         for length in 0..3 * STAGE {
             let value = (vec![7u8; length], 1.5f64, "x".repeat(length / 2), u64::MAX);
             let expected = [b"before", &postcard::to_stdvec(&value).unwrap()[..]].concat();
+            assert_eq!(to_bytes(&value).unwrap(), expected[6..]);
             for capacity in [0, expected.len(), 1_000] {
                 let mut into = BytesMut::with_capacity(capacity);
                 into.extend_from_slice(b"before");

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
-use mosaik_proto::{groups::Index, limits};
+use mosaik_proto::{collections::Blob, groups::Index, limits};
 
 /// The last bytes of a snapshot that contains responses. The responses and their total length
 /// precede this trailer.
@@ -18,8 +18,9 @@ const HEAD: usize = 12;
 /// The length that marks a response which could not be encoded or was too large.
 const NO_RESPONSE: u32 = u32::MAX;
 
-/// An encoded response; `None` if it could not be encoded or was too large.
-pub(crate) type EncodedResponse = Option<Bytes>;
+/// An encoded response; `None` if it could not be encoded or was too large. Most are a few bytes,
+/// which a `Blob` holds without an allocation.
+pub(crate) type EncodedResponse = Option<Blob>;
 /// The log index of a command, and its response if this member knows it.
 pub(crate) type IndexedResponse = (Index, Option<EncodedResponse>);
 
@@ -101,8 +102,7 @@ impl ResponseCache {
             let response = match length {
                 NO_RESPONSE => None,
                 length if length as usize <= rest.len() => {
-                    // Copy the response, so that it does not keep the whole snapshot in memory.
-                    Some(Bytes::copy_from_slice(&rest.split_to(length as usize)))
+                    Some(rest.split_to(length as usize).into())
                 }
                 _ => return Err(damaged()),
             };
@@ -113,7 +113,7 @@ impl ResponseCache {
 }
 
 fn cost(response: &EncodedResponse) -> usize {
-    HEAD + response.as_ref().map_or(0, Bytes::len)
+    HEAD + response.as_ref().map_or(0, |bytes| bytes.len())
 }
 
 #[cfg(test)]
@@ -155,7 +155,7 @@ mod tests {
     fn all_members_cache_the_same_responses() {
         let (mut often, mut once) = (ResponseCache::default(), ResponseCache::default());
         for at in 1..=1_000 {
-            let response = Some(Bytes::from(vec![0; (at as usize * 37) % 2_000]));
+            let response = Some(Blob::from(vec![0; (at as usize * 37) % 2_000]));
             often.push(Index(at), response.clone());
             often.trim();
             once.push(Index(at), response);

@@ -437,7 +437,7 @@ impl ApplyContext for Context {
         &self.network
     }
 
-    fn say(&self, answer: EncodedResponse) {
-        self.responses.borrow_mut().push((self.index(), answer));
+    fn say(&self, answer: Option<Bytes>) {
+        self.responses.borrow_mut().push((self.index(), answer.map(Into::into)));
     }
 }
