@@ -63,6 +63,23 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         }
     }
 
+    /// Returns the value of a key, after copying the shared nodes on the path to it.
+    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let mut node = &mut self.root;
+        loop {
+            match Arc::make_mut(node) {
+                Node::Leaf(entries) => {
+                    let at = search(entries, |(at, _)| at.cmp(key)).ok()?;
+                    return entries.get_mut(at).map(|(_, value)| value);
+                }
+                Node::Branch(children) => {
+                    let at = child_index(children, key);
+                    node = &mut children[at].node;
+                }
+            }
+        }
+    }
+
     /// Returns true if the tree contains `key`.
     pub(super) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where

@@ -84,14 +84,14 @@ impl Jobs {
 
     /// Changes the state and the counters of a job. A dead letter stays one.
     pub(super) fn update(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
-        let Some(mut job) = self.all.get(&id).cloned() else { return };
-        self.index.leave_state(id, &job);
-        change(&mut job);
-        self.index.enter_state(id, &job);
+        let Some(job) = self.all.get_mut(&id) else { return };
+        self.index.leave_state(id, job);
+        change(job);
+        self.index.enter_state(id, job);
         if matches!(job.state, State::Dead(_)) {
+            let job = job.clone();
             self.release_key(id, &job);
         }
-        self.all.insert(id, job);
     }
 
     /// Unblocks the next job with the order key of one that is dead or removed.
