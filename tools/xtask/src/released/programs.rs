@@ -36,6 +36,9 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
     let name = release.name();
     let sources = folder(root, name);
     take(root, release.commit, &[], &sources)?;
+    if release.queues {
+        return pages_and_queues(root, release);
+    }
     let old = Package::released(root, &format!("wire-{name}"), &sources)?;
     add_examples(root, &old, &WIRE)?;
     let new = Package::current(root, &format!("programs-{name}"))?;
@@ -81,6 +84,21 @@ pub(super) fn programs(root: &Path, release: &Release) -> Result<Vec<Finding>, F
         run("backups", &["check", &archive("backups.tar.gz")], "all are intact");
         run("wire", &["private", &old.program("wire")], "no write was lost");
     }
+    Ok(found)
+}
+
+/// Builds the pages of a release and opens its queues. Its nodes do not run, because the messages
+/// between nodes have not changed since, and its other formats are those of the release before.
+fn pages_and_queues(root: &Path, release: &Release) -> Result<Vec<Finding>, Finding> {
+    let name = release.name();
+    let new = Package::current(root, &format!("programs-{name}"))?;
+    put(&new.folder.join("src/lib.rs"), pages(release).as_bytes())?;
+    add_examples(root, &new, &["queues.rs"])?;
+    let mut found = new.cargo("build --examples");
+    found.extend(new.cargo("test --doc"));
+    let archive = release.recorded(root, "queues.tar.gz").display().to_string();
+    let printed = new.run("queues", &["check", &archive]);
+    found.extend(print(printed, &format!("queues of {name}"), "all are intact"));
     Ok(found)
 }
 

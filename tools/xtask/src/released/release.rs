@@ -16,6 +16,8 @@ pub(super) struct Release {
     pub(super) services: bool,
     /// True if the release has eventual collections, entry versions, backups and network secrets.
     pub(super) replicas: bool,
+    /// True if the release has durable queues, logs and locks.
+    pub(super) queues: bool,
 }
 
 const EXAMPLES: [(&str, &str); 7] = [
@@ -28,13 +30,14 @@ const EXAMPLES: [(&str, &str); 7] = [
     ("rate_limiter", "with a budget of 500 a second"),
 ];
 
-pub(super) const RELEASES: [Release; 4] = [
+pub(super) const RELEASES: [Release; 5] = [
     Release {
         commit: "47ab34c98522974b52077c69c976fa4782007efc",
         pages: &["write-your-own-driver"],
         examples: EXAMPLES.split_at(5).0,
         services: false,
         replicas: false,
+        queues: false,
     },
     Release {
         commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
@@ -53,6 +56,7 @@ pub(super) const RELEASES: [Release; 4] = [
         examples: &EXAMPLES,
         services: true,
         replicas: false,
+        queues: false,
     },
     Release {
         commit: "0b3a626f34458663773ab0ad49b82acb253a171d",
@@ -94,6 +98,7 @@ pub(super) const RELEASES: [Release; 4] = [
         ],
         services: true,
         replicas: true,
+        queues: false,
     },
     Release {
         commit: "60261c6438a9deef78bb6b43c4035488d980904e",
@@ -102,6 +107,15 @@ pub(super) const RELEASES: [Release; 4] = [
         examples: &[],
         services: true,
         replicas: true,
+        queues: false,
+    },
+    Release {
+        commit: "8fa1e1eddd29bc944f06ddb65c7e1ee7f2d70763",
+        pages: &["guides/collections", "guides/event-logs", "guides/job-queues"],
+        examples: &[],
+        services: true,
+        replicas: true,
+        queues: true,
     },
 ];
 
