@@ -86,6 +86,10 @@ impl Controller for Adaptive {
         persistent: bool,
         lost_bytes: u64,
     ) {
+        // After `path_changed`, quinn still reports the losses of the earlier path.
+        if sent < self.origin {
+            return;
+        }
         let (now, sent) = (self.instant(now), self.instant(sent));
         match (persistent, lost_bytes) {
             (true, _) => self.inner.on_persistent_congestion(now),
@@ -112,5 +116,23 @@ impl Controller for Adaptive {
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_losses_on_the_current_path_reduce_the_window() {
+        let before = StdInstant::now();
+        let [origin, now] = [1, 2].map(|seconds| before + Duration::from_secs(seconds));
+        let mut controller = CongestionControl::Adaptive.factory().build(origin, 1_200);
+        controller.on_congestion_event(now, before, true, 100_000);
+        assert_eq!(controller.window(), controller.initial_window());
+        controller.on_congestion_event(now, origin, true, 100_000);
+        assert!(controller.window() < controller.initial_window());
     }
 }

@@ -80,7 +80,7 @@ impl PathKindCache {
 }
 
 /// Returns the source address that the OS selects for `remote`. No packet is sent.
-fn source(remote: IpAddr) -> Option<IpAddr> {
+pub(super) fn source(remote: IpAddr) -> Option<IpAddr> {
     let any = match remote {
         IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),

@@ -37,7 +37,9 @@ impl PolledDriver {
         let route = route(conn);
         let distant = matches!(route, Route::Direct { remote, .. } if !remote.ip().is_loopback());
         let flow = (distant && side == Side::Dialer).then(Flow::default);
-        self.links.insert(id, Link::new(permit, flow, self.now));
+        let mut link = Link::new(permit, flow, self.now);
+        link.source = self.local.source_for(route);
+        self.links.insert(id, link);
         self.events.push_back(Event::Reach(Request::Arriving { link: id, peer, side, route }));
         self.events.push_back(Event::LinkUp { link: id, peer, side, rtt, binding });
     }

@@ -315,16 +315,22 @@ impl Engine {
         }
     }
 
-    /// Pings the peer after a possible path change. If the link uses an MTU above QUIC's minimum,
-    /// its path state is reset so that the MTU is discovered again.
+    /// Pings the peer after a possible path change.
     pub(super) fn probe_path(&mut self, id: LinkId, now: Instant) {
         self.expect_response(id, now);
+        if let Some(conn) = self.conn(id) {
+            conn.ping();
+        }
+    }
+
+    /// Resets the path state of a link with an MTU above QUIC's minimum, so that the MTU is
+    /// discovered again.
+    pub(super) fn reset_path(&mut self, id: LinkId, now: Instant) {
         let now = self.std(now);
         let Some(conn) = self.conn(id) else { return };
         if conn.current_mtu() > 1_200 && !conn.remote_address().ip().is_loopback() {
             conn.path_changed(now);
         }
-        conn.ping();
     }
 
     /// Closes all connections.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::IpAddr,
     time::Duration,
 };
 
@@ -57,6 +58,8 @@ pub(super) struct Link {
     /// Detects when steady incoming traffic stops. It is set only on links that we dialled directly
     /// to another host.
     pub(super) flow: Option<Flow>,
+    /// The local address of the route to the peer, as of the last change of the host's interfaces.
+    pub(super) source: Option<IpAddr>,
 }
 
 impl Link {
@@ -71,6 +74,7 @@ impl Link {
             permit,
             rtt_at: now,
             flow,
+            source: None,
         }
     }
 

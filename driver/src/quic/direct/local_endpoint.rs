@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError};
+use mosaik_proto::{PeerId, crypto::SecretKey, links::DialError, reach::Route};
 use quinn::{AsyncUdpSocket as _, ClientConfig, Runtime, ServerConfig};
 
 use super::{
@@ -20,7 +20,7 @@ use crate::{
         config::{self, PerPath, Profile, Settings},
         direct::engine::{Engine, WorkerPool},
         handshake_limit::Handshakes,
-        mtu::{POLLED_MTU_MAX, PathKind},
+        mtu::{self, POLLED_MTU_MAX, PathKind},
         relay_socket,
         socket::{self, ResilientSocket},
     },
@@ -108,6 +108,13 @@ impl LocalEndpoint {
             bound: Mutex::new(original_addrs.clone()),
             original_addrs,
         })
+    }
+
+    /// Returns the address from which the OS sends to another host now, if that is known.
+    pub(super) fn source_for(&self, route: Route) -> Option<IpAddr> {
+        let Route::Direct { remote, .. } = route else { return None };
+        let remote = remote.ip().to_canonical();
+        (self.system.is_some() && !remote.is_loopback()).then(|| mtu::source(remote))?
     }
 
     /// Creates the QUIC engine that drives these sockets.

@@ -63,11 +63,7 @@ impl PolledDriver {
                 }
             }
             Report::Abandon(peer) => self.dials.abandon(peer, &mut self.engine, self.now),
-            Report::Moved => {
-                for id in self.links.keys() {
-                    self.engine.probe_path(*id, self.now);
-                }
-            }
+            Report::Moved => self.probe_paths(),
             _ => {}
         }
     }
@@ -98,6 +94,19 @@ impl PolledDriver {
             );
         }
         !self.events.is_empty()
+    }
+
+    /// Pings all peers. A link keeps its congestion window and packet size if it still leaves this
+    /// host from the same address: most changes, such as a new container network, do not concern it.
+    fn probe_paths(&mut self) {
+        for (id, link) in &mut self.links {
+            let source = self.engine.conn(*id).and_then(|conn| self.local.source_for(route(conn)));
+            let is_same = std::mem::replace(&mut link.source, source) == source && source.is_some();
+            if !is_same {
+                self.engine.reset_path(*id, self.now);
+            }
+            self.engine.probe_path(*id, self.now);
+        }
     }
 
     fn begin(&mut self, purpose: DialPurpose, targets: VecDeque<DialTarget>) {
