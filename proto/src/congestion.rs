@@ -9,7 +9,8 @@
 //! | Short | The window grows as in CUBIC. | The window shrinks by 30 %, but not below the bandwidth-delay product. |
 //! | Long | The window shrinks to drain the queue. | As with a short queue. |
 //!
-//! Delay from hosts that pause does not count as a queue, up to half a round trip.
+//! Delay from hosts that pause does not count as a queue, up to half a round trip. On a short path
+//! the limit is three round trips or 5 ms, whichever is less.
 //!
 //! If draining does not empty the queue, other flows are filling it. Yielding to them would starve
 //! this connection, so the controller restores its window and competes as CUBIC (RFC 9438) does
@@ -155,7 +156,8 @@ impl Controller {
         } else if self.path.is_lossy(self.mtu) {
             // A shallow buffer or a policer drops packets without delaying any.
             self.back_off(now, sent, self.path.bdp() * 7 / 8);
-            self.ceiling = Some((self.path.bdp(), COMPETE_ROUNDS));
+            // Before the first rate sample, the capacity of the path is unknown, not zero.
+            self.ceiling = Some((self.path.bdp(), COMPETE_ROUNDS)).filter(|(bytes, _)| *bytes > 0);
         } else if self.mode == Mode::Alone
             && self.window > self.random_loss_below
             && let Some(rtt) = self.path.min_rtt()

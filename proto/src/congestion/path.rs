@@ -7,6 +7,12 @@ use crate::time::Instant;
 
 /// Delay that counts as part of the path, not as a queue: hosts send and receive in batches.
 const HOST_DELAY: Duration = Duration::from_micros(250);
+/// The stall that the window of a short path covers, and its limit in round trips, which keeps the
+/// queue on a LAN short.
+const SHORT_PATH_STALL: Duration = Duration::from_millis(5);
+const SHORT_PATH_STALL_ROUNDS: u32 = 3;
+/// The shortest time over which the largest stall is taken. Most round trips of a short path have none.
+const STALL_PERIOD: Duration = Duration::from_millis(20);
 /// Packets that may wait at the bottleneck without counting as a queue. This matters on slow
 /// links, where transmitting one packet takes milliseconds.
 const QUEUED_PACKETS: u64 = 2;
@@ -32,7 +38,11 @@ pub(super) struct Path {
     round: Round,
     previous: Round,
     latest_rtt: Duration,
-    /// The moving average of each round trip's `max_stall`.
+    /// The largest rise of the round-trip time from one packet to the next. A queue grows
+    /// gradually, so a sudden rise means that a host or a radio link paused.
+    max_stall: Duration,
+    stalls_since: Instant,
+    /// The moving average of `max_stall`.
     stall: Duration,
     /// The delivery rates of the latest round trips, in bytes per second.
     rates: [u64; RATE_ROUNDS],
@@ -46,9 +56,6 @@ struct Round {
     lost: u64,
     max_in_flight: u64,
     min_rtt: Duration,
-    /// The largest rise of the round-trip time from one packet to the next. A queue grows
-    /// gradually, so a sudden rise means that a host or a radio link paused.
-    max_stall: Duration,
 }
 
 /// The minimum of the samples in the current and the previous period.
@@ -67,6 +74,8 @@ impl Path {
             round: Round::new(now),
             previous: Round { min_rtt: Duration::ZERO, ..Round::new(now) },
             latest_rtt: Duration::MAX,
+            max_stall: Duration::ZERO,
+            stalls_since: now,
             stall: Duration::ZERO,
             rates: [0; RATE_ROUNDS],
         }
@@ -82,14 +91,17 @@ impl Path {
         self.round.max_in_flight = self.round.max_in_flight.max(in_flight + bytes);
         self.round.min_rtt = self.round.min_rtt.min(rtt);
         let stall = now.since(ack.oldest).saturating_sub(self.latest_rtt);
-        self.round.max_stall = self.round.max_stall.max(stall);
+        self.max_stall = self.max_stall.max(stall);
         self.latest_rtt = rtt;
         let ended = sent >= self.round.start;
         if ended {
             let micros = now.since(self.round.start).as_micros().max(1) as u64;
             self.rates.rotate_right(1);
             self.rates[0] = self.round.acked * 1_000_000 / micros;
-            self.stall = (self.stall * 3 + self.round.max_stall.min(self.min_rtt.get() / 2)) / 4;
+            if now.since(self.stalls_since) >= STALL_PERIOD {
+                self.stall = (self.stall * 3 + self.max_stall.min(self.stall_limit())) / 4;
+                (self.max_stall, self.stalls_since) = (Duration::ZERO, now);
+            }
             self.previous = core::mem::replace(&mut self.round, Round::new(now));
         }
         let packets = Duration::from_micros(QUEUED_PACKETS * mtu * 1_000_000 / self.rate().max(1));
@@ -147,6 +159,13 @@ impl Path {
         Some(self.min_rtt.get()).filter(|rtt| *rtt < Duration::MAX)
     }
 
+    /// Returns the longest stall that the window covers. On a short path, a busy host pauses for
+    /// several round trips.
+    fn stall_limit(&self) -> Duration {
+        let rtt = self.min_rtt.get();
+        (rtt / 2).max((rtt * SHORT_PATH_STALL_ROUNDS).min(SHORT_PATH_STALL))
+    }
+
     fn rate(&self) -> u64 {
         self.rates.into_iter().fold(0, u64::max)
     }
@@ -154,14 +173,7 @@ impl Path {
 
 impl Round {
     const fn new(start: Instant) -> Self {
-        Self {
-            start,
-            acked: 0,
-            lost: 0,
-            max_in_flight: 0,
-            min_rtt: Duration::MAX,
-            max_stall: Duration::ZERO,
-        }
+        Self { start, acked: 0, lost: 0, max_in_flight: 0, min_rtt: Duration::MAX }
     }
 }
 

@@ -51,6 +51,27 @@ fn pauses_of_the_hosts_are_not_taken_for_a_queue() {
 }
 
 #[test]
+fn pauses_longer_than_a_short_path_are_not_taken_for_a_queue() {
+    for (rtt, pause) in [(1, 4), (2, 8), (5, 8)] {
+        let share = worst_share(|| {
+            let mut link = Link::new(100, rtt, 0);
+            link.buffer = Duration::from_millis(50);
+            link.pause = Duration::from_millis(pause);
+            link
+        });
+        assert!(share > 0.9, "{rtt} ms: {share}");
+    }
+}
+
+#[test]
+fn losses_before_the_first_delivery_do_not_limit_the_start_up() {
+    let mut controller = Controller::new(Instant::ZERO, 1_200);
+    controller.on_loss(Instant::ZERO, Instant::ZERO, 50 * 1_200);
+    send(&mut controller, 1, |controller| controller.window().min(1_000_000));
+    assert!(controller.window() > 500 * 1_200, "{}", controller.window());
+}
+
+#[test]
 fn does_not_take_what_cubic_gives_up_on_a_shallow_buffer() {
     let mut link = Link::new(100, 40, 0);
     link.buffer = Duration::from_millis(10);
