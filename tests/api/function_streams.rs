@@ -128,6 +128,30 @@ async fn uploads_are_sent_as_they_are_read() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// FUN-08: a function that has read its upload may take its time, however many others do.
+#[tokio::test]
+async fn complete_uploads_leave_room_for_others() -> anyhow::Result<()> {
+    let [a, b] = nodes().await;
+    let (read, mut reads) = futures::channel::mpsc::unbounded();
+    let _handler = Count::upload_handler(&a, move |numbers, _| {
+        let read = read.clone();
+        async move {
+            read.unbounded_send(numbers.count().await).expect("the test waits");
+            std::future::pending().await
+        }
+    })?;
+    let caller = soon(Count::online_caller(&b)).await;
+    let mut uploads = stream::FuturesUnordered::new();
+    for number in 0..=proto::limits::CALLS_HELD as u64 / proto::limits::FLOW_WINDOW {
+        uploads.push(caller.upload(stream::iter([number])));
+        tokio::select! {
+            ended = uploads.next() => panic!("upload {number}: {ended:?}"),
+            items = soon(reads.next()) => assert_eq!(items, Some(1)),
+        }
+    }
+    Ok(())
+}
+
 /// A response stream ends with an error if its handler is lost.
 #[tokio::test]
 async fn a_lost_handler_ends_its_streams() -> anyhow::Result<()> {

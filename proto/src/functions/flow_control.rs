@@ -38,6 +38,8 @@ struct Flow {
     allowed: u64,
     received: u64,
     taken: u64,
+    /// True once the peer has ended its request stream.
+    ended: bool,
     /// The total bytes that we have allowed the peer to send.
     granted: u64,
     /// Measures the rate at which the application consumes the stream.
@@ -72,9 +74,11 @@ impl Flows {
         self.all.values().filter_map(|flow| flow.last.as_ref())
     }
 
-    /// Returns the number of flows that can receive data.
-    pub(super) fn count_receiving(&self) -> usize {
-        self.all.values().filter(|flow| flow.granted > 0).count()
+    /// Returns the bytes that the incoming streams hold or may still receive, with default windows.
+    pub(super) fn reserved_bytes(&self) -> u64 {
+        let receiving = self.all.values().filter(|flow| flow.granted > 0);
+        let window = limits::FLOW_WINDOW;
+        receiving.map(|it| if it.ended { window.min(it.received - it.taken) } else { window }).sum()
     }
 
     /// Queues bytes on a call's stream. Returns `true` if the stream must be added to the send
@@ -158,7 +162,15 @@ impl Flows {
     pub(super) fn on_data(&mut self, number: u64, bytes: usize) -> Result<bool, Violation> {
         let Some(flow) = self.all.get_mut(&number) else { return Ok(false) };
         flow.received += bytes as u64;
-        if flow.received > flow.granted { Err(Violation) } else { Ok(true) }
+        let is_allowed = flow.received <= flow.granted && !(flow.ended && bytes > 0);
+        if is_allowed { Ok(true) } else { Err(Violation) }
+    }
+
+    /// FUN-08: frees the unused credit of a request stream that has ended.
+    pub(super) fn on_end(&mut self, number: u64) {
+        if let Some(flow) = self.all.get_mut(&number) {
+            flow.ended = true;
+        }
     }
 
     /// Records bytes that the application consumed. Returns the new total credit once it has grown

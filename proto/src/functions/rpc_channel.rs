@@ -131,8 +131,8 @@ impl RpcChannel {
 
     /// Returns `true` if the memory limit allows one more incoming request stream.
     pub(super) fn has_room_for_flow(&self) -> bool {
-        let flows = (self.flows.count_receiving() + 1) * limits::FLOW_WINDOW as usize;
-        self.buffered + flows <= limits::CALLS_HELD
+        let flows = self.flows.reserved_bytes() + limits::FLOW_WINDOW;
+        self.buffered as u64 + flows <= limits::CALLS_HELD as u64
     }
 
     /// Queues bytes of a stream, which are sent as credit allows. An empty chunk ends the request
@@ -361,10 +361,13 @@ impl RpcChannel {
                 streamed.call.span = self.take_span(number);
                 self.begin(number, MessageHeader::Stream(streamed), size, part)
             }
-            Message::Flow(number, bytes) => Ok(match self.flows.on_data(number, bytes.len())? {
-                true => Received::Flow(number, bytes),
-                false => Received::Nothing,
-            }),
+            Message::Flow(number, bytes) => {
+                if bytes.is_empty() && !self.ours {
+                    self.flows.on_end(number);
+                }
+                let is_open = self.flows.on_data(number, bytes.len())?;
+                Ok(if is_open { Received::Flow(number, bytes) } else { Received::Nothing })
+            }
             Message::Grant(number, bytes) => {
                 if self.flows.allow(number, bytes) {
                     self.queue_flow(number);
