@@ -9,7 +9,7 @@ use std::{
 
 use crate::{
     service::Service,
-    support::{Host, eventually, finish},
+    support::{Host, eventually, exit_code, finish},
 };
 
 #[test]
@@ -46,12 +46,17 @@ fn parallel_writes_with_one_key_take_turns() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
     host.ok("key generate operator.key");
-    thread::scope(|scope| {
-        for _ in 0..8 {
-            scope.spawn(|| [(); 3].map(|()| host.ok("push steps 1 --key operator.key")));
-        }
-    });
-    assert_eq!(host.ok("get steps").lines().count(), 24);
+    let mut first = host.spawn("push steps --key operator.key");
+    first.send("1\n");
+    eventually(|| (!host.ok("get steps").is_empty()).then_some(()));
+    let key = fs::File::open(host.0.join("operator.key")).unwrap();
+    assert!(key.try_lock().is_err(), "the first command holds the key");
+
+    let mut second = host.spawn("push steps 3 --key operator.key");
+    first.send("2\n");
+    drop(first.process.stdin.take());
+    assert_eq!([exit_code(&mut first.process), exit_code(&mut second.process)], [Some(0); 2]);
+    assert_eq!(host.ok("get steps"), "{\"value\":1}\n{\"value\":2}\n{\"value\":3}");
 }
 
 #[test]
