@@ -17,12 +17,13 @@ const WIDENED: &str = "tests/released/widened.txt";
 /// Today's list, to be kept at the next release.
 const TODAY: &str = "target/released/api.txt";
 
-const CRATES: [&str; 8] = [
+const CRATES: [&str; 9] = [
     "mosaik-proto",
     "mosaik-driver",
     "mosaik-driver-tokio",
     "mosaik-driver-smol",
     "mosaik-collections",
+    "mosaik-json",
     "mosaik-tickets",
     "mosaik-tee",
     "mosaik",

@@ -30,7 +30,7 @@ pub(super) struct Package {
 impl Package {
     /// An empty package that depends on the current crates.
     pub(super) fn current(root: &Path, name: &str) -> Result<Self, Finding> {
-        let features = ["smol", "prometheus", "libtdx-attest", "otel", "dht", "upnp"];
+        let features = ["smol", "prometheus", "libtdx-attest", "otel", "dht", "upnp", "json"];
         let mut crates = format!("mosaik = {{ path = {root:?}, features = {features:?} }}\n");
         for name in ["driver-smol", "proto", "sim", "tee"] {
             crates += &format!("mosaik-{name}.path = {:?}\n", root.join(name));
