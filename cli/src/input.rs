@@ -42,6 +42,17 @@ pub(crate) fn read(file: &Path) -> Fallible<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Decodes UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.
+pub(crate) fn text(bytes: Vec<u8>) -> Option<String> {
+    let unit = match bytes[..] {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8(bytes).ok(),
+    };
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
+}
+
 /// Parses a non-empty name, without surrounding whitespace or a byte-order mark.
 pub(crate) fn name(text: &str) -> Result<String, &'static str> {
     let name = text.trim_start_matches('\u{feff}').trim();

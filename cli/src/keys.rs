@@ -169,7 +169,7 @@ fn is_public(file: &Path) -> bool {
 }
 
 /// Creates a file that only its owner can read, and any missing directories. Fails if it exists.
-fn create_private(file: &Path, text: &str) -> Result<(), String> {
+pub(crate) fn create_private(file: &Path, text: &str) -> Result<(), String> {
     let (mut options, mut directories) = (OpenOptions::new(), fs::DirBuilder::new());
     options.write(true).create_new(true);
     directories.recursive(true);

@@ -16,6 +16,7 @@ mod bench;
 mod connect;
 mod data;
 mod format;
+mod http;
 mod input;
 mod keys;
 mod man_and_completions;
@@ -52,6 +53,8 @@ enum Command {
     Why(why::Arguments),
     #[command(flatten)]
     Data(Box<data::Command>),
+    /// Offers the data of a service over HTTP, with a bearer token
+    Http(Box<http::Arguments>),
     #[command(flatten)]
     Operate(operate::Command),
     /// Measures latency and throughput between two hosts, compared with plain TCP
@@ -91,6 +94,7 @@ fn main() -> ExitCode {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
         Command::Data(command) => data::run(&command),
+        Command::Http(arguments) => http::run(&arguments),
         Command::Operate(command) => operate::run(&command),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),

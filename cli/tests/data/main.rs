@@ -8,6 +8,7 @@ mod following;
 #[path = "../network/support.rs"]
 #[expect(dead_code, reason = "shared with the target `network`")]
 mod host;
+mod http;
 mod importing;
 mod service;
 mod support;

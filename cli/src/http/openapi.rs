@@ -1,0 +1,147 @@
+//! Generates the OpenAPI description from the served names and the table of operations.
+
+use mosaik::json::{ArgumentType, Description, Operation};
+use serde_json::{Map, Value, json};
+
+use super::response::{JSON, JSON_LINES};
+
+/// The error statuses, with the operations that can have them.
+const ERRORS: [(u16, Scope, &str); 12] = [
+    (400, Scope::All, "Invalid JSON or arguments; nothing changed"),
+    (401, Scope::All, "The bearer token is missing or wrong"),
+    (403, Scope::All, "The service does not permit this operation"),
+    (404, Scope::All, "No such key, value or job, or no node serves the name"),
+    (408, Scope::All, "The request did not arrive in time; nothing changed"),
+    (409, Scope::Writes, "A condition does not hold, or the job is lost; nothing changed"),
+    (413, Scope::All, "The request is too large; nothing changed"),
+    (422, Scope::Calls, "The function returned the error in `value`"),
+    (500, Scope::All, "A stored value or a result has no JSON form"),
+    (503, Scope::All, "No node, no quorum or too many connections; nothing changed"),
+    (504, Scope::Writes, "The write may or may not have been applied"),
+    (507, Scope::Writes, "The collection is full; nothing changed"),
+];
+/// Arguments of which a request has exactly one, if its operation knows several.
+const ALTERNATIVES: [&[&str]; 2] = [&["key", "key_text", "entries"], &["value", "values"]];
+const LINES: &str = "One JSON object per line, and empty lines while idle. After a line with \
+                     `error`, the body does not end with the last chunk.";
+
+#[derive(Clone, Copy)]
+enum Scope {
+    All,
+    Writes,
+    Calls,
+}
+
+/// Describes each operation that the server may use as a path of its own.
+pub(super) fn describe(names: &[Description]) -> Value {
+    let mut paths = Map::new();
+    let list = json!({
+        "operationId": "names",
+        "summary": "Lists the names, with their kinds, Rust types and permitted operations",
+        "responses": responses(content(JSON, "The names", "Names"), None),
+    });
+    paths.insert("/v1".into(), json!({ "get": list }));
+    for name in names {
+        for operation in name.operations.iter().filter_map(|op| name.kind.operation(op)) {
+            let path = format!("/v1/{}/{}", name.name, operation.name);
+            paths.insert(path, json!({ "post": post(name, operation) }));
+        }
+    }
+    let errors =
+        ERRORS.iter().map(|(code, _, text)| (code.to_string(), content(JSON, text, "Error")));
+    let tag = |it: &Description| json!({ "name": it.name, "description": format!("{}: `{}`", it.kind, it.rust_type) });
+    json!({
+        "openapi": "3.1.0",
+        "info": { "title": "mosaik", "version": "1" },
+        "security": [{ "token": [] }],
+        "tags": Vec::from_iter(names.iter().map(tag)),
+        "paths": paths,
+        "components": {
+            "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
+            "responses": Map::from_iter(errors),
+            "schemas": schemas(),
+        },
+    })
+}
+
+fn post(name: &Description, operation: &Operation) -> Value {
+    let arguments = operation.arguments.iter();
+    let required = Vec::from_iter(arguments.clone().filter(|it| it.required).map(|it| it.name));
+    let properties = Map::from_iter(arguments.map(|it| (it.name.to_owned(), schema(it.ty))));
+    let mut schema = json!({
+        "type": "object",
+        "properties": properties,
+        "required": required,
+        "additionalProperties": false,
+    });
+    let mut needs_body = !required.is_empty();
+    for names in ALTERNATIVES {
+        let known = names.iter().filter(|name| properties.contains_key(**name));
+        let choices = Vec::from_iter(known.map(|name| json!({ "required": [name] })));
+        if choices.len() > 1 {
+            schema["oneOf"] = choices.into();
+            needs_body = true;
+        }
+    }
+    let result = match operation.streams {
+        true => content(JSON_LINES, LINES, "Result"),
+        false => content(JSON, "The result", "Result"),
+    };
+    json!({
+        "operationId": format!("{}/{}", name.name, operation.name),
+        "tags": [name.name],
+        "summary": operation.summary,
+        "requestBody": { "required": needs_body, "content": { JSON: { "schema": schema } } },
+        "responses": responses(result, Some(operation)),
+    })
+}
+
+fn schema(ty: ArgumentType) -> Value {
+    match ty {
+        ArgumentType::Bool => json!({ "type": "boolean" }),
+        ArgumentType::Unsigned => json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
+        ArgumentType::Signed => json!({ "type": "integer", "format": "int64" }),
+        ArgumentType::String => json!({ "type": "string" }),
+        ArgumentType::Entries => json!({ "type": "array", "items": { "type": "object" } }),
+        ArgumentType::Values => json!({ "type": "array", "items": {} }),
+        _ => json!({ "description": "The JSON form of the service's Rust type" }),
+    }
+}
+
+fn responses(success: Value, operation: Option<&Operation>) -> Map<String, Value> {
+    let mut responses = Map::from_iter([("200".to_owned(), success)]);
+    for (code, scope, _) in ERRORS {
+        let applies = match (scope, operation) {
+            (_, None) => matches!(code, 401 | 503),
+            (Scope::All, Some(_)) => true,
+            (Scope::Writes, Some(operation)) => operation.writes,
+            (Scope::Calls, Some(operation)) => operation.name == "call",
+        };
+        if applies {
+            let reference = format!("#/components/responses/{code}");
+            responses.insert(code.to_string(), json!({ "$ref": reference }));
+        }
+    }
+    responses
+}
+
+/// Describes a response whose body has one of the [`schemas`].
+fn content(content_type: &str, description: &str, schema: &str) -> Value {
+    let schema = json!({ "$ref": format!("#/components/schemas/{schema}") });
+    json!({ "description": description, "content": { content_type: { "schema": schema } } })
+}
+
+fn schemas() -> Value {
+    let object = |required: &[&str], properties: Value| json!({ "type": "object", "required": required, "properties": properties });
+    let text = json!({ "type": "string" });
+    let texts = json!({ "type": "array", "items": text });
+    let error = json!({ "kind": text, "message": text, "field": text, "key": {}, "value": {} });
+    let name =
+        json!({ "name": text, "kind": text, "type": text, "operations": texts, "nodes": texts });
+    let name = object(&["name", "kind", "type", "operations"], name);
+    json!({
+        "Result": { "type": "object" },
+        "Error": object(&["error"], json!({ "error": object(&["kind", "message"], error) })),
+        "Names": object(&["names"], json!({ "names": { "type": "array", "items": name } })),
+    })
+}

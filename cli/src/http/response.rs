@@ -1,0 +1,150 @@
+//! Responses: one JSON value, an error, or a stream of lines.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    StatusCode,
+    body::Frame,
+    header::{CONTENT_TYPE, HeaderName, HeaderValue},
+};
+use mosaik::json::{Error, ErrorKind, Lines};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
+
+pub(super) const JSON: &str = "application/json";
+pub(super) const JSON_LINES: &str = "application/x-ndjson";
+/// The interval of the empty lines that keep an idle stream open through proxies.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// The size up to which lines that are already waiting are sent together.
+const CHUNK_BYTES: usize = 32 * 1_024;
+
+pub(super) type Response = hyper::Response<UnsyncBoxBody<Bytes, io::Error>>;
+
+/// The events of a connection that its responses wait for.
+#[derive(Clone)]
+pub(super) struct Signals {
+    stopping: watch::Receiver<bool>,
+    flushed: Arc<Notify>,
+}
+
+impl Signals {
+    pub(super) const fn new(stopping: watch::Receiver<bool>, flushed: Arc<Notify>) -> Self {
+        Self { stopping, flushed }
+    }
+
+    /// Resolves when the server begins to stop.
+    pub(super) async fn stopping(&self) {
+        _ = self.stopping.clone().wait_for(|stopping| *stopping).await;
+    }
+}
+
+pub(super) fn json(mut text: String) -> Response {
+    text.push('\n');
+    let body = Full::new(Bytes::from(text)).map_err(|never| match never {}).boxed_unsync();
+    with_header(Response::new(body), CONTENT_TYPE, JSON)
+}
+
+pub(super) fn error(error: &Error) -> Response {
+    let status = match error.kind() {
+        ErrorKind::Invalid => StatusCode::BAD_REQUEST,
+        ErrorKind::NotPermitted => StatusCode::FORBIDDEN,
+        ErrorKind::NotFound | ErrorKind::UnknownName => StatusCode::NOT_FOUND,
+        ErrorKind::Conflict => StatusCode::CONFLICT,
+        ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        ErrorKind::Application => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorKind::UnknownOutcome => StatusCode::GATEWAY_TIMEOUT,
+        ErrorKind::Full => StatusCode::INSUFFICIENT_STORAGE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    error_with_status(status, error)
+}
+
+pub(super) fn error_with_status(status: StatusCode, error: &Error) -> Response {
+    let mut response = json(error.to_json());
+    *response.status_mut() = status;
+    response
+}
+
+/// Formats the last response of a connection that hyper does not serve.
+pub(super) fn raw(status: StatusCode, error: &Error) -> String {
+    let body = error.to_json() + "\n";
+    let headers = format!("content-type: {JSON}\r\ncontent-length: {}", body.len());
+    format!("HTTP/1.1 {status}\r\n{headers}\r\nconnection: close\r\n\r\n{body}")
+}
+
+pub(super) fn with_header(mut to: Response, name: HeaderName, value: &'static str) -> Response {
+    to.headers_mut().insert(name, HeaderValue::from_static(value));
+    to
+}
+
+/// Streams the lines. An error becomes a line too, and the body then lacks its last chunk, so that
+/// even a client that only saves the body notices.
+pub(super) fn lines(lines: Lines, signals: Signals) -> Response {
+    let chunks = Chunks { lines: Some(lines), has_failed: false, signals };
+    let frames = stream::unfold(chunks, |mut chunks| async move {
+        let chunk = chunks.next().await?;
+        Some((chunk.map(|text| Frame::data(Bytes::from(text))), chunks))
+    });
+    let response = Response::new(StreamBody::new(frames).boxed_unsync());
+    // nginx holds lines back without this header.
+    let response = with_header(response, HeaderName::from_static("x-accel-buffering"), "no");
+    with_header(response, CONTENT_TYPE, JSON_LINES)
+}
+
+/// The body of a streamed response.
+struct Chunks {
+    /// `None` after the last line.
+    lines: Option<Lines>,
+    has_failed: bool,
+    signals: Signals,
+}
+
+impl Chunks {
+    async fn next(&mut self) -> Option<io::Result<String>> {
+        let mut chunk = String::new();
+        if let Some(lines) = &mut self.lines {
+            tokio::select! {
+                biased;
+                () = self.signals.stopping() => {
+                    let text = "`mosaik http` is stopping; repeat the request after its restart";
+                    self.append(&mut chunk, Some(Err(Error::new(ErrorKind::Unavailable, text))));
+                    self.lines = None;
+                }
+                line = timeout(HEARTBEAT, lines.next()) => match line {
+                    Ok(line) => self.append(&mut chunk, line),
+                    Err(_) => chunk.push('\n'),
+                },
+            }
+        }
+        while chunk.len() < CHUNK_BYTES
+            && let Some(line) = self.lines.as_mut().and_then(|lines| lines.next().now_or_never())
+        {
+            self.append(&mut chunk, line);
+        }
+        if !chunk.is_empty() {
+            return Some(Ok(chunk));
+        }
+        if !self.has_failed {
+            return None;
+        }
+        // When a body fails, hyper discards what it has not written yet.
+        self.signals.flushed.notified().await;
+        Some(Err(io::Error::other("the stream has failed")))
+    }
+
+    fn append(&mut self, chunk: &mut String, line: Option<Result<String, Error>>) {
+        let Some(line) = line else {
+            self.lines = None;
+            return;
+        };
+        self.has_failed |= line.is_err();
+        chunk.push_str(&line.unwrap_or_else(|error| error.to_json()));
+        chunk.push('\n');
+    }
+}

@@ -1,0 +1,186 @@
+//! Authenticates a request, reads its body, and passes it to the service.
+
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use hyper::{
+    Method, Request, StatusCode, Uri,
+    body::{Body as _, Incoming},
+    header::{ALLOW, AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE},
+};
+use mosaik::json::{Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation};
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    openapi,
+    response::{self, Response, Signals, error_with_status, with_header},
+    token::Token,
+};
+use crate::input;
+
+/// How long a request may still take when the server stops.
+pub(super) const STOP_GRACE: Duration = Duration::from_secs(3);
+
+pub(super) struct Routes {
+    pub(super) client: Client,
+    /// The client for function calls, which may have a longer timeout.
+    pub(super) caller: Client,
+    pub(super) token: Token,
+    pub(super) client_timeout: Duration,
+}
+
+enum Route {
+    Names,
+    Description,
+    Operation { name: String, op: String },
+}
+
+impl Routes {
+    pub(super) async fn respond(&self, request: Request<Incoming>, signals: &Signals) -> Response {
+        let (head, body) = request.into_parts();
+        if !head.headers.get(AUTHORIZATION).is_some_and(|value| self.token.accepts(value)) {
+            let text = "send the header `Authorization: Bearer TOKEN` with the content of the \
+                        token file of `mosaik http`; nothing changed";
+            let error = Error::new(ErrorKind::NotPermitted, text);
+            return with_header(
+                refusal(StatusCode::UNAUTHORIZED, &error),
+                WWW_AUTHENTICATE,
+                "Bearer",
+            );
+        }
+        let body = match self.read(body).await {
+            Ok(body) => body,
+            Err((status, error)) => return refusal(status, &error),
+        };
+        let Some(route) = Route::parse(&head.uri) else {
+            let text = "no such route; use POST /v1/NAME/OP, GET /v1 or GET /openapi.json";
+            return error_with_status(StatusCode::NOT_FOUND, &invalid(text));
+        };
+        let (is_allowed, allowed) = match route {
+            Route::Operation { .. } => (head.method == Method::POST, "POST"),
+            _ => (matches!(head.method, Method::GET | Method::HEAD), "GET, HEAD"),
+        };
+        if !is_allowed {
+            let error = invalid(&format!("this route takes only {allowed}"));
+            let response = error_with_status(StatusCode::METHOD_NOT_ALLOWED, &error);
+            return with_header(response, ALLOW, allowed);
+        }
+        // A condition must never be ignored.
+        if head.method == Method::POST && head.uri.query().is_some_and(|query| !query.is_empty()) {
+            return response::error(&invalid("arguments belong in the JSON body, not in the URL"));
+        }
+        let deadline = async {
+            signals.stopping().await;
+            sleep(STOP_GRACE).await;
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.execute(&route, body, signals) => outcome,
+            () = deadline => Err(route.interrupted()),
+        };
+        outcome.unwrap_or_else(|error| response::error(&error))
+    }
+
+    /// Returns the error for a `part` of a request that did not arrive in time.
+    pub(super) fn too_slow(&self, part: &str) -> Error {
+        let limit = self.client_timeout;
+        invalid(&format!("the request's {part} did not arrive within {limit:?} (--client-timeout)"))
+    }
+
+    async fn read(&self, body: Incoming) -> Result<Vec<u8>, (StatusCode, Error)> {
+        let too_large = || {
+            let text = format!(
+                "the body is larger than the limit of {MAX_REQUEST_BYTES} bytes; nothing changed"
+            );
+            (StatusCode::PAYLOAD_TOO_LARGE, Error::new(ErrorKind::TooLarge, text))
+        };
+        if body.size_hint().lower() > MAX_REQUEST_BYTES as u64 {
+            return Err(too_large());
+        }
+        let mut body = Limited::new(body, MAX_REQUEST_BYTES);
+        // `collect` would keep a buffer for each chunk, however small.
+        let read = async {
+            let mut bytes = Vec::new();
+            while let Some(frame) = body.frame().await {
+                match frame {
+                    Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                    Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
+                    Err(_) => {
+                        let error = invalid("the body is incomplete or has a malformed chunk");
+                        return Err((StatusCode::BAD_REQUEST, error));
+                    }
+                }
+            }
+            Ok(bytes)
+        };
+        let read = timeout(self.client_timeout, read).await;
+        read.unwrap_or_else(|_| Err((StatusCode::REQUEST_TIMEOUT, self.too_slow("body"))))
+    }
+
+    async fn execute(
+        &self,
+        route: &Route,
+        body: Vec<u8>,
+        signals: &Signals,
+    ) -> Result<Response, Error> {
+        Ok(match route {
+            Route::Names => {
+                response::json(json!({ "names": self.client.list().await? }).to_string())
+            }
+            Route::Description => {
+                response::json(openapi::describe(&self.client.list().await?).to_string())
+            }
+            Route::Operation { name, op } => {
+                let arguments =
+                    input::text(body).ok_or_else(|| invalid("the body is not UTF-8"))?;
+                if Operation::find(op).is_some_and(|operation| operation.streams) {
+                    response::lines(
+                        self.client.request(name, op, &arguments).await?,
+                        signals.clone(),
+                    )
+                } else if op == "call" {
+                    // A missing service is reported after the shorter timeout.
+                    self.client.kind(name).await?;
+                    response::json(self.caller.request_one(name, op, &arguments).await?)
+                } else {
+                    response::json(self.client.request_one(name, op, &arguments).await?)
+                }
+            }
+        })
+    }
+}
+
+impl Route {
+    fn parse(uri: &Uri) -> Option<Self> {
+        let decode = |segment| percent_decode_str(segment).decode_utf8_lossy().into_owned();
+        let path = uri.path().strip_suffix('/').unwrap_or_else(|| uri.path());
+        match path.split('/').collect::<Vec<_>>()[..] {
+            ["", "v1"] => Some(Self::Names),
+            ["", "openapi.json"] | ["", "v1", "openapi.json"] => Some(Self::Description),
+            ["", "v1", name, op] => Some(Self::Operation { name: decode(name), op: decode(op) }),
+            _ => None,
+        }
+    }
+
+    /// Returns the error of a request that was still running when the server stopped.
+    fn interrupted(&self) -> Error {
+        match self {
+            Self::Operation { op, .. } if Operation::find(op).is_some_and(|it| it.writes) => {
+                let text = "`mosaik http` has stopped; the write may or may not have been applied";
+                Error::new(ErrorKind::UnknownOutcome, text)
+            }
+            _ => Error::new(ErrorKind::Unavailable, "`mosaik http` has stopped; nothing changed"),
+        }
+    }
+}
+
+/// Responds to a request whose body was not read, so that its connection cannot be used again.
+fn refusal(status: StatusCode, error: &Error) -> Response {
+    with_header(error_with_status(status, error), CONNECTION, "close")
+}
+
+fn invalid(text: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("{text}; nothing changed"))
+}

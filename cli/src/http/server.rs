@@ -1,0 +1,140 @@
+//! Accepts connections within the limits, and stops gracefully.
+
+use std::{
+    convert::Infallible,
+    io,
+    net::SocketAddr,
+    num::NonZeroU32,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::FutureExt as _;
+use hyper::{StatusCode, server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use mosaik::json::{Error, ErrorKind};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    time::{sleep, timeout},
+};
+
+use super::{
+    response::{self, Signals},
+    routes::{Routes, STOP_GRACE},
+    socket::Socket,
+};
+
+/// The number of connections that the kernel holds until they are accepted.
+const BACKLOG: u32 = 1_024;
+/// The maximum size of a request's first line and headers.
+const MAX_HEAD_BYTES: usize = 64 * 1_024;
+/// The number of refused connections that are kept open until their client has read the refusal.
+const MAX_REFUSALS: usize = 256;
+/// The pause after `accept` has failed, usually for lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The minimum interval between warnings about that.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Server {
+    routes: Arc<Routes>,
+    max_connections: usize,
+    /// Becomes true when the server stops. Each connection holds a receiver.
+    stopping: watch::Sender<bool>,
+}
+
+impl Server {
+    pub(super) fn new(routes: Routes, max_connections: NonZeroU32) -> Self {
+        let max_connections = Semaphore::MAX_PERMITS.min(max_connections.get() as usize);
+        Self { routes: Arc::new(routes), max_connections, stopping: watch::Sender::new(false) }
+    }
+
+    /// Serves each connection in a task. Dropping the future closes only the listener.
+    pub(super) async fn accept(&self, listener: TcpListener) -> Infallible {
+        let connections = Arc::new(Semaphore::new(self.max_connections));
+        let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
+        let mut warned = None::<Instant>;
+        loop {
+            let socket = match listener.accept().await {
+                Ok((stream, _)) => Socket::new(stream, self.routes.client_timeout),
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+                Err(error) => {
+                    if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                        warned = Some(Instant::now());
+                        errln!("warning: new connections must wait: {error}; check `ulimit -n`");
+                    }
+                    sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
+                let signals = Signals::new(self.stopping.subscribe(), Arc::clone(&socket.flushed));
+                tokio::spawn(serve(Arc::clone(&self.routes), socket, signals, permit));
+            } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
+                tokio::spawn(refuse(socket, self.max_connections, permit));
+            }
+        }
+    }
+
+    /// Ends the streams, and waits until the other requests have been answered.
+    pub(super) async fn stop(self) {
+        self.stopping.send_replace(true);
+        // The extra second is for the responses to requests that did not finish.
+        _ = timeout(STOP_GRACE + Duration::from_secs(1), self.stopping.closed()).await;
+    }
+}
+
+/// Binds the address. Must be called inside a runtime.
+pub(super) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A restart must not wait for `TIME_WAIT`. On Windows, the option would share the port.
+    socket.set_reuseaddr(cfg!(unix))?;
+    socket.bind(addr)?;
+    socket.listen(BACKLOG)
+}
+
+async fn serve(
+    routes: Arc<Routes>,
+    socket: Socket,
+    signals: Signals,
+    _permit: OwnedSemaphorePermit,
+) {
+    let service = service_fn(|request| routes.respond(request, &signals).map(Ok::<_, Infallible>));
+    // hyper notices a closed connection at once, and drops the response, which ends its read.
+    let mut connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(routes.client_timeout)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .serve_connection(TokioIo::new(socket), service);
+    let ended = tokio::select! {
+        ended = &mut connection => Some(ended),
+        () = signals.stopping() => None,
+    };
+    let Some(ended) = ended else {
+        Pin::new(&mut connection).graceful_shutdown();
+        _ = connection.await;
+        return;
+    };
+    let parts = connection.into_parts();
+    // The same timer closes an idle connection, on which no response is due.
+    let is_late = ended.is_err_and(|error| error.is_timeout());
+    if is_late && parts.read_buf.trim_ascii().is_empty() {
+        return;
+    }
+    let late = || response::raw(StatusCode::REQUEST_TIMEOUT, &routes.too_slow("head"));
+    let last = is_late.then(late).unwrap_or_default();
+    tokio::select! {
+        () = parts.io.into_inner().close(last.as_bytes()) => {}
+        () = signals.stopping() => {}
+    }
+}
+
+async fn refuse(socket: Socket, limit: usize, _permit: OwnedSemaphorePermit) {
+    let text = format!(
+        "`mosaik http` has reached its limit of {limit} connections; nothing changed; try again, \
+         or raise --max-connections"
+    );
+    let error = Error::new(ErrorKind::Unavailable, text);
+    socket.close(response::raw(StatusCode::SERVICE_UNAVAILABLE, &error).as_bytes()).await;
+}

@@ -1,0 +1,8 @@
+//! Tests of `mosaik http`.
+
+mod client;
+mod limits;
+mod other_clients;
+mod requests;
+mod starting;
+mod streams;

@@ -1,0 +1,105 @@
+//! Runs the examples of `docs/guides/http.md`, and schemathesis.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::client::Server;
+use crate::{
+    service::Service,
+    support::{Follower, Host, eventually, finish},
+};
+
+const GUIDE: &str = include_str!("../../../../docs/guides/http.md");
+
+#[test]
+fn the_curl_session_of_the_manual_prints_what_it_shows() {
+    if !has_programs(&["bash", "curl", "jq"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    let session = example("console", &server);
+    let script = Vec::from_iter(session.lines().filter_map(|line| line.strip_prefix("$ ")));
+    let mut bash = Command::new("bash");
+    bash.args(["-e", "-o", "pipefail", "-c", &script.join("\n")]).current_dir(host.0.path());
+    let printed = finish(bash.env("no_proxy", "*")).success();
+    let shown = session.lines().filter(|line| !line.starts_with("$ "));
+    assert_eq!(without_counters(printed.lines()), without_counters(shown));
+}
+
+#[test]
+fn the_python_worker_of_the_manual_confirms_each_job() {
+    if !has_programs(&["python3"]) {
+        return;
+    }
+    let host = Host::new();
+    let server = Server::start(&host, "");
+    let program = example("python", &server);
+    assert!(program.lines().count() < 30);
+    let worker =
+        Follower::start(Command::new("python3").args(["-c", &program]).current_dir(&*host.0));
+    let _service = Service::start(&host, "a");
+    for name in ["ada", "bob", "eve"] {
+        server.post("mails/push", format!(r#"{{"value":{{"to":"{name}"}}}}"#)).ok();
+        assert_eq!(worker.line(), format!("sending to {name}"));
+    }
+    eventually(|| {
+        let stats = server.post("mails/stats", "").ok();
+        ["ready", "delayed", "running", "dead"].iter().all(|it| stats[it] == 0).then_some(())
+    });
+}
+
+/// `SCHEMATHESIS_MAX_EXAMPLES=100` runs all phases with a random seed, which takes minutes.
+#[test]
+fn schemathesis_finds_no_server_error_and_no_departure_from_the_description() {
+    if !has_programs(&["schemathesis"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    // `pub` is unavailable without a consumer.
+    let _consumer = host.follow("tail readings");
+    host.0.write("hooks.py", include_str!("hooks.py"));
+    let mut run = Command::new("schemathesis");
+    run.current_dir(host.0.path()).env("SCHEMATHESIS_HOOKS", "hooks").env("no_proxy", "*");
+    run.args(["run", &format!("http://{}/openapi.json", server.addr), "--no-color"]);
+    run.args(["--header", &format!("Authorization: Bearer {}", server.token)]);
+    // These never end, or fail with 5xx on purpose.
+    run.args(["--exclude-path-regex", "/(watch|tail)$|^/v1/(stuck|ratios|frozen)/"]);
+    // The description cannot tell which keys and values the service's types accept.
+    run.args(["--checks=all", "--exclude-checks=positive_data_acceptance"]);
+    match std::env::var("SCHEMATHESIS_MAX_EXAMPLES") {
+        Ok(count) => run.args(["--max-examples", &count]),
+        Err(_) => run.args(["--phases=fuzzing", "--max-examples=5", "--generation-deterministic"]),
+    };
+    let ran = finish(&mut run);
+    println!("{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, 0);
+}
+
+/// Returns false, and reports the test as skipped, if a program is missing.
+fn has_programs(programs: &[&str]) -> bool {
+    let runs = |program| Command::new(program).arg("--version").output().is_ok();
+    let missing = programs.iter().find(|program| !runs(**program));
+    missing.inspect(|it| mosaik_testkit::skip(format!("`{it}` is not on PATH"))).is_none()
+}
+
+/// Returns the guide's code block in `language`, with the port of `server`.
+fn example(language: &str, server: &Server) -> String {
+    let (_, rest) = GUIDE.split_once(&format!("```{language}\n")).expect("a code block");
+    let (code, _) = rest.split_once("```").expect("the end of the block");
+    code.replace("4480", &server.addr.port().to_string())
+}
+
+/// Removes the numbers of versions and job ids, which depend on earlier writes.
+fn without_counters<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let is_counter = |it: &Value| it["version"].is_u64() || it["id"].is_u64();
+    let strip = |line: &str| match serde_json::from_str(line).is_ok_and(|it| is_counter(&it)) {
+        true => line.replace(|c: char| c.is_ascii_digit(), ""),
+        false => line.to_owned(),
+    };
+    lines.map(strip).collect()
+}
