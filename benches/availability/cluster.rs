@@ -16,6 +16,8 @@ use anyhow::{Context, Error, Result, ensure};
 use mosaik::UniqueId;
 use mosaik_sim::netns::Hosts;
 
+use crate::etcd::member_args;
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum System {
     Mosaik,
@@ -63,23 +65,17 @@ impl Cluster {
 
     pub(crate) fn start(&mut self) -> Result<()> {
         let peers: Vec<_> = self.addrs.iter().map(|[peer, _]| peer.to_string()).collect();
-        for (node, [peer, client]) in self.addrs.iter().enumerate() {
+        for (node, [_, client]) in self.addrs.iter().enumerate() {
             let mut agent = self.command(node, env::current_exe()?);
             agent.arg("agent").stdin(Stdio::piped()).stdout(Stdio::piped());
-            let name = format!("node{node}");
             if let System::Etcd = self.system {
-                let all = peers.iter().enumerate().map(|(n, at)| format!("node{n}=http://{at}"));
                 let mut etcd = self.command(node, "etcd");
-                etcd.args(["--name", &name, "--initial-cluster", &Vec::from_iter(all).join(",")])
-                    .arg(format!("--listen-peer-urls=http://{peer}"))
-                    .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
-                    .arg(format!("--listen-client-urls=http://{client}"))
-                    .arg(format!("--advertise-client-urls=http://{client}"));
+                etcd.args(member_args(node, &self.addrs));
                 self.servers.push(etcd.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
                 agent.args(["etcd", &client.to_string()]);
             } else {
                 let seeds = if peers.len() > 1 { &peers[..] } else { &[] };
-                agent.args(["mosaik", &name, &peers[node]]).args(seeds);
+                agent.args(["mosaik", &format!("node{node}"), &peers[node]]).args(seeds);
             }
             self.agents.push(agent.spawn()?);
         }

@@ -6,6 +6,7 @@
 //! mosaik's callers run in the leader, unless a row says `follower`. JetStream's are a client of the
 //! stream's leader. Each rate is the median of the rounds, in which the systems take turns.
 
+#[path = "../support/cluster.rs"]
 mod cluster;
 mod member;
 mod nats;
@@ -102,7 +103,8 @@ fn rates(options: &Options, dir: &Path) -> Result<()> {
         let mut theirs = Vec::new();
         for _ in 0..options.rounds {
             cluster.settle()?;
-            ours.push(rate(count, cluster.time(member, Request::Rate { work, callers, count })?));
+            let request = Request::Rate { work, callers, count };
+            ours.push(rate(count, duration(&mut cluster, member, request)?));
             if let Some(nats) = &mut nats
                 && work != Work::Insert
                 && member == Cluster::LEADER
@@ -118,7 +120,7 @@ fn rates(options: &Options, dir: &Path) -> Result<()> {
             comparison(&name, median(ours), "jetstream", median(theirs), "1/s");
         }
     }
-    let time = cluster.time(Cluster::LEADER, Request::Replay(options.jobs))?;
+    let time = duration(&mut cluster, Cluster::LEADER, Request::Replay(options.jobs))?;
     result("queues/replay", rate(options.jobs, time), "1/s");
     Ok(())
 }
@@ -157,7 +159,8 @@ fn backlog(options: &Options, dir: &Path) -> Result<()> {
         let mut cluster = Cluster::start(&dir)?;
         cluster.settle()?;
         let bytes = cluster.ask(Cluster::LEADER, Request::Fill(count))?.count;
-        let cost = 1e6 / rate(count, cluster.time(Cluster::LEADER, Request::Cycle(count))?);
+        let cost =
+            1e6 / rate(count, duration(&mut cluster, Cluster::LEADER, Request::Cycle(count))?);
         result(&format!("{name}/per-job"), cost, "us");
         result(&format!("{name}/bytes"), bytes as f64 / 1e6, "MB");
         result(&format!("{name}/peak-memory"), cluster.peak_memory()? as f64 / 1e6, "MB");
@@ -171,6 +174,10 @@ fn backlog(options: &Options, dir: &Path) -> Result<()> {
     }
     result("queues/backlog/ratio", costs[1] / costs[0], "x");
     Ok(())
+}
+
+fn duration(cluster: &mut Cluster, member: usize, request: Request) -> Result<Duration> {
+    Ok(cluster.ask(member, request)?.times[0])
 }
 
 fn rate(count: u64, time: Duration) -> f64 {

@@ -1,59 +1,31 @@
 //! Runs the workload on one member of etcd.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    path::Path,
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{net::SocketAddr, path::Path};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
 
 use crate::{
     etcd::post,
+    etcd_cluster::Etcd,
     member::{PASSES, Workload},
-    usage::{DiskPeak, Peaks, Process, status_bytes},
+    usage::{DiskPeak, Peaks, status_bytes},
 };
 
 /// Returns `None` if there is no `etcd` on `PATH`.
 #[tokio::main]
 pub(crate) async fn measure(workload: Workload, dir: &Path) -> Result<Option<Peaks>> {
     let dir = dir.join("etcd");
-    let peer = free_addr()?;
-    let client = free_addr()?;
-    let mut etcd = Command::new("etcd");
-    etcd.arg("--data-dir").arg(&dir).stdout(Stdio::null()).stderr(Stdio::null());
+    let disk = DiskPeak::watch(vec![dir.clone()]);
     // The default quota of 2 GB and 128 keys per transaction would not fit the larger runs.
-    etcd.args(["--quota-backend-bytes=17179869184", "--max-txn-ops=2000"])
-        .arg(format!("--initial-cluster=default=http://{peer}"))
-        .arg(format!("--listen-peer-urls=http://{peer}"))
-        .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
-        .arg(format!("--listen-client-urls=http://{client}"))
-        .arg(format!("--advertise-client-urls=http://{client}"));
-    let process = match etcd.spawn() {
-        Ok(child) => Process(child),
-        Err(error) => {
-            println!("# SKIPPED etcd: cannot run it from PATH: {error}");
-            return Ok(None);
-        }
-    };
-    let disk = DiskPeak::watch(vec![dir]);
-    let ready = async {
-        while post(client, "kv/range", json!({"key": "AAAA"})).await.is_err() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(Duration::from_secs(30), ready).await.context("etcd did not start")?;
+    let limits = ["--quota-backend-bytes=17179869184", "--max-txn-ops=2000"];
+    let Some(etcd) = Etcd::start(&dir, 1, &limits)? else { return Ok(None) };
+    let client = etcd.leader().await?;
     for _ in 0..PASSES {
         write(client, workload).await?;
     }
-    Ok(Some(Peaks { memory: status_bytes(process.0.id(), "VmHWM:")?, disk: disk.finish() }))
-}
-
-fn free_addr() -> Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+    let memory = status_bytes(etcd.processes[0].0.id(), "VmHWM:")?;
+    Ok(Some(Peaks { memory, disk: disk.finish() }))
 }
 
 /// Writes every key once.

@@ -11,6 +11,8 @@
 
 #[path = "../support/etcd.rs"]
 mod etcd;
+#[path = "../support/etcd_cluster.rs"]
+mod etcd_cluster;
 mod etcd_run;
 mod member;
 #[path = "../support/report.rs"]

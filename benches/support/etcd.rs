@@ -1,4 +1,4 @@
-//! A client of etcd.
+//! The command line of etcd, and a client.
 
 use std::{
     io::{Read, Write},
@@ -8,6 +8,20 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+
+/// Returns the arguments of one member. `addrs` has each member's address for peers and for clients.
+pub(crate) fn member_args(member: usize, addrs: &[[SocketAddr; 2]]) -> [String; 6] {
+    let all = addrs.iter().enumerate().map(|(n, [peer, _])| format!("node{n}=http://{peer}"));
+    let [peer, client] = addrs[member];
+    [
+        format!("--name=node{member}"),
+        format!("--initial-cluster={}", Vec::from_iter(all).join(",")),
+        format!("--listen-peer-urls=http://{peer}"),
+        format!("--initial-advertise-peer-urls=http://{peer}"),
+        format!("--listen-client-urls=http://{client}"),
+        format!("--advertise-client-urls=http://{client}"),
+    ]
+}
 
 /// Calls etcd's JSON gateway. HTTP/1.0 avoids chunked responses.
 pub(crate) async fn post(addr: SocketAddr, path: &str, body: Value) -> Result<Value> {

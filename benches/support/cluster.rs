@@ -1,11 +1,14 @@
 //! Three durable members, each in a process of its own.
+//!
+//! The benchmark provides the member's program, and its `member::{Request, Response}`.
+
+#![allow(dead_code, reason = "each benchmark uses only a part of this module")]
 
 use std::{
     env,
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -62,8 +65,9 @@ impl Cluster {
         peaks.try_fold(0, |highest, peak| Ok(peak?.max(highest)))
     }
 
-    pub(crate) fn time(&mut self, member: usize, request: Request) -> Result<Duration> {
-        Ok(self.ask(member, request)?.times[0])
+    /// Returns the address from which other nodes can bootstrap.
+    pub(crate) fn seed(&self) -> &str {
+        &self.members[0].addr
     }
 
     pub(crate) fn ask(&mut self, member: usize, request: Request) -> Result<Response> {

@@ -1,0 +1,173 @@
+//! `mosaik get` and `mosaik http`, compared with `etcdctl` and etcd's JSON gateway from `PATH`.
+//!
+//! `cargo bench --bench json_access [-- [--seconds N] [--rounds N] [--samples N]]`
+//!
+//! Both systems have three durable processes on loopback with default settings. `mosaik http` is a
+//! fourth process. etcd's gateway is part of each member, and its clients use the leader. Each rate
+//! is the median of the rounds, in which the systems take turns.
+//!
+//! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
+
+#[path = "../support/cluster.rs"]
+mod cluster;
+mod connection;
+#[path = "../support/etcd.rs"]
+mod etcd;
+#[path = "../support/etcd_cluster.rs"]
+mod etcd_cluster;
+mod member;
+#[path = "../support/report.rs"]
+mod report;
+mod system;
+#[expect(dead_code, reason = "this benchmark does not measure disks")]
+#[path = "../sizing/usage.rs"]
+mod usage;
+
+use std::{
+    env, fs,
+    io::{BufRead, BufReader},
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{self, Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use cluster::Cluster;
+use etcd_cluster::Etcd;
+use report::{comparison, median, percentile, result};
+use serde_json::Value;
+use system::System;
+use usage::Process;
+
+#[derive(Parser)]
+struct Options {
+    /// Length of one round of writes
+    #[arg(long, default_value_t = 3.0)]
+    seconds: f64,
+    /// Rounds of each rate
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Runs of `get`. A watch receives ten times as many lines
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    samples: u64,
+    /// Passed by `cargo bench`
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+fn main() -> Result<()> {
+    let words: Vec<String> = env::args().skip(1).collect();
+    if let ["member", dir, seeds @ ..] = &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        return member::run(dir, seeds);
+    }
+    let options = Options::parse();
+    if !options.bench {
+        return Ok(());
+    }
+    let program = program()?;
+    let dir = env::temp_dir().join(format!("mosaik-json-access-{}", process::id()));
+    fs::create_dir(&dir)?;
+    let outcome = compare(&options, &program, &dir);
+    fs::remove_dir_all(&dir)?;
+    outcome
+}
+
+/// Returns the path of the `mosaik` program, after building it if necessary.
+fn program() -> Result<PathBuf> {
+    if let Some(path) = env::var_os("MOSAIK_BIN") {
+        return Ok(path.into());
+    }
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "-p", "mosaik-cli", "--message-format=json-render-diagnostics"]);
+    cargo.args(["--profile", if cfg!(debug_assertions) { "dev" } else { "bench" }]);
+    let output = cargo.stderr(Stdio::inherit()).output()?;
+    ensure!(output.status.success(), "cannot build `mosaik`; set MOSAIK_BIN to its path");
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let mut paths = messages.flatten().filter_map(|it| it["executable"].as_str().map(Into::into));
+    paths.next().context("cargo built no program")
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn compare(options: &Options, program: &Path, dir: &Path) -> Result<()> {
+    let etcd = Etcd::start(&dir.join("etcd"), 3, &[])?;
+    let mut cluster = Cluster::start(dir)?;
+    cluster.settle()?;
+    let mosaik = |words: &[&str]| {
+        let mut command = Command::new(program);
+        command.args(words).args(["--network", member::NETWORK, "--bootstrap", cluster.seed()]);
+        command.env("MOSAIK_MDNS", "off").env("MOSAIK_RUNTIME_DIR", dir.join("guest.run"));
+        command
+    };
+    let (_server, addr) = serve(mosaik(&["http", "--listen", "127.0.0.1:0"]), dir)?;
+    let mut systems = vec![System::Mosaik(addr)];
+    if let Some(etcd) = &etcd {
+        systems.push(System::Etcd(etcd.leader().await?));
+    }
+
+    let mut gets = Vec::new();
+    let mut lines = Vec::new();
+    for &system in &systems {
+        let get = |key: &str| match system {
+            System::Mosaik(_) => mosaik(&["get", "map", key]),
+            System::Etcd(addr) => {
+                let mut command = Command::new("etcdctl");
+                command.arg(format!("--endpoints={addr}")).args(["get", key]);
+                command
+            }
+        };
+        gets.push(system.gets(options.samples, get).await?);
+        lines.push(system.watch_lines(10 * options.samples).await?);
+    }
+    print_latency("get", &mut gets, [50, 90]);
+    print_latency("watch", &mut lines, [50, 99]);
+    puts(options, &systems, 1).await?;
+    puts(options, &systems, 64).await
+}
+
+/// Starts `mosaik http`, and returns its address.
+fn serve(mut command: Command, dir: &Path) -> Result<(Process, SocketAddr)> {
+    let token_file = dir.join("http.token");
+    fs::write(&token_file, connection::TOKEN)?;
+    command.arg("--token-file").arg(token_file).stdout(Stdio::piped());
+    let mut server = Process(command.spawn().with_context(|| format!("{command:?}"))?);
+    let mut line = String::new();
+    BufReader::new(server.0.stdout.as_mut().context("no stdout")?).read_line(&mut line)?;
+    let addr = line.split_once("http://").context("`mosaik http` did not start")?.1;
+    Ok((server, addr.trim().parse()?))
+}
+
+async fn puts(options: &Options, systems: &[System], connections: u64) -> Result<()> {
+    let time = Duration::try_from_secs_f64(options.seconds)?;
+    let mut rates = vec![Vec::new(); systems.len()];
+    let mut latencies = vec![Vec::new(); systems.len()];
+    for _ in 0..options.rounds {
+        for (index, system) in systems.iter().enumerate() {
+            let (rate, times) = system.puts(connections, time).await?;
+            rates[index].push(rate);
+            latencies[index].extend(times);
+        }
+    }
+    let name = format!("put/{connections}");
+    print(&format!("{name}/rate"), rates.into_iter().map(median), "1/s");
+    print_latency(&name, &mut latencies, [50, 99]);
+    Ok(())
+}
+
+fn print_latency(name: &str, times: &mut [Vec<Duration>], percents: [usize; 2]) {
+    for percent in percents {
+        let figures = times.iter_mut().map(|times| percentile(times, percent) / 1e3);
+        print(&format!("{name}/p{percent}"), figures, "ms");
+    }
+}
+
+/// Prints mosaik's figure, and etcd's if it follows.
+fn print(name: &str, mut figures: impl Iterator<Item = f64>, unit: &str) {
+    let name = format!("json_access/{name}");
+    let ours = figures.next().expect("mosaik is always measured");
+    match figures.next() {
+        Some(theirs) => comparison(&name, ours, "etcd", theirs, unit),
+        None => result(&name, ours, unit),
+    }
+}
