@@ -122,8 +122,10 @@ async fn serve(
     if is_late && parts.read_buf.trim_ascii().is_empty() {
         return;
     }
-    let late = || response::raw(StatusCode::REQUEST_TIMEOUT, &routes.too_slow("head"));
-    let last = is_late.then(late).unwrap_or_default();
+    let last = match is_late {
+        true => response::raw(StatusCode::REQUEST_TIMEOUT, &routes.too_slow("head")),
+        false => String::new(),
+    };
     tokio::select! {
         () = parts.io.into_inner().close(last.as_bytes()) => {}
         () = signals.stopping() => {}
