@@ -13,8 +13,7 @@ use mosaik::{Digest, GroupKey, PeerId, discovery::PeerEntry};
 use serde::Serialize;
 
 use crate::{
-    connect,
-    format, input,
+    connect, format, input,
     monitor::{Clients, State},
     overview::{Kind, Node, Overview, Part, Problem, QueueSummary, TopicSummary},
     process::{self, NO_ANSWER, Outcome},
