@@ -1,6 +1,12 @@
 //! [`Api`], the list of the handles that a service exposes.
 
-use std::{any::Any, collections::BTreeSet, fmt, future::ready, sync::Arc};
+use std::{
+    any::Any,
+    collections::BTreeSet,
+    fmt,
+    future::ready,
+    sync::{Arc, Mutex},
+};
 
 use futures::{
     FutureExt, StreamExt,
@@ -21,7 +27,7 @@ use crate::{
     audience::Audience,
     clock::{Clock, before},
     resource::{Context, Resource},
-    server::Server,
+    server::{OPEN_STREAMS, Server},
     wire::{self, Description, Function, LISTINGS},
 };
 
@@ -134,7 +140,8 @@ impl Api {
     pub fn serve(mut self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
         let (stop, stopping) = oneshot::channel();
-        let (tasks, spawned) = mpsc::unbounded();
+        let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
+        let tasks = Arc::new(Mutex::new(tasks));
         let clock = Clock::new(self.network.local());
         let context = Context { clock, stopping: stopping.shared(), tasks };
         let streams = Arc::default();

@@ -9,7 +9,11 @@ mod streams;
 mod values;
 mod watch;
 
-use std::{any::type_name, fmt};
+use std::{
+    any::type_name,
+    fmt,
+    sync::{Arc, Mutex},
+};
 
 use futures::{
     FutureExt, Stream, StreamExt,
@@ -64,8 +68,8 @@ pub(crate) struct Context {
     pub(crate) clock: Clock,
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
-    /// Tasks for the `serve` future to run, at most one for each open stream.
-    pub(crate) tasks: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
+    /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.
+    pub(crate) tasks: Arc<Mutex<mpsc::Sender<BoxFuture<'static, ()>>>>,
 }
 
 /// The response to a read.

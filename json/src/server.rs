@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The streams that one `Api` keeps open.
-const OPEN_STREAMS: usize = 1_024;
+pub(crate) const OPEN_STREAMS: usize = 1_024;
 /// The size of a frame. On a slow path, one must arrive before the client gives up on the node.
 const PART_BYTES: usize = 16 * 1024;
 

@@ -68,7 +68,9 @@ impl Resource {
             // JSON-10: the response is not polled while its client is slow, so another task reads the consumer.
             let (open, closed) = oneshot::channel::<()>();
             let drain = before(closed, drain(consumer(), Arc::clone(&buffer))).map(drop);
-            let _ = request.context.tasks.unbounded_send(drain.boxed());
+            lock(&request.context.tasks).try_send(drain.boxed()).map_err(|_| {
+                Error::unavailable("the service does not run the future that `serve()` returned")
+            })?;
             let lines = stream::poll_fn(move |cx| {
                 let _open = &open;
                 lock(&buffer).poll_line(cx.waker()).map(|line| Some(Line(line, None)))
