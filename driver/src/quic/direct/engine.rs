@@ -456,6 +456,7 @@ impl Engine {
                         _ => conn.inner.handle_event(event),
                     }
                     if elsewhere && conn.inner.remote_address() == meta.addr {
+                        conn.migrated = true;
                         self.migrated.insert(id, meta.addr);
                     }
                     self.touch(id);
@@ -480,7 +481,7 @@ impl Engine {
     /// Queues a connection for its next turn to send, and sets its timer.
     fn on_sent(&mut self, id: LinkId, sent: Sent) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        conn.unsent = false;
+        (conn.unsent, conn.migrated) = (false, false);
         match sent {
             Sent::All => {}
             Sent::Some => {

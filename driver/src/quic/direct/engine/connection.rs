@@ -29,6 +29,8 @@ pub(super) struct Conn {
     pub(super) keep_alive: Option<KeepAliveTimer>,
     /// True if the node waits to be told of the next packet.
     pub(super) probed: bool,
+    /// True from a change of the peer's address until the connection's next turn to send.
+    pub(super) migrated: bool,
     /// True if the handshake has timed out and this has not been reported yet.
     timed_out: bool,
     /// True while the connection is queued to be polled for events.
@@ -60,6 +62,7 @@ impl Conn {
             by,
             keep_alive: direct.then(|| KeepAliveTimer::new(now)),
             probed: false,
+            migrated: false,
             timed_out,
             eventful,
             unsent,
@@ -96,8 +99,15 @@ impl Conn {
             self.inner.close(std, VarInt::from_u32(0), Bytes::new());
             self.timed_out = true;
         }
-        if self.inner.poll_timeout().is_some_and(|due| due <= std) {
+        // quinn keeps the loss timer of the old path, and asserts that the new one has a packet in
+        // flight when it fires. So the new path sends first, which sets the timer again.
+        if !self.migrated && self.inner.poll_timeout().is_some_and(|due| due <= std) {
+            let remote = self.inner.remote_address();
             self.inner.handle_timeout(std);
+            if self.inner.remote_address() != remote {
+                // The new path was not validated, and quinn has returned to the previous one.
+                self.inner.ping();
+            }
         }
     }
 

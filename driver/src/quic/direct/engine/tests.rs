@@ -187,3 +187,22 @@ fn streams_end_with_their_codes() {
     let refused = stream_io::write(conn, open[1], &mut [Bytes::from_static(b"late")].into());
     assert_eq!(refused, Err(7u32.into()));
 }
+
+#[test]
+fn a_peer_may_migrate_when_the_loss_timer_is_due() {
+    let mut net = Net::new(1);
+    let [one, other] = connect(&mut net);
+    net.run(net.now + Duration::from_millis(300));
+    net.loss = 1_000_000;
+    net.nodes[1].engine.conn(other).expect("the connection is open").ping();
+    net.run(net.now + Duration::from_millis(1));
+    net.now = net.now + Duration::from_millis(300);
+    net.nodes[0].engine.conn(one).expect("the connection is open").ping();
+    net.deliver_from_new_port();
+    let (engine, now) = (&mut net.nodes[1].engine, net.now);
+    engine.receive(now);
+    engine.on_timeout(now);
+    engine.flush(now);
+    assert_eq!(engine.next_migrated().map(|(id, remote)| (id, remote.port())), Some((other, 2)));
+    assert!(engine.deadline().is_some_and(|deadline| deadline > now));
+}

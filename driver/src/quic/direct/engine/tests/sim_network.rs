@@ -255,6 +255,17 @@ impl Net {
         self.now = self.now.max(end);
     }
 
+    /// Delivers the first node's pending packets at once and from a new port, as after a change of
+    /// its NAT mapping.
+    pub(super) fn deliver_from_new_port(&mut self) {
+        let [one, other] = &mut self.nodes;
+        one.engine.flush(self.now);
+        let from = SocketAddr::new(one.udp.addr.ip(), one.udp.addr.port() + 1);
+        for (_, data) in std::mem::take(&mut lock(&one.udp.state).sent) {
+            other.udp.deliver((from, data));
+        }
+    }
+
     /// Returns a hash of all events and packet sizes, with their timestamps.
     pub(super) fn trace(&self) -> Digest {
         Digest::hash(self.trace.as_bytes())
